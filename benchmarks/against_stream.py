@@ -19,8 +19,7 @@ from windowed import Pipeline, Run, windows
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Input
-    from windowlog.state_store import StateStore
+    from windowlog.contracts import Input, StateStore
 
 _UNIT = "of its time"
 

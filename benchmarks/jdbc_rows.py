@@ -12,12 +12,10 @@ from typing import Literal, cast
 import pyarrow
 import pyarrow.compute as compute
 
-from jdbc_sink import JdbcSink
-from jdbc_sink.effects import Mode
-from jdbc_sink.rows import Rows
-from jdbc_sink.spool import save
-from jdbc_sink.spool.files import Spool, take
-from jdbc_sink.spool.source import SpoolWriter, options
+from jdbc_sink import JdbcSink, staging
+from jdbc_sink.modes import Mode
+from jdbc_sink.staging import Rows, Spool, take_files
+from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from windowed.testing.sink_story import Story
 
 NAME = "loaded"
@@ -52,7 +50,7 @@ def spooled(count: int, folder: Path) -> Spool:
     """The rows of `table` as a spool of four tasks."""
     folder.mkdir()
     schema = table(1).schema
-    job = SpoolWriter(options(str(folder), save.MANIFEST, schema, _ROWS_PER_FILE))
+    job = SpoolWriter(source_options(str(folder), staging.MANIFEST, schema, _ROWS_PER_FILE))
 
     def task(number: int) -> Iterator[pyarrow.RecordBatch]:
         start, end = count * number // 4, count * (number + 1) // 4
@@ -61,18 +59,18 @@ def spooled(count: int, folder: Path) -> Spool:
             yield from piece.to_batches(max_chunksize=_ROWS_AT_ONCE)
 
     job.commit([job.write(task(number)) for number in range(4)])
-    return take(folder, save.MANIFEST, schema)
+    return take_files(folder, staging.MANIFEST, schema)
 
 
 @contextmanager
 def _as_it_is() -> Iterator[None]:
     """A spool is taken as it is: that Spark writes one is another matter."""
-    original = save.save
-    save.save = lambda frame, *_: cast(Spool, frame)
+    original = staging.save_frame
+    staging.save_frame = lambda frame, *_: cast(Spool, frame)
     try:
         yield
     finally:
-        save.save = original
+        staging.save_frame = original
 
 
 @dataclass(frozen=True, slots=True)

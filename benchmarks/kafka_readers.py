@@ -16,8 +16,7 @@ from benchmarks.kafka_topic import VALUE_BYTES, Topic, broker, count_values, fil
 from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import median
 from connectors import KafkaInput
-from connectors.kafka.fetch import fetch, open_consumer
-from connectors.kafka.rows import to_chunks
+from connectors.kafka.fetch import fetch_ranges, open_consumer, to_chunks
 from windowlog import WindowLog
 from windowlog.contracts import InputContext
 
@@ -138,7 +137,7 @@ def _task(topic: Topic) -> list[tuple[str, float]]:
 
 def _records(consumer: Any, topic: Topic) -> Iterator[Sequence[Any]]:
     end = topic.records // 4
-    for _, records in fetch(consumer, [(topic.name, 0, 0, end)], 60):
+    for _, records in fetch_ranges(consumer, [(topic.name, 0, 0, end)], 60):
         yield records
 
 

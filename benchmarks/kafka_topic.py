@@ -17,7 +17,7 @@ from benchmarks.inputs import made_lines
 from samples.session import local_session
 from samples.wordcount import count_words
 from windowed.testing.services import KafkaService
-from windowed.testing.services.spark_kafka import jars_of_spark_kafka
+from windowed.testing.services.kafka import jars_of_spark_kafka
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

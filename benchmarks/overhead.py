@@ -20,7 +20,7 @@ from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import differences, mean, median, percentile, steps
 from benchmarks.turns import Turns
 from connectors import FileInput
-from connectors.files.split import SCHEMA, split_range
+from connectors.files.formats.lines import SCHEMA, split_range
 from jdbc_sink import JdbcSink, accumulate
 from windowed import Pipeline, Run, windows
 from windowlog.contracts import Input

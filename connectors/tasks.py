@@ -80,7 +80,7 @@ class Chunks:
         self._large += small
 
 
-def shared_out(pieces: Sequence[_Range], count: int) -> list[list[_Range]]:
+def split_evenly(pieces: Sequence[_Range], count: int) -> list[list[_Range]]:
     """Consecutive pieces in about `count` groups of about equal size; none is empty."""
     total = sum(piece.length for piece in pieces)
     groups: list[list[_Range]] = [[]]

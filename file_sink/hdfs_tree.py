@@ -1,9 +1,5 @@
-"""HdfsTree: folders of an HDFS, renamed by the driver through WebHDFS, written by Spark's executors
-through HDFS itself. Paths are as Spark is told of them: `hdfs://namenode:8020/out`.
-
-A rename is one step of the name node, which writes it to its log before it answers, and with
-renameoptions=NONE it refuses a name that is taken. An answer may be lost: the number that a file or
-folder keeps under every name then tells whether it was renamed.
+"""HdfsTree: folders of an HDFS, renamed by the driver through WebHDFS, written by Spark's
+executors.
 """
 
 from __future__ import annotations
@@ -13,21 +9,103 @@ import os
 import re
 import secrets
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from types import TracebackType
 from typing import Any, BinaryIO, cast
 from urllib.parse import quote
 
-from file_sink.hdfs_files import PIECE_BYTES, Reading, Writing
-from file_sink.paths import parent
+from file_sink.layout import parent_of
 from file_sink.tree import Entry, Kind
 from windowlog.access.hdfs_path import hdfs_path, inside, name_nodes
-from windowlog.access.webhdfs import WebHdfs
-from windowlog.access.webhdfs_answers import Refusal, Unanswered, Unavailable
-from windowlog.access.webhdfs_moving import TAKEN, move_surely
+from windowlog.access.webhdfs import TAKEN, Refusal, Unanswered, Unavailable, WebHdfs, move_surely
 from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.storage import HdfsStorage
-from windowlog.storage.explain_hdfs import explained
+from windowlog.storage.hdfs import explain_hdfs_error
+
+# ----------------------------------------------------------------------------
+# One file of an HDFS as a stream: read at any place, or written as a whole when it is closed.
+
+# One piece asks a name node and a data node: small enough for a footer, and few for a long file.
+PIECE_BYTES = 2**18
+
+
+class Reading(io.RawIOBase):
+    """Bytes of a file of `size` bytes; `read(offset, length)` asks for some of them."""
+
+    def __init__(self, size: int, read: Callable[[int, int], bytes]) -> None:
+        self._size = size
+        self._read = read
+        self._at = 0
+
+    def readable(self) -> bool:
+        """Yes."""
+        return True
+
+    def seekable(self) -> bool:
+        """Yes."""
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        """As for any file."""
+        start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self._size}[whence]
+        self._at = max(0, start + offset)
+        return self._at
+
+    def tell(self) -> int:
+        """As for any file."""
+        return self._at
+
+    # The parameter's name and type are those of RawIOBase.
+    def readinto(self, buffer: bytearray | memoryview) -> int:  # type: ignore[override]
+        """As many bytes as fit, fewer at the file's end only."""
+        length = min(len(buffer), self._size - self._at)
+        if length <= 0:
+            return 0
+        data = self._read(self._at, length)
+        buffer[: len(data)] = data
+        self._at += len(data)
+        return len(data)
+
+
+class Writing(io.BytesIO):
+    """Bytes that `write_all(data)` makes a file of, once, when the stream is closed; none where an
+    exception leaves the `with`."""
+
+    def __init__(self, write_all: Callable[[bytes], None]) -> None:
+        super().__init__()
+        self._write_all: Callable[[bytes], None] | None = write_all
+
+    def close(self) -> None:
+        """Write the file."""
+        write_all, self._write_all = self._write_all, None
+        data = b"" if self.closed else self.getvalue()
+        super().close()
+        if write_all is not None:
+            write_all(data)
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        if kind is not None:
+            self._write_all = None
+        self.close()
+
+    def __del__(self) -> None:
+        # Who forgot it never said that it was whole.
+        self._write_all = None
+
+
+# ----------------------------------------------------------------------------
+# HdfsTree: folders of an HDFS, renamed by the driver through WebHDFS, written by Spark's executors
+# through HDFS itself. Paths are as Spark is told of them: `hdfs://namenode:8020/out`.
+#
+# A rename is one step of the name node, which writes it to its log before it answers, and with
+# renameoptions=NONE it refuses a name that is taken. An answer may be lost: the number that a file
+# or folder keeps under every name then tells whether it was renamed.
 
 _MISSING = "FileNotFoundException"
 _TAKEN = (TAKEN, "ParentNotDirectoryException")
@@ -97,8 +175,8 @@ class HdfsTree:
     def create(self, path: str) -> BinaryIO:
         """Its bytes are kept in memory until it is closed. Then they are written beside it, each
         block synced, and renamed."""
-        if self.kind(parent(path)) != "folder":
-            raise _missing(parent(path))
+        if self.kind(parent_of(path)) != "folder":
+            raise _missing(parent_of(path))
         if self.kind(path) is not None:
             raise _exists(path)
         return cast(BinaryIO, Writing(lambda data: self._write(path, data)))
@@ -170,7 +248,7 @@ class HdfsTree:
             last: Exception | None = None
             for _ in web.attempts():
                 name = f".{path.rpartition('/')[2]}.{secrets.token_hex(8)}.tmp"
-                temporary = f"{parent(path)}/{name}"
+                temporary = f"{parent_of(path)}/{name}"
                 try:
                     web.write(inside(temporary), data)
                 except Unanswered as failure:
@@ -181,7 +259,7 @@ class HdfsTree:
                     continue
                 status = web.status(inside(temporary))
                 if status is None:
-                    raise _missing(parent(path))
+                    raise _missing(parent_of(path))
                 _rename(web, temporary, path, status["fileId"])
                 return
             assert last is not None, "there is at least one attempt"
@@ -208,7 +286,7 @@ class HdfsTree:
         except (Refusal, Unavailable, Unanswered) as outcome:
             if isinstance(outcome, Refusal) and outcome.kind == _MISSING:
                 raise _missing(path) from None
-            raise explained(outcome, path, doing) from None
+            raise explain_hdfs_error(outcome, path, doing) from None
 
 
 def _rename(web: WebHdfs, source: str, target: str, ours: Any) -> None:
@@ -219,7 +297,7 @@ def _rename(web: WebHdfs, source: str, target: str, ours: Any) -> None:
     if refused.kind == TAKEN:
         raise _exists(target)
     if refused.kind == _MISSING and web.status(inside(source)) is not None:
-        raise _missing(parent(target))
+        raise _missing(parent_of(target))
     raise refused
 
 
@@ -228,8 +306,8 @@ def _kind(status: Any) -> Kind:
 
 
 def _missing(path: str) -> RecordNotFound:
-    return RecordNotFound(name=path.rpartition("/")[2], where=parent(path))
+    return RecordNotFound(name=path.rpartition("/")[2], where=parent_of(path))
 
 
 def _exists(path: str) -> RecordExists:
-    return RecordExists(name=path.rpartition("/")[2], where=parent(path))
+    return RecordExists(name=path.rpartition("/")[2], where=parent_of(path))

@@ -18,11 +18,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from windowlog import codec, naming
+from windowlog import codec, records
 from windowlog.contracts import Storage
 from windowlog.errors import Fenced, RecordNotFound, RecordTorn
-from windowlog.exclusive import create_exclusively
-from windowlog.marks import Marks
+from windowlog.records import Marks, create_exclusively
 from windowlog.values import Json
 from windowlog.wiring import Held, SinkIdentity
 
@@ -119,7 +118,7 @@ class Manifests:
         numbers = [number for number in self._numbers() if number >= mark]
         if mark and not numbers:
             # Restored in part, or lost: to begin anew would publish windows a second time.
-            name = naming.numbered(mark)
+            name = records.record_name(mark)
             raise RecordTorn(name=name, expected="the newest manifest", found="nothing")
         return numbers, mark
 
@@ -139,7 +138,7 @@ class Manifests:
 
     def read(self, number: int) -> Manifest | None:
         """A manifest, durable; None if it is below the mark by now, and so published long ago."""
-        name = naming.numbered(number)
+        name = records.record_name(number)
         try:
             data = self._records.read(name)
             if codec.digest(data) not in self._durable:
@@ -157,8 +156,8 @@ class Manifests:
         number = 0 if newest is None else newest.number + 1
         previous = "" if newest is None else newest.digest
         data = codec.encode(KIND, number, _to_json(moved, previous))
-        if not create_exclusively(self._records, naming.numbered(number), data):
-            raise self._fenced(f"it has created {naming.numbered(number)} in {self.describe()}")
+        if not create_exclusively(self._records, records.record_name(number), data):
+            raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
         self._know(data)
         mark = self.mark()
         if mark > number:
@@ -183,7 +182,7 @@ class Manifests:
         reached = self._marks.advance(number)
         for older in self._numbers():
             if older < min(number, reached):
-                self._records.delete(naming.numbered(older), durable=False)
+                self._records.delete(records.record_name(older), durable=False)
 
     def describe(self) -> str:
         """Where they are."""
@@ -199,7 +198,7 @@ class Manifests:
         self._durable = [*self._durable[-KNOWN_MAX:], codec.digest(data)]
 
     def _numbers(self) -> list[int]:
-        return list(naming.attempts(self._records.list()))
+        return list(records.attempts_by_record(self._records.list()))
 
 
 def _valid(moves: list[Manifest]) -> Iterator[Manifest]:
@@ -240,7 +239,7 @@ def _rolled_to_json(rolled: Rolled) -> Json:
 
 
 def _from_bytes(number: int, data: bytes) -> Manifest:
-    name = naming.numbered(number)
+    name = records.record_name(number)
     body: Any = codec.decode(data, kind=KIND, record_id=number, name=name)
     return Manifest(
         number,

@@ -1,26 +1,192 @@
-"""What is held becomes visible: the staged folder, or its files, by renames that never overwrite.
-
-Repeatable: whoever is told again, a driver that was killed in between or one that was paused, finds
-what is published already, and goes on with the rest.
-"""
+"""What is held becomes visible, by renames that never overwrite; and what is in the way."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import math
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
+from urllib.parse import unquote
 
-from file_sink import layout, paths, taken
-from file_sink.errors import RowsLost
+from file_sink import layout
+from file_sink.errors import FolderTaken, FolderUnsuitable, RowsLost
+from file_sink.layout import (
+    FILES,
+    WINDOW_COLUMN,
+    WINDOWS,
+    PublishedFile,
+    join_path,
+    newest_published,
+    published_file,
+)
+from file_sink.manifests import Manifest, Staged
 from file_sink.tree import ExchangingTree, walk
-from windowlog.errors import RecordExists, RecordNotFound
+from windowlog.errors import Fenced, RecordExists, RecordNotFound, pipeline_command
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from file_sink.layout import Places
-    from file_sink.manifests import Manifest, StagedFile
-    from file_sink.published_names import PublishedFile
+    from file_sink.manifests import Manifests, Rolled, StagedFile
+    from file_sink.rollup import Look, Rolling
+    from file_sink.settings import Settings
+    from file_sink.staging import Staging
     from file_sink.tree import Tree
     from windowlog.contracts import SinkContext
+    from windowlog.errors import Choice
+
+
+# ----------------------------------------------------------------------------
+# What stands at a sink's places already: files where folders should be, folders with which readers
+# could not read the sink's own, windows that would come a second time.
+
+
+def refuse_file(tree: Tree, places: Places, sink: str) -> None:
+    """FolderUnsuitable if a file stands where one of the sink's folders should be."""
+    for path in (places.path, places.staging):
+        if tree.kind(path) == "file":
+            raise FolderUnsuitable(
+                sink=sink,
+                path=places.path,
+                reason=f"{path} is a file",
+                remedy="Name a folder, or one that is yet to be made.",
+            )
+
+
+def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> None:
+    """FolderUnsuitable if there are folders beside which no reader finds this sink's rows.
+
+    Readers take `day=…` for a column, and want the same ones everywhere: of other folders Spark
+    says CONFLICTING_PARTITION_COLUMN_NAMES or CONFLICTING_DIRECTORY_STRUCTURES, and passes over
+    files beside them without a word. Only the folder's own names are looked at."""
+    ours = _first_column(settings)
+    names = [e.name for e in tree.list(places.path) if e.kind == "folder"]
+    others = [name for name in names if _is_read(name) and _disturbs(name, ours)]
+    # Empty folders disturb nobody; one that is not is found soon.
+    found = next((name for name in others if tree.list(join_path(places.path, name))), None)
+    if found is None:
+        return
+    more = f" and {len(others) - 1} more" if len(others) > 1 else ""
+    rows = f"the sink's folders {ours}=…" if ours else "the sink's files"
+    raise FolderUnsuitable(
+        sink=sink,
+        path=places.path,
+        reason=f"the folder {found}{more} is in it, which is none of layout"
+        f" {settings.layout!r}{_by(settings.partition_by)}, and no reader could read both that and"
+        f" {rows}",
+        remedy=_beside(settings, {_column(name) for name in others}),
+    )
+
+
+def _first_column(settings: Settings) -> str | None:
+    """What the names of this sink's folders begin with; None if it makes none."""
+    if settings.layout == WINDOWS:
+        return WINDOW_COLUMN
+    return settings.partition_by[0] if settings.partition_by else None
+
+
+def _is_read(name: str) -> bool:
+    """Names that Hadoop's readers leave out are nobody's rows."""
+    return not name.startswith(".") and not (name.startswith("_") and "=" not in name)
+
+
+def _column(name: str) -> str:
+    """The column that readers take a folder's name for; "" for none."""
+    return unquote(name.partition("=")[0]) if "=" in name else ""
+
+
+def _disturbs(name: str, ours: str | None) -> bool:
+    # Files beside folders without a column are read together with those.
+    column = _column(name)
+    return column != "" if ours is None else column.lower() != ours.lower()
+
+
+def _by(columns: Sequence[str]) -> str:
+    return f" with partition_by={list(columns)!r}" if columns else ""
+
+
+def _beside(settings: Settings, columns: set[str]) -> str:
+    move = "or move them away"
+    if {column.lower() for column in columns} == {WINDOW_COLUMN}:
+        return f"Choose another folder; or stay with layout={WINDOWS!r}; {move}."
+    if len(columns) > 1 or "" in columns:
+        return f"Choose another folder; {move}."
+    [column] = columns
+    same = settings.partition_by and settings.partition_by[0].lower() == column.lower()
+    by = list(settings.partition_by) if same else [column]
+    stands = "which stands well beside them if they have no folders but these"
+    return f"Choose another folder; or layout={FILES!r} with partition_by={by!r}, {stands}; {move}."
+
+
+def newest_window(tree: Tree, places: Places, layout: str) -> int:
+    """The newest window that readers see; 0 if there is none."""
+    if layout == WINDOWS:
+        names = [e.name for e in tree.list(places.path) if e.kind == "folder"]
+    else:
+        names = [name.rpartition("/")[2] for name, _ in walk(tree, places.path)]
+    return newest_published(layout, names)
+
+
+def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_id: int) -> None:
+    """No window is published twice: a memory that is moved back to `window_id` needs a folder
+    without what comes after. FolderTaken."""
+    newest = newest_window(tree, places, layout)
+    if newest > window_id:
+        raise FolderTaken(
+            sink=sink,
+            path=places.path,
+            reason=f"windows up to {newest} are in it, and the sink would go on with window"
+            f" {window_id + 1}",
+            remedy=_remedy(_joined_files(tree, places, layout, window_id + 1), window_id),
+            choices=[_go_on(sink, newest)],
+        )
+
+
+def files_from(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
+    """The published files that have rows of this window, or of a later one."""
+    if layout == WINDOWS:
+        # Others have only windows before it, and may be many.
+        folders = [e.name for e in tree.list(places.path) if e.kind == "folder"]
+        late = [name for name in folders if newest_published(layout, [name]) >= window_id]
+        found = [file for name in late for file in walk(tree, places.path, name)]
+    else:
+        found = walk(tree, places.path)
+    files = [published_file(layout, path) for path, _ in found]
+    return [f for f in files if f is not None and f.last >= window_id]
+
+
+def _joined_files(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
+    """Those of them that were joined from several windows."""
+    return [f for f in files_from(tree, places, layout, window_id) if f.first < f.last]
+
+
+def _go_on(sink: str, newest: int) -> Choice:
+    why = f"the log has these windows: let {sink} go on after them"
+    return why, pipeline_command("adopt", sink, "--from", str(newest + 1))
+
+
+def _remedy(joined: Sequence[PublishedFile], window_id: int) -> str:
+    """Files that also have windows before are not to be moved away: those would not come again."""
+    before = window_id
+    while cut := [file for file in joined if file.first <= before < file.last]:
+        before = min(file.first for file in cut) - 1
+    if before == window_id:
+        return "Move away what is to be written again, or let the sink go on after them."
+    file = next(file for file in joined if file.first <= window_id < file.last)
+    return (
+        f"Let the sink go on after them. {file.path} has the rows of windows {file.first} to"
+        f" {file.last}, joined: whoever moves it away takes away windows before {window_id + 1}"
+        f" too. To write again from there on, either put the files of single windows back from a"
+        f" backup; or move away all from window {before + 1} on, and let the sink go on with window"
+        f" {before + 1}, if its plan is kept."
+    )
+
+
+# ----------------------------------------------------------------------------
+# What is held becomes visible: the staged folder, or its files, by renames that never overwrite.
+#
+# Repeatable: whoever is told again, a driver that was killed in between or one that was paused,
+# finds what is published already, and goes on with the rest.
 
 _RESTORE = (
     "Restore both folders from one backup; or move the staging folder away: the next start then"
@@ -79,7 +245,7 @@ class Publishing:
             self._there = []
             # A look at all folders of an HDFS, which joins nothing, would take too long.
             if isinstance(self._tree, ExchangingTree):
-                self._there = taken.files_from(self._tree, self._places, self._kind, window_id)
+                self._there = files_from(self._tree, self._places, self._kind, window_id)
         found = [file for file in self._there if file.first <= window_id <= file.last]
         if not found:
             return
@@ -87,7 +253,7 @@ class Publishing:
             self._places.published(self._kind, window_id, f.name) for f in manifest.staged.files
         }
         for file in found:
-            place = paths.join(self._places.path, file.path)
+            place = layout.join_path(self._places.path, file.path)
             if place not in names:
                 raise self._lost(manifest, f"{place} has rows of it already", _OLDER)
 
@@ -131,21 +297,21 @@ class Publishing:
         self._refuse_gone(manifest)
         self._make_folders(manifest)
         for file in manifest.staged.files:
-            target = paths.join(self._places.path, file.name)
-            self._show_file(manifest, file, paths.join(source, file.name), target)
-        for below in sorted({paths.parent(file.name) for file in manifest.staged.files}):
-            self._tree.sync(paths.join(self._places.path, below))
+            target = layout.join_path(self._places.path, file.name)
+            self._show_file(manifest, file, layout.join_path(source, file.name), target)
+        for below in sorted({layout.parent_of(file.name) for file in manifest.staged.files}):
+            self._tree.sync(layout.join_path(self._places.path, below))
         self._tree.remove(source)
 
     def _make_folders(self, manifest: Manifest) -> None:
         """Those of the partitions, durable before a file moves into one: a power cut would take it
         from both places. Also where they were there: who made them may have died before."""
-        folders = paths.folders(file.name for file in manifest.staged.files)
+        folders = layout.folders_of(file.name for file in manifest.staged.files)
         inner = [below for below in folders if below]
         for below in inner:
-            self._tree.make(paths.join(self._places.path, below), durable=False)
-        for above in sorted({paths.parent(below) for below in inner}):
-            self._tree.sync(paths.join(self._places.path, above))
+            self._tree.make(layout.join_path(self._places.path, below), durable=False)
+        for above in sorted({layout.parent_of(below) for below in inner}):
+            self._tree.sync(layout.join_path(self._places.path, above))
 
     def _show_file(self, manifest: Manifest, file: StagedFile, source: str, target: str) -> None:
         try:
@@ -169,7 +335,7 @@ class Publishing:
             finding = f"{folder} differs in {', '.join(names[:3])}{' …' if names[3:] else ''}"
             raise self._lost(manifest, finding, remedy)
         for file in manifest.staged.files:
-            self._compare(manifest, file, paths.join(folder, file.name), remedy)
+            self._compare(manifest, file, layout.join_path(folder, file.name), remedy)
 
     def _compare(self, manifest: Manifest, file: StagedFile, path: str, remedy: str) -> None:
         try:
@@ -182,4 +348,150 @@ class Publishing:
     def _lost(self, manifest: Manifest, finding: str, remedy: str) -> RowsLost:
         return RowsLost(
             sink=self._sink, window_id=manifest.held.window_id, finding=finding, remedy=remedy
+        )
+
+
+# ----------------------------------------------------------------------------
+# What is held becomes visible, in the order of moves; and files are joined once all of it is.
+
+Moves: TypeAlias = "Callable[[], tuple[Manifest, list[Manifest]] | None]"
+Proposed: TypeAlias = tuple[list[str], Callable[[], None] | None]
+
+# A driver that is at work holds and publishes all the time; in between there is a moment for a
+# roll-up.
+_ATTEMPTS = 100
+_PAUSE_S = 0.05
+
+
+class Committing:
+    """For one run of one sink. `moves` reads the manifests; `rolling` is None where folders cannot
+    be exchanged."""
+
+    def __init__(
+        self,
+        sink: str,
+        manifests: Manifests,
+        moves: Moves,
+        publishing: Publishing,
+        staging: Staging,
+        rolling: Rolling | None,
+    ) -> None:
+        self._sink = sink
+        self._manifests = manifests
+        self._moves = moves
+        self._publishing = publishing
+        self._staging = staging
+        self._rolling = rolling
+        self._swept = False
+
+    def committed(self, window_id: int) -> None:
+        """Publish every move up to this window; then join files, if a roll-up is ready."""
+        newest = self._publish(window_id)
+        if self._rolling is None:
+            return
+        if newest is None:
+            return
+        rolled = self._rolling.take_built()
+        if rolled is not None:
+            self._roll(newest, rolled)
+            self._rolling.tell_unswitched()
+        # Only where everything is settled: it sweeps.
+        self._rolling.go_on(window_id)
+
+    def _publish(self, window_id: int) -> Manifest | None:
+        """The newest manifest, if everything that is held is published now, durably."""
+        debris = [] if self._swept or self._rolling is None else self._rolling.there()
+        moves = self._moves()
+        if moves is None:
+            return None
+        newest, unpublished = moves
+        # At a start, what a dead driver did not come to remove goes as well.
+        published = 0 if self._swept else self._manifests.mark()
+        waiting: list[Manifest] = []
+        for manifest in unpublished:
+            # A roll-up waits for nothing but what was held before it.
+            if waiting or (manifest.rolled is None and manifest.held.window_id > window_id):
+                waiting.append(manifest)
+                continue
+            self._show(manifest)
+            published = manifest.number
+        if published:
+            self._manifests.published(published)
+        self._swept = True
+        # What can never be held any more, but for what is held and not yet published.
+        kept = {move.staged.folder for move in waiting}
+        self._staging.sweep(newest.held.window_id + 1, kept)
+        if self._rolling is not None:
+            self._rolling.sweep(debris, unpublished)
+        return None if waiting else newest
+
+    def _show(self, manifest: Manifest) -> None:
+        if manifest.rolled is None:
+            self._publishing.publish(manifest)
+            if self._rolling is not None and manifest.staged.folder:
+                self._rolling.since += 1
+            return
+        assert self._rolling is not None, "it was rolled up here"
+        self._rolling.settle(manifest)
+
+    def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
+        """Let a twin be the next move, and switch. False if another driver was faster."""
+        moved = replace(newest, number=0, sink=self._sink, staged=Staged(), rolled=rolled)
+        try:
+            self._manifests.move(newest, moved)
+        except Fenced:
+            return False
+        self._publish(newest.held.window_id)
+        return True
+
+    def _unpublished(self) -> list[Manifest]:
+        moves = self._moves()
+        return moves[1] if moves is not None else []
+
+    def propose(self) -> Proposed:
+        """What a roll-up would do, in words, and what does it; None if there is nothing to join.
+        RollUpRefused."""
+        moves = self._moves()
+        if moves is None or self._sink not in moves[0].memories:
+            return ["nothing is published yet"], None
+        assert self._rolling is not None, "the sink has refused"
+        newest, unpublished = moves
+        held = [move.held.window_id - 1 for move in unpublished if move.rolled is None]
+        up_to = min([newest.held.window_id, *held])
+        look = self._rolling.look(up_to)
+        if not look.joins:
+            return ["there are no small files to be joined", *look.left_lines()], None
+        lines = look.lines()
+        if rest_s := self._rolling.rest_s():
+            lines.append(
+                "the last roll-up was just now, and readers may still be listing the folder before:"
+                f" this one begins in {math.ceil(rest_s)} s"
+            )
+        return lines, partial(self._roll_up, self._rolling, look, up_to)
+
+    def _roll_up(self, rolling: Rolling, look: Look, up_to: int) -> None:
+        if any(move.rolled is not None for move in self._unpublished()):
+            # What a dead driver has begun is settled before anything is swept.
+            self._publish(0)
+            look = rolling.look(up_to)
+            if not look.joins:
+                return
+        rolling.rest()
+        built = rolling.begin(look, up_to, self._unpublished())
+        if built.failure is not None:
+            rolling.tell(built.failure)
+        for _ in range(_ATTEMPTS):
+            # Windows are for drivers to publish, which know whether every sink holds them.
+            newest = self._publish(0)
+            if newest is None:
+                time.sleep(_PAUSE_S)
+                continue
+            rolled = rolling.complete(built)
+            if rolled is None or (self._roll(newest, rolled) and not rolling.is_switched(rolled)):
+                raise rolling.unswitched()
+            if rolling.is_switched(rolled):
+                return
+        raise rolling.refused(
+            "windows are held that are not published",
+            "Start the pipeline, which publishes them; and say it again.",
         )

@@ -1,18 +1,27 @@
-"""FileSink's arguments, checked: argument, value, what is allowed."""
+"""FileSink's arguments, checked: format, layout, and the file system that a path is on."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from os import PathLike, fspath
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
-from file_sink.layout import LAYOUTS
-from windowlog.access.hdfs_path import WITH_STORAGE
-from windowlog.access.places import refuse_bare_address, shown
+from file_sink.hdfs_tree import HdfsTree
+from file_sink.layout import LAYOUTS, WINDOW_COLUMN, WINDOWS
+from file_sink.tree import LocalTree, Tree
+from windowlog.access.hdfs_path import WITH_STORAGE, hdfs_path, is_hdfs, refuse_here, webhdfs_of
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.errors import BadArgument
 from windowlog.wiring import SinkIdentity
+
+if TYPE_CHECKING:
+    import pyarrow
+
+
+# ----------------------------------------------------------------------------
+# FileSink's arguments, checked: argument, value, what is allowed.
 
 FORMATS = ("parquet", "orc", "csv", "json", "text", "avro")
 
@@ -76,7 +85,7 @@ class Settings:
         return SinkIdentity(f"folder {name}", f"{self.format} {self.layout}{by}")
 
 
-def settings(**given: Any) -> Settings:
+def checked_settings(**given: Any) -> Settings:
     """All but the path, checked. BadArgument."""
     _one_of("format", given["format"], FORMATS)
     _one_of("layout", given["layout"], LAYOUTS)
@@ -116,7 +125,7 @@ def local_path(path: str | PathLike[str]) -> str:
     if name == "file" and not re.match(r"//[^/]", rest):
         return _folder(path, re.sub(r"^/+", "/", rest))
     why = f"{_OBJECT_STORES[name]} has no atomic rename; " if name in _OBJECT_STORES else ""
-    raise BadArgument(argument="path", value=shown(path), allowed=f"{why}{_PLACES}")
+    raise BadArgument(argument="path", value=shown_place(path), allowed=f"{why}{_PLACES}")
 
 
 def _folder(path: Any, text: str) -> str:
@@ -161,7 +170,144 @@ def _options(given: Any) -> dict[str, str]:
         if name.lower() in _OWN:
             raise BadArgument(
                 argument=f"options[{name!r}]",
-                value=value if name.lower() != "path" else shown(value),
+                value=value if name.lower() != "path" else shown_place(value),
                 allowed=f"leave it out; FileSink has {_OWN[name.lower()]} for that",
             )
     return {n: str(v).lower() if isinstance(v, bool) else str(v) for n, v in given.items()}
+
+
+# ----------------------------------------------------------------------------
+# What each format takes, and how many rows one of its files says it has.
+
+# Formats whose files say how many rows they have.
+COUNTED = ("parquet", "orc")
+# Formats of one line for each row, and how their files end; in the last two a value may hold more
+# line ends.
+LINES = {"json": ".json", "csv": ".csv", "text": ".txt"}
+# Options that make lines end, or be written, in another way.
+_OTHER_LINES = ("linesep", "encoding", "charset", "multiline", "pretty")
+_PIECE_BYTES = 2**20
+
+
+def row_counter(settings: Settings, name: str) -> Callable[[BinaryIO], int] | None:
+    """What counts the rows of the file `name`: its footer, or its lines. None where nobody can."""
+    if settings.format in COUNTED:
+        return lambda stream: rows_in(settings.format, stream)
+    plain = name.endswith(LINES.get(settings.format, "\0"))
+    return _lines_in if plain and not other_lines(settings) else None
+
+
+def other_lines(settings: Settings) -> list[str]:
+    """The options, of those given, with which a file is not lines of one row each."""
+    return [option for option in settings.options if option.lower() in _OTHER_LINES]
+
+
+def can_hold(settings: Settings, rows: int, counted: int) -> bool:
+    """Can files in which so many rows were counted hold exactly `rows`? Lines may be more than
+    rows: headers, and line ends in values."""
+    return counted == rows or (settings.format in ("csv", "text") and counted > rows)
+
+
+def rows_in(name: str, stream: BinaryIO) -> int:
+    """The rows of one file of a counted format, by its footer. OSError or pyarrow.ArrowException
+    for a file that is none."""
+    if name == "parquet":
+        import pyarrow.parquet
+
+        return int(pyarrow.parquet.read_metadata(stream).num_rows)
+    import pyarrow.orc
+
+    return int(pyarrow.orc.ORCFile(stream).nrows)
+
+
+def _lines_in(stream: BinaryIO) -> int:
+    lines = 0
+    while piece := stream.read(_PIECE_BYTES):
+        lines += piece.count(b"\n")
+    return lines
+
+
+def schema_findings(settings: Settings, schema: pyarrow.Schema) -> list[str]:
+    """Everything for which rows of this schema cannot be written; empty if nothing is wrong."""
+    return [*_name_findings(settings, schema.names), *_type_findings(settings, schema)]
+
+
+def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
+    folded: dict[str, str] = {}
+    for name in names:
+        if settings.layout == WINDOWS and name.lower() == WINDOW_COLUMN:
+            yield (
+                f"column {name} is there twice for a reader, who takes the folders"
+                f" {WINDOW_COLUMN}=… for a column: rename it"
+            )
+        if name.lower() in folded:
+            yield f"columns {folded[name.lower()]} and {name} differ in case only, or not at all"
+        folded[name.lower()] = name
+    for argument in ("partition_by", "sort_by"):
+        for column in getattr(settings, argument):
+            if column not in names:
+                meant = folded.get(column.lower())
+                hint = f" (did you mean {meant}?)" if meant else ""
+                yield f"column {column} of {argument} is missing{hint}"
+    for column in settings.partition_by:
+        if column.startswith(("_", ".")):
+            yield (
+                f"column {column} of partition_by would be hidden from readers, who pass over"
+                f" folders whose names begin so ({column}=…): rename it"
+            )
+    if set(names) <= set(settings.partition_by):
+        yield "all columns are in partition_by, and none is left for the files"
+
+
+def _type_findings(settings: Settings, schema: pyarrow.Schema) -> Iterator[str]:
+    import pyarrow.types as types
+
+    inner = [field for field in schema if field.name not in settings.partition_by]
+    for field in schema:
+        nested = types.is_nested(field.type)
+        nameless = nested or types.is_interval(field.type) or _is_binary(field.type)
+        if field.name in settings.partition_by and nameless:
+            yield f"column {field.name} ({field.type}) cannot be a folder's name"
+        elif nested and settings.format == "csv":
+            yield f"column {field.name} ({field.type}) is nested, and csv has no such thing"
+    if settings.format == "text":
+        texts = [f for f in inner if types.is_string(f.type) or types.is_large_string(f.type)]
+        if len(inner) != 1 or len(texts) != 1:
+            found = ", ".join(f"{field.name} {field.type}" for field in inner)
+            yield f"text takes exactly one column of type string, and here are: {found or 'none'}"
+
+
+def _is_binary(kind: pyarrow.DataType) -> bool:
+    import pyarrow.types as types
+
+    kinds = (
+        types.is_binary,
+        types.is_large_binary,
+        types.is_fixed_size_binary,
+        types.is_binary_view,
+    )
+    return any(is_one(kind) for is_one in kinds)
+
+
+# ----------------------------------------------------------------------------
+# Which file system a sink's path is on.
+
+
+def tree_of(path: str | PathLike[str], storage: Tree | str | None) -> tuple[str, Tree]:
+    """FileSink's path, checked, and who renames there. BadArgument where they do not go together.
+    Touches nothing."""
+    refuse_here(path, storage)
+    if isinstance(storage, str):
+        with naming_argument(url="storage"):
+            return hdfs_path(path), HdfsTree(storage)
+    if isinstance(storage, HdfsTree):
+        return hdfs_path(path), storage
+    if storage is None and is_hdfs(path):
+        found = hdfs_path(path)
+        return found, HdfsTree(webhdfs_of(found))
+    if storage is None:
+        return local_path(path), LocalTree()
+    if not isinstance(cast(object, storage), Tree):
+        allowed = '"webhdfs://NAMENODE:9870" for a path hdfs://…, or a file_sink.tree.Tree'
+        raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
+    return str(path).rstrip("/"), storage

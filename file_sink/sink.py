@@ -2,27 +2,361 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from os import PathLike
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
+from weakref import WeakKeyDictionary
 
-from file_sink import layout, paths, sharing, taken
-from file_sink.folder import Folder
+from file_sink import layout, rollup_files
+from file_sink.errors import (
+    FolderTaken,
+    FolderUnsuitable,
+    FrameUnsuitable,
+    ManifestDamaged,
+    RollUpRefused,
+)
 from file_sink.hdfs_tree import HdfsTree
-from file_sink.joining import check_rollup
 from file_sink.layout import Places
-from file_sink.settings import settings
-from file_sink.trees import tree_of
-from windowlog import naming
+from file_sink.manifests import Manifest, Manifests, Staged
+from file_sink.publishing import (
+    Committing,
+    Proposed,
+    Publishing,
+    newest_window,
+    refuse_file,
+    refuse_mixed,
+    refuse_published,
+)
+from file_sink.rollup import Rolling
+from file_sink.rollup_files import check_rollup
+from file_sink.settings import checked_settings, schema_findings, tree_of
+from file_sink.staging import Staging
+from file_sink.tree import ExchangingTree
+from windowlog import records
+from windowlog.contracts import SinkContext
+from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure, RecordTorn
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
     import pyarrow
 
+    from file_sink.settings import Settings
     from file_sink.tree import Tree
-    from windowlog.contracts import Frame, SinkContext
+    from windowlog.contracts import Frame
     from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# Two sinks of one run never write into one folder: found before anything is written.
+#
+# A sink that is renamed takes its folder along, so what a folder remembers cannot tell this mistake
+# from a decision; that both sinks are open in one run can.
+
+# Sink -> where it writes, and for whom. One process runs a run.
+_open: WeakKeyDictionary[object, tuple[Places, SinkContext]] = WeakKeyDictionary()
+_lock = threading.Lock()
+
+
+def remember_open(sink: object, places: Places, context: SinkContext) -> None:
+    """Remember that a sink is open."""
+    with _lock:
+        _open[sink] = places, context
+
+
+def forget_open(sink: object) -> None:
+    """Forget it."""
+    with _lock:
+        _open.pop(sink, None)
+
+
+def check_not_shared(sink: object) -> None:
+    """FolderTaken if another sink of the same run is open on the same folder, or one inside it."""
+    with _lock:
+        places, context = _open[sink]
+        others = [(p, c) for each, (p, c) in _open.items() if each is not sink]
+    for other, theirs in others:
+        ours = (context.log_id, context.run_id)
+        if (theirs.log_id, theirs.run_id) != ours or theirs.sink == context.sink:
+            continue
+        if places.overlaps(other):
+            where = "the same folder" if other == places else other.path
+            raise FolderTaken(
+                sink=context.sink,
+                path=places.path,
+                reason=f"sink {theirs.sink} of this pipeline writes to {where}",
+                remedy="Give each sink a folder of its own, none inside another.",
+            )
+
+
+# ----------------------------------------------------------------------------
+# One run of one sink on its folder: what it remembers, stages, holds and publishes.
+#
+# Invariants kept here: I3 the memory moves only from n-1 to n, of the same log and from the same
+# digest, and names the rows in the same record. I7 after an unresolved manifest nothing more is
+# done. I8 below the low-water mark nothing is believed or published (manifests.py).
+
+_Answer = TypeVar("_Answer")
+
+_NO_ROLL_UP = (
+    "Its files stay as they are, and readers see them as before. Windows of more rows (a"
+    " longer trigger, larger limits of the input) and target_file_bytes= make fewer files."
+)
+
+
+class SinkRun:
+    """Places, settings and memory of a sink, for one run."""
+
+    def __init__(
+        self,
+        tree: Tree,
+        places: Places,
+        settings: Settings,
+        identity: SinkIdentity,
+        context: SinkContext,
+    ) -> None:
+        self._tree = tree
+        self._places = places
+        self._settings = settings
+        self._identity = identity
+        self._context = context
+        refuse_file(tree, places, context.sink)
+        self._manifests = Manifests(tree.records(places.staging), self._fenced)
+        self._staging = Staging(tree, places, settings, context.sink, context.run_id)
+        publishing = Publishing(tree, places, settings.layout, context, self._is_past)
+        # None where a folder cannot be exchanged with another one.
+        self._rolling: Rolling | None = None
+        if isinstance(tree, ExchangingTree):
+            self._rolling = Rolling(tree, places, settings, context, self._is_past)
+        self._committing = Committing(
+            context.sink,
+            self._manifests,
+            lambda: self._read(self._manifests.moves),
+            publishing,
+            self._staging,
+            self._rolling,
+        )
+        self._staged: tuple[int, Staged] | None = None
+        self._prepared: pyarrow.Schema | None = None
+        self._failure: str | None = None
+
+    def held(self) -> Held | None:
+        """What the newest manifest says of this sink. FolderTaken if it is another pipeline's."""
+        newest = self._newest()
+        return None if newest is None else newest.memories.get(self._context.sink)
+
+    def target(self) -> TargetState:
+        """As the contract says."""
+        newest, context = self._newest(), self._context
+        memories = newest.memories if newest is not None else {}
+        others = {
+            name: held.window_id
+            for name, held in sorted(memories.items())
+            if name != context.sink and held.log_id == context.log_id
+        }
+        exists = self._tree.kind(self._places.path) == "folder"
+        return TargetState(exists, tuple(others), tuple(others.values()))
+
+    def adopt(self, before: Held | None, after: Held) -> None:
+        """Compare, and create the next manifest, without rows."""
+        self._usable()
+        newest = self._newest()
+        held = None if newest is None else newest.memories.get(self._context.sink)
+        if before != held:
+            raise self._fenced(f"{self._at(held)}, not {_position(before)}")
+        layout, sink = self._settings.layout, self._context.sink
+        if held is None or held.identity != after.identity:
+            refuse_mixed(self._tree, self._places, self._settings, sink)
+        try:
+            refuse_published(self._tree, self._places, layout, sink, after.window_id)
+        except FolderTaken as refused:
+            if self._newest() != newest:
+                evidence = "it has moved the memory while the folder was looked at"
+                raise self._fenced(evidence) from refused
+            raise
+        self._move(newest, after, Staged())
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """Check the schema, make the folders, see that a rename between them is one step."""
+        self._usable()
+        if schema == self._prepared:
+            return
+        findings = schema_findings(self._settings, schema)
+        if findings:
+            raise FrameUnsuitable(
+                sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
+            )
+        refuse_file(self._tree, self._places, self._context.sink)
+        refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+        for folder in (self._places.path, self._places.staging, self._places.staged()):
+            self._tree.make(folder)
+        if not self._tree.one_system(self._places.path, self._places.staged()):
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason=f"{self._places.staging} is on another file system, and a rename from there"
+                " is not one step",
+                remedy="Name a folder inside this file system, not the mount point itself.",
+            )
+        if self._settings.rollup is not None and self._rolling is not None:
+            held = self.held()
+            self._rolling.probe(held.window_id if held is not None else 0)
+        self._prepared = schema
+
+    def stage(self, window: Window, frame: Frame) -> None:
+        """Write the window's files, in the place of those that were staged before."""
+        self._usable()
+        self.abandon()
+        try:
+            self._staged = window.id, self._staging.stage(frame, window)
+        except Exception as error:
+            # Who holds the window meanwhile sweeps what others have staged for it.
+            held = None
+            with suppress(Exception):
+                held = self.held()
+            if held is not None and held.window_id >= window.id:
+                raise self._fenced(f"it holds window {held.window_id} already") from error
+            raise
+
+    def hold(self, window: Window) -> None:
+        """The manifest after n-1 of this log, from its digest, with this identity."""
+        self._usable()
+        assert self._staged is not None, "stage() comes first"
+        window_id, staged = self._staged
+        assert window_id == window.id, "one window in flight"
+        newest = self._newest()
+        held = None if newest is None else newest.memories.get(self._context.sink)
+        expected = (window.log_id, window.id - 1, window.previous, self._identity)
+        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
+            raise self._fenced(f"{self._at(held)}, not window {window.id - 1}")
+        # After the memory was read: who sweeps later has moved it, and taken our number.
+        if not self._staging.is_there(staged):
+            raise self._not_held(window, "what was staged has been swept")
+        after = Held(
+            window.log_id,
+            window.id,
+            window.digest,
+            self._context.run_id,
+            self._identity,
+            window.positions,
+            len(window.skips),
+        )
+        try:
+            self._move(newest, after, staged)
+        except Fenced:
+            raise
+        except Exception as error:  # noqa: BLE001 (every way out is a verdict)
+            self._resolve(window, error)
+        except BaseException:
+            # Stopped from outside: whether the manifest is there, only a new start finds out (I7).
+            self._failure, self._staged = f"window {window.id}: it was stopped", None
+            raise
+        self._staged = None
+
+    def abandon(self) -> None:
+        """Remove what was staged, if anything was."""
+        if self._staged is not None:
+            self._staging.drop(self._staged[1])
+            self._staged = None
+
+    def committed(self, window_id: int) -> None:
+        """Publish every move up to this window, in order; then join files, if it is time."""
+        self._usable()
+        self._committing.committed(window_id)
+
+    def propose_roll_up(self) -> Proposed:
+        """As `FileSink.roll_up` says."""
+        self._usable()
+        reason = rollup_files.cannot_join(self._settings)
+        if self._rolling is None:
+            reason = "its file system cannot exchange two folders in one step"
+        if reason is not None:
+            raise RollUpRefused(
+                sink=self._context.sink, path=self._places.path, reason=reason, remedy=_NO_ROLL_UP
+            )
+        return self._committing.propose()
+
+    def close(self) -> None:
+        """Leave nothing behind that is not held."""
+        self.abandon()
+        if self._rolling is not None:
+            self._rolling.close()
+        self._manifests.close()
+
+    def _newest(self) -> Manifest | None:
+        newest = self._read(self._manifests.newest)
+        if newest is not None and newest.pipeline != self._context.pipeline:
+            raise self._taken(
+                f"it is the folder of sink {newest.sink} of pipeline {newest.pipeline!r}",
+                "Give each pipeline folders of its own.",
+            )
+        return newest
+
+    def _read(self, question: Callable[[], _Answer]) -> _Answer:
+        try:
+            return question()
+        except RecordTorn as torn:
+            raise ManifestDamaged(
+                sink=self._context.sink, where=self._places.staging, reason=torn
+            ) from torn
+
+    def _is_past(self, number: int) -> bool:
+        """Has somebody published this move?"""
+        return self._manifests.mark() >= number
+
+    def _move(self, newest: Manifest | None, after: Held, staged: Staged) -> None:
+        memories = dict(newest.memories) if newest is not None else {}
+        memories[self._context.sink] = after
+        moved = Manifest(0, self._context.pipeline, self._context.sink, memories, staged)
+        self._manifests.move_past_roll_ups(newest, moved)
+
+    def _resolve(self, window: Window, error: Exception) -> None:
+        """The manifest may be there or not: look. Returns if the window is held. After a failed
+        fsync there is nothing to be seen: it would say yes to what was lost (I7)."""
+        try:
+            held = self.held()
+        except Exception as unreadable:  # noqa: BLE001 (whatever hides the answer)
+            self._failure, self._staged = f"window {window.id}: {unreadable}", None
+            raise CommitUnknown(
+                sink=self._context.sink, window_id=window.id, reason=unreadable
+            ) from error
+        known = held and (held.log_id, held.window_id, held.digest, held.run_id)
+        if known == (window.log_id, window.id, window.digest, self._context.run_id):
+            return
+        if known and held and (held.window_id, held.digest) == (window.id - 1, window.previous):
+            raise self._not_held(window, error) from error
+        raise self._fenced(f"{self._at(held)}, not window {window.id - 1}") from error
+
+    def _usable(self) -> None:
+        if self._failure is not None:
+            raise PreviousFailure(what=f"Sink {self._context.sink}", reason=self._failure)
+
+    def _taken(self, reason: str, remedy: str) -> FolderTaken:
+        return FolderTaken(
+            sink=self._context.sink, path=self._places.path, reason=reason, remedy=remedy
+        )
+
+    def _at(self, held: Held | None) -> str:
+        return f"the memory of sink {self._context.sink} is at {_position(held)}"
+
+    def _not_held(self, window: Window, reason: object) -> NotHeld:
+        return NotHeld(sink=self._context.sink, window_id=window.id, reason=reason)
+
+    def _fenced(self, evidence: str) -> Fenced:
+        return Fenced(pipeline=self._context.pipeline, evidence=evidence)
+
+
+def _position(held: Held | None) -> str:
+    if held is None:
+        return "nothing"
+    identity = f"{held.identity.target}, {held.identity.mode}"
+    return f"window {held.window_id} of run {held.run_id} ({identity})"
+
+
+# ----------------------------------------------------------------------------
+# FileSink: staged files, held by a manifest, published by renames.
 
 
 class FileSink:
@@ -44,7 +378,7 @@ class FileSink:
     `hdfs://namenode:8020/out`, and `storage` where the driver renames, `webhdfs://namenode:9870`;
     an HdfsTree; or any other `file_sink.tree.Tree`. Raises BadArgument for everything else."""
 
-    _folder: Folder | None = None
+    _folder: SinkRun | None = None
 
     def __init__(
         self,
@@ -61,7 +395,7 @@ class FileSink:
         storage: Tree | str | None = None,
     ) -> None:
         self._path, self._tree = tree_of(path, storage)
-        self._settings = settings(
+        self._settings = checked_settings(
             format=format,
             layout=layout,
             partition_by=partition_by,
@@ -87,12 +421,12 @@ class FileSink:
         where Spark writes, and where files are joined."""
         places = Places(self._tree.place(self._path))
         name = layout.file_name(1, 0, 0, f".{self._settings.format}")
-        attempt = naming.staged_name(1, "0", "0" * 32)
+        attempt = records.staged_name(1, "0", "0" * 32)
         return (
             places.published(self._settings.layout, 1, name),
-            paths.join(places.staged(attempt), name),
-            paths.join(places.spark(attempt), name),
-            paths.join(places.rolled(attempt), name),
+            layout.join_path(places.staged(attempt), name),
+            layout.join_path(places.spark(attempt), name),
+            layout.join_path(places.rolled(attempt), name),
         )
 
     def folders(self) -> Sequence[str]:
@@ -105,8 +439,8 @@ class FileSink:
         """Begin a run. FolderUnsuitable if the path is a file. Creates nothing."""
         self.close()
         places = Places(self._tree.place(self._path))
-        self._folder = Folder(self._tree, places, self._settings, self.identity(), context)
-        sharing.opened(self, places, context)
+        self._folder = SinkRun(self._tree, places, self._settings, self.identity(), context)
+        remember_open(self, places, context)
 
     def held(self) -> Held | None:
         """What the newest manifest says of this sink."""
@@ -120,7 +454,7 @@ class FileSink:
     def free_from(self) -> int:
         """The window after the newest one that readers see."""
         places = Places(self._tree.place(self._path))
-        return taken.newest_window(self._tree, places, self._settings.layout) + 1
+        return newest_window(self._tree, places, self._settings.layout) + 1
 
     def target(self) -> TargetState:
         """Whether the folder is there, and which other sinks of this log have filled it."""
@@ -129,13 +463,13 @@ class FileSink:
     def adopt(self, before: Held | None, after: Held) -> None:
         """The next manifest, without rows. FolderTaken if windows after it are there already, or
         another sink of this run writes there."""
-        sharing.check(self)
+        check_not_shared(self)
         self._opened().adopt(before, after)
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Make the folder, and check that it, the format and the layout can take such rows. Done
         once for a schema."""
-        sharing.check(self)
+        check_not_shared(self)
         self._opened().prepare(schema)
 
     def stage(self, window: Window, frame: Frame) -> None:
@@ -164,12 +498,12 @@ class FileSink:
 
     def close(self) -> None:
         """Remove what was staged and not held; release the file system."""
-        sharing.closed(self)
+        forget_open(self)
         if self._folder is not None:
             self._folder.close()
             self._folder = None
         self._tree.close()
 
-    def _opened(self) -> Folder:
+    def _opened(self) -> SinkRun:
         assert self._folder is not None, "open() comes first"
         return self._folder

@@ -1,29 +1,85 @@
 """A window's rows, written where no reader looks: whole, counted and durable before they are
-held."""
+held.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
 from uuid import uuid4
 
-from file_sink import arrow_writing, formats, layout, no_line, paths
+from file_sink import layout, writers
 from file_sink.errors import CountsDiffer, FormatUnavailable, FrameUnsuitable, TooManyFiles
+from file_sink.layout import join_path
 from file_sink.manifests import Staged, StagedFile
+from file_sink.settings import COUNTED, can_hold, row_counter
 from file_sink.tree import walk
-from windowlog import naming
+from windowlog import records
 from windowlog.errors import KitError
-from windowlog.storage.explain import explained
+from windowlog.records import STATES
+from windowlog.storage.local import explain_os_error
 
 if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import DataFrame
 
     from file_sink.settings import Settings
-    from file_sink.staging_places import StagingPlaces
     from file_sink.tree import Tree
     from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# Where rows are written before anybody may read them: what a sink's folders and a state's have in
+# common; and those of a state. Pure functions, no I/O.
+#
+# PATH/LOG/checkpoints/000000000040.json                       the state after window 40, saved
+# PATH/LOG/states/000000000042.RUN.TOKEN/part-00000042-…       the rows of a state, staged or saved
+# PATH/LOG/spark/000000000042.RUN.TOKEN/…                      where Spark writes
+
+
+class StagingPlaces(Protocol):
+    """Where rows are written before anybody may read them."""
+
+    @property
+    def path(self) -> str:
+        """What a person calls the place."""
+
+    @property
+    def staging(self) -> str:
+        """The folder that the others are in."""
+
+    def staged(self, name: str = "") -> str:
+        """Where whole files are; without a name, all of them."""
+
+    def spark(self, name: str = "") -> str:
+        """Where Spark writes."""
+
+
+@dataclass(frozen=True, slots=True)
+class StatePlaces:
+    """The folders of one log's states, below `path`, the store's own."""
+
+    path: str
+    log_id: str
+
+    @property
+    def staging(self) -> str:
+        """What is this log's."""
+        return join_path(self.path, self.log_id)
+
+    def staged(self, name: str = "") -> str:
+        """Where whole states are, saved or not; without a name, all of them."""
+        return join_path(self.staging, STATES, name)
+
+    def spark(self, name: str = "") -> str:
+        """Where Spark writes."""
+        return join_path(self.staging, "spark", name)
+
+
+# ----------------------------------------------------------------------------
+# A window's rows, written where no reader looks: whole, counted and durable before they are held.
 
 # A manifest lists them, some 150 bytes each, and is read at each start.
 FILES_MAX = 100_000
@@ -62,7 +118,7 @@ class Staging:
         how many rows were written. `input_bytes`: as for spark_writing.write."""
         import pyarrow
 
-        name = naming.staged_name(window_id, self._run_id, uuid4().hex)
+        name = records.staged_name(window_id, self._run_id, uuid4().hex)
         try:
             if isinstance(frame, pyarrow.Table):
                 return self._write_table(frame, name, window_id)
@@ -78,17 +134,17 @@ class Staging:
     def _write_table(self, table: pyarrow.Table, name: str, window_id: int) -> Staged:
         import pyarrow
 
-        arrow_writing.check(self._settings, self._sink)
+        writers.check_writable(self._settings, self._sink)
         if not table.num_rows:
             return Staged()
         folder = self._places.staged(name)
         self._tree.make(folder, durable=False)
         try:
-            arrow_writing.write(table, folder, window_id, self._settings, self._tree, self._sink)
+            writers.write_table(table, folder, window_id, self._settings, self._tree, self._sink)
         except KitError:
             raise
         except OSError as error:
-            raise explained(error, self._places.staging, "writing the rows") from error
+            raise explain_os_error(error, self._places.staging, "writing the rows") from error
         except (pyarrow.ArrowException, ArithmeticError, TypeError, ValueError) as error:
             # Python has no words for some values: nanoseconds in JSON, a zero byte in a name.
             raise FrameUnsuitable(
@@ -97,17 +153,17 @@ class Staging:
         return Staged(name, rows=table.num_rows)
 
     def _write(self, frame: DataFrame, name: str, input_bytes: int | None) -> int:
-        from file_sink import spark_writing
+        from file_sink import writers
 
         try:
-            return spark_writing.write(
+            return writers.write_frame(
                 frame,
                 self._tree.spark_path(self._places.spark(name)),
                 self._settings,
                 input_bytes,
                 self._sink,
             )
-        except no_line.NoLine as error:
+        except writers.NoLine as error:
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error
@@ -115,7 +171,7 @@ class Staging:
     def _collect(self, name: str, rows: int, window_id: int) -> Staged:
         """Exactly the files that Spark has finished, into a folder that it never knew: executors
         that outlive their driver write where nothing is taken from."""
-        if not rows and self._settings.format not in formats.COUNTED:
+        if not rows and self._settings.format not in COUNTED:
             return Staged()  # a file may be there all the same, with a header and nothing else
         source, target = self._places.spark(name), self._places.staged(name)
         made: set[str] = set()
@@ -131,11 +187,11 @@ class Staging:
                 )
             if ours is None or not size:
                 continue
-            folder = paths.join(target, below)
+            folder = layout.join_path(target, below)
             if folder not in made:
                 self._tree.make(folder, durable=False)
                 made.add(folder)
-            self._tree.rename(paths.join(source, path), paths.join(folder, ours))
+            self._tree.rename(layout.join_path(source, path), layout.join_path(folder, ours))
         if not made:
             self._compare(rows, 0, window_id)
             return Staged()
@@ -156,7 +212,7 @@ class Staging:
         with ThreadPoolExecutor(_READERS) as pool:
             pairs = [
                 (
-                    pool.submit(self._tree.sync, paths.join(folder, name)),
+                    pool.submit(self._tree.sync, layout.join_path(folder, name)),
                     pool.submit(self._file, folder, name, size),
                 )
                 for name, size in found
@@ -169,13 +225,13 @@ class Staging:
             self._compare(rows, sum(counted), window_id)
         # Spark leaves a file without rows, where its first task had none.
         for empty in [file for file in files if file.rows == 0 and not keep_empty]:
-            self._tree.remove(paths.join(folder, empty.name))
+            self._tree.remove(layout.join_path(folder, empty.name))
             files.remove(empty)
         if not files:
             self._tree.remove(folder)
             return Staged()
-        for below in paths.folders(path for path, _ in found):
-            self._tree.sync(paths.join(folder, below))
+        for below in layout.folders_of(path for path, _ in found):
+            self._tree.sync(layout.join_path(folder, below))
         self._tree.sync(self._places.staged())
         return Staged(name, tuple(files), rows)
 
@@ -190,18 +246,18 @@ class Staging:
         return names
 
     def _file(self, folder: str, name: str, size: int) -> StagedFile:
-        fingerprint = self._tree.fingerprint(paths.join(folder, name))
+        fingerprint = self._tree.fingerprint(layout.join_path(folder, name))
         return StagedFile(name, size, self._rows(folder, name), fingerprint)
 
     def _rows(self, folder: str, name: str) -> int | None:
-        count = formats.counter(self._settings, name)
+        count = row_counter(self._settings, name)
         if count is None:
             return None
-        with self._tree.open(paths.join(folder, name)) as stream:
+        with self._tree.open(layout.join_path(folder, name)) as stream:
             return count(stream)
 
     def _compare(self, counted: int, found: int, window_id: int) -> None:
-        if not formats.fits(self._settings, counted, found):
+        if not can_hold(self._settings, counted, found):
             raise CountsDiffer(
                 sink=self._sink,
                 window_id=window_id,
@@ -223,5 +279,5 @@ class Staging:
         """Remove what was staged for windows before `floor`, but for the folders `kept`."""
         for place in (self._places.staged(), self._places.spark()):
             names = [entry.name for entry in self._tree.list(place)]
-            for name in naming.swept(names, kept, floor):
-                self._tree.remove(paths.join(place, name))
+            for name in records.removable_names(names, kept, floor):
+                self._tree.remove(layout.join_path(place, name))

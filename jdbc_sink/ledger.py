@@ -1,15 +1,11 @@
-"""The ledger: one row for each (pipeline, sink), which moves from window n-1 to n together with the
-rows (I3).
-
-`advance` is one UPDATE with pipeline, sink, log id, old window, old digest, target and mode in its
-WHERE; a row count of 1 is the only yes. The row is made before the first window, so that every
-window is an UPDATE, and is never deleted."""
+"""The ledger: one row for each (pipeline, sink), and what it says after an unknown COMMIT."""
 
 from __future__ import annotations
 
 import json
 from dataclasses import replace
 from datetime import UTC, datetime
+from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
@@ -23,8 +19,51 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases import Catalog
-    from jdbc_sink.table import TableName
+    from jdbc_sink.databases.common import TableName
     from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# What an unknown COMMIT means, and a compare-and-set that moved no row: by reading the ledger back.
+# Pure.
+#
+#     the ledger says                                   then the window is
+#     n, our log, our target, our digest, our run id    held
+#     n-1, our log, our target, the digest before       not held: run it again
+#     anything else                                     another driver's: fenced
+
+
+class Verdict(Enum):
+    """What is known of a window after reading back."""
+
+    HELD = "held"
+    NOT_HELD = "not held"
+    FENCED = "fenced"
+
+
+def judge_commit(
+    window: Window, run_id: str, identity: SinkIdentity, found: Held | None
+) -> Verdict:
+    """What the ledger's row says of `window`, which the run `run_id` tried to hold in `identity`.
+
+    Our digest alone is not enough: a driver that replays the same plan beside us has the same one,
+    and what it staged need not be what we staged."""
+    if found is None or (found.log_id, found.identity) != (window.log_id, identity):
+        return Verdict.FENCED
+    if (found.window_id, found.digest, found.run_id) == (window.id, window.digest, run_id):
+        return Verdict.HELD
+    if (found.window_id, found.digest) == (window.id - 1, window.previous):
+        return Verdict.NOT_HELD
+    return Verdict.FENCED
+
+
+# ----------------------------------------------------------------------------
+# The ledger: one row for each (pipeline, sink), which moves from window n-1 to n together with the
+# rows (I3).
+#
+# `advance` is one UPDATE with pipeline, sink, log id, old window, old digest, target and mode in
+# its WHERE; a row count of 1 is the only yes. The row is made before the first window, so that
+# every window is an UPDATE, and is never deleted.
 
 # What one window changes. DuckDB pays for each column that is set, also to the value it has.
 _ADVANCING = ("window_id", "digest", "run_id", "positions", "skips", "updated_at")

@@ -1,21 +1,30 @@
-"""Rows that a check or the database refuses, found one by one."""
+"""Rows that a check or the database refuses, and the dead-letter table that takes them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import isfinite
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import pyarrow.types as arrow
+import sqlalchemy as sql
 
-from jdbc_sink.databases.parts import is_text
-from jdbc_sink.databases.plain import as_json, parts, values
-from jdbc_sink.errors import TooManyRejects
+from jdbc_sink.databases.common import is_text, json_values, sqlite_values, to_json
+from jdbc_sink.errors import DeadLettersUnsuitable, TooManyRejects
 
 if TYPE_CHECKING:
-    from jdbc_sink.rows import Rows
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases import Catalog
+    from jdbc_sink.databases.common import TableName
+    from jdbc_sink.staging import Rows
+    from windowlog.contracts import SinkContext
+
+
+# ----------------------------------------------------------------------------
+# Rows that a check or the database refuses, found one by one.
 
 # The reason why these rows are refused; None if they are not.
 Refusal = Callable[[pyarrow.Table], str | None]
@@ -74,10 +83,10 @@ def _together(first: pyarrow.Table, second: pyarrow.Table) -> pyarrow.Table:
 
 
 def row_json(row: pyarrow.Table) -> str:
-    """One row as a JSON object, in the form of jdbc_sink.databases.plain. What that cannot hold is
+    """One row as a JSON object, in the form of jdbc_sink.databases.common. What that cannot hold is
     text: "nan", bytes that are no UTF-8 by their codes, times out of range as numbers."""
-    cells = (parts(column.combine_chunks(), _readable)[0] for column in row.columns)
-    return as_json(dict(zip(row.column_names, cells, strict=True)))
+    cells = (json_values(column.combine_chunks(), _readable)[0] for column in row.columns)
+    return to_json(dict(zip(row.column_names, cells, strict=True)))
 
 
 def _readable(array: pyarrow.Array) -> list[Any]:
@@ -91,7 +100,7 @@ def _readable(array: pyarrow.Array) -> list[Any]:
     if arrow.is_time(kind):
         return list(array.cast(pyarrow.string()).to_pylist())
     try:
-        return values(array)
+        return sqlite_values(array)
     except pyarrow.ArrowInvalid:
         # More than 64 bits of microseconds, or less than one.
         return list(array.view(pyarrow.int64()).to_pylist())
@@ -113,3 +122,63 @@ def check_count(rejects: list[Reject], limit: int, sink: str, window_id: int) ->
             table=first.table,
             row=first.row[:200],
         )
+
+
+# ----------------------------------------------------------------------------
+# The dead-letter table: refused rows, written in the transaction of the window that they came with.
+
+
+class DeadLetters:
+    """The table `name`: pipeline, sink, window_id, target, reason, row (as JSON). Several sinks may
+    share it."""
+
+    def __init__(self, name: TableName, most: int, catalog: Catalog) -> None:
+        self.most = most
+        self._name = name
+        self._catalog = catalog
+        self._table = sql.Table(
+            name.name,
+            sql.MetaData(),
+            sql.Column("pipeline", sql.Text, nullable=False),
+            sql.Column("sink", sql.Text, nullable=False),
+            sql.Column("window_id", sql.BigInteger, nullable=False),
+            sql.Column("target", sql.Text, nullable=False),
+            sql.Column("reason", sql.Text, nullable=False),
+            sql.Column("row", sql.Text, nullable=False),
+            schema=name.schema,
+        )
+
+    def prepare(self, connection: Connection, sink: str) -> None:
+        """Create the table, or see that it is one. DeadLettersUnsuitable if it is not."""
+        if self._catalog.is_view(connection, self._name):
+            raise self._unsuitable(sink, "it is a view")
+        if not self._catalog.is_table(connection, self._name):
+            if not self._catalog.has_schema(connection, self._name):
+                raise self._unsuitable(
+                    sink, f"there is no schema {self._name.schema}: create it first"
+                )
+            self._table.create(connection, checkfirst=False)
+            return
+        found = self._catalog.columns(connection, self._name)
+        lacking = [column.name for column in self._table.columns if column.name not in found]
+        if lacking:
+            raise self._unsuitable(sink, f"it has no column {', '.join(lacking)}")
+
+    def _unsuitable(self, sink: str, finding: str) -> DeadLettersUnsuitable:
+        return DeadLettersUnsuitable(table=str(self._name), sink=sink, finding=finding)
+
+    def insert(
+        self,
+        connection: Connection,
+        rejects: Sequence[Reject],
+        context: SinkContext,
+        window_id: int,
+    ) -> None:
+        """Write them."""
+        if rejects:
+            known = {"pipeline": context.pipeline, "sink": context.sink, "window_id": window_id}
+            rows = [
+                {**known, "target": reject.table, "reason": reject.reason, "row": reject.row}
+                for reject in rejects
+            ]
+            connection.execute(sql.insert(self._table), rows)

@@ -2,34 +2,166 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from os import PathLike
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
-from jdbc_sink import options
-from jdbc_sink.connection import Connections
 from jdbc_sink.databases import database_of
-from jdbc_sink.dead_letters import DeadLetters
-from jdbc_sink.holding import Holding
+from jdbc_sink.databases.common import TableName
 from jdbc_sink.ledger import Ledger
-from jdbc_sink.loads import Loads
-from jdbc_sink.rejects import Staged
-from jdbc_sink.tables import Tables
-from windowlog.access.webhdfs_url import HdfsPlace
-from windowlog.errors import PreviousFailure
+from jdbc_sink.modes import Mode, append
+from jdbc_sink.rejects import DeadLetters, Staged
+from jdbc_sink.staging import Loads, folder_beside
+from jdbc_sink.tables import ADD_COLUMNS, FAIL, ONLY, Tables
+from jdbc_sink.transaction import Connections, Holding
+from windowlog.access.hdfs_path import HdfsPlace, parse_folder
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.errors import BadArgument, PreviousFailure
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from jdbc_sink.effects import Mode
     from windowlog.contracts import Output, Schema, SinkContext
     from windowlog.window import Window
 
+
+# ----------------------------------------------------------------------------
+# JdbcSink's arguments, checked: argument, value, what is allowed.
+
+_WORDS = {"evolve": (FAIL, ADD_COLUMNS), "load": ("auto", "driver", "executors")}
+
+
+def checked_table_name(argument: str, value: Any) -> TableName:
+    """`name` or `schema.name`."""
+    parts = value.split(".") if isinstance(value, str) else []
+    if len(parts) not in (1, 2) or not all(part.strip() and part.isprintable() for part in parts):
+        raise BadArgument(argument=argument, value=value, allowed="a name, or schema.name")
+    return TableName(parts[-1], parts[0] if len(parts) == 2 else None)
+
+
+def checked_table_modes(
+    table: Any, mode: Any, tables: Any, ledger: TableName
+) -> dict[str, tuple[TableName, Mode]]:
+    """Tables and their modes, by the name that a frame comes with; ONLY for `table`."""
+    found = _table_modes(table, mode, tables)
+    for name, _ in found.values():
+        # Rows and ledger in one table would end both.
+        if str(name).lower() == str(ledger).lower():
+            allowed = f"another table than the ledger {ledger}: see ledger_table"
+            raise BadArgument(argument="table", value=str(name), allowed=allowed)
+    return found
+
+
+def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableName, Mode]]:
+    if tables is None:
+        return {
+            ONLY: (
+                checked_table_name("table", table),
+                _mode("mode", append() if mode is None else mode),
+            )
+        }
+    if table is not None or mode is not None:
+        allowed = "None, as tables= is given: it names tables and modes"
+        name = "table" if table is not None else "mode"
+        raise BadArgument(argument=name, value=table or mode, allowed=allowed)
+    if not isinstance(tables, Mapping) or not tables:
+        allowed = "a dict of table name -> mode"
+        raise BadArgument(argument="tables", value=tables, allowed=allowed)
+    found = {
+        key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key]))
+        for key in tables
+    }
+    if len({str(name).lower() for name, _ in found.values()}) < len(found):
+        raise BadArgument(argument="tables", value=list(tables), allowed="each table once")
+    return found
+
+
+def _mode(argument: str, mode: Any) -> Mode:
+    if not isinstance(mode, Mode):
+        allowed = "append(), upsert(…), accumulate(…), replace_window(), sql(…) or call(…)"
+        raise BadArgument(argument=argument, value=mode, allowed=allowed)
+    return mode
+
+
+def dead_letter_table(
+    value: Any, ledger: TableName, modes: Mapping[str, tuple[TableName, Mode]]
+) -> TableName | None:
+    """The table for refused rows, if there is to be one. With people's own statements nobody knows
+    what a single row does."""
+    if value is None:
+        return None
+    name = checked_table_name("dead_letters", value)
+    others = [ledger, *(table for table, _ in modes.values())]
+    if str(name).lower() in {str(other).lower() for other in others}:
+        allowed = "a table that is neither the ledger nor filled by this sink"
+        raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
+    if not all(mode.makes_table for _, mode in modes.values()):
+        allowed = "None with sql(…) and call(…), which see the window as a whole"
+        raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
+    return name
+
+
+def schemas_of(
+    ledger: TableName, modes: Mapping[str, tuple[TableName, Mode]], letters: TableName | None
+) -> frozenset[str | None]:
+    """Where a sink's tables are."""
+    names = [ledger, *(name for name, _ in modes.values()), *([letters] if letters else [])]
+    return frozenset(name.schema for name in names)
+
+
+def check_options(**given: Any) -> None:
+    """Words that are known, times from 0 (…_s), whole numbers from 1 (all others)."""
+    for argument, value in given.items():
+        if argument in _WORDS:
+            good, allowed = value in _WORDS[argument], " or ".join(map(repr, _WORDS[argument]))
+        elif argument.endswith("_s"):
+            good, allowed = _is_number(value, int | float) and 0 <= value < 1e9, "seconds from 0"
+        else:
+            good, allowed = _is_number(value, int) and value >= 1, "a whole number from 1"
+        if not good:
+            raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+def _is_number(value: Any, kind: Any) -> bool:
+    return isinstance(value, kind) and not isinstance(value, bool)
+
+
+def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
+    """The folder for spools, here or on HDFS; None: a temporary one."""
+    allowed = "a folder that driver and executors share, webhdfs://NAMENODE:9870/FOLDER, or None"
+    if spool is None:
+        return folder_beside(database)
+    if isinstance(spool, str) and re.match("s?webhdfs:", spool):
+        with naming_argument(url="spool"):
+            return _without_ticket(parse_folder(spool, {}))
+    if isinstance(spool, HdfsPlace):
+        if not spool.path:
+            raise BadArgument(argument="spool", value=spool.text, allowed=allowed)
+        return _without_ticket(spool)
+    # A folder of that name here would be a mistake.
+    other = isinstance(spool, str) and re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", spool)
+    if not isinstance(spool, str | PathLike) or not str(spool).strip() or other:
+        raise BadArgument(argument="spool", value=shown_place(spool), allowed=allowed)
+    refuse_bare_address("spool", spool, "webhdfs")
+    return Path(spool)
+
+
+def _without_ticket(place: HdfsPlace) -> HdfsPlace:
+    if place.kerberos:
+        allowed = "a delegation token instead of Kerberos, whose ticket tasks do not have"
+        raise BadArgument(argument="spool", value=place.text, allowed=allowed)
+    return place
+
+
+# ----------------------------------------------------------------------------
+# JdbcSink: rows and ledger row in one SQL transaction.
 
 # Combining 5 million rows in one statement took 300 MB more than in five, and no less time.
 ROWS_PER_STATEMENT = 1_000_000
@@ -82,16 +214,16 @@ class JdbcSink:
         release_s: float = 5.0,
         lock_wait_s: float = 10.0,
     ) -> None:
-        self._ledger_name = options.table_name("ledger_table", ledger_table)
-        modes = options.table_modes(table, mode, tables, self._ledger_name)
-        options.check(evolve=evolve, load=load, release_s=release_s, lock_wait_s=lock_wait_s)
-        options.check(rows_per_statement=rows_per_statement, max_rejects=max_rejects)
+        self._ledger_name = checked_table_name("ledger_table", ledger_table)
+        modes = checked_table_modes(table, mode, tables, self._ledger_name)
+        check_options(evolve=evolve, load=load, release_s=release_s, lock_wait_s=lock_wait_s)
+        check_options(rows_per_statement=rows_per_statement, max_rejects=max_rejects)
         self._database, engine, keep = database_of(database)
-        letters = options.dead_letters(dead_letters, self._ledger_name, modes)
+        letters = dead_letter_table(dead_letters, self._ledger_name, modes)
         self._connections = Connections(
             engine,
             self._database.place,
-            schemas=options.schemas(self._ledger_name, modes, letters),
+            schemas=schemas_of(self._ledger_name, modes, letters),
             release_s=release_s,
             lock_wait_s=lock_wait_s,
             keep=keep,
@@ -102,7 +234,7 @@ class JdbcSink:
         catalog = self._database.catalog
         self._letters = None if letters is None else DeadLetters(letters, max_rejects, catalog)
         file = None if keep else engine.url.database
-        self._loads = Loads(load, options.spool_place(spool, file), file)
+        self._loads = Loads(load, spool_place(spool, file), file)
         self._own = None if isinstance(database, str) else database
 
     def __repr__(self) -> str:

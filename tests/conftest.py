@@ -85,7 +85,7 @@ def _start(folder: Path) -> SparkSession:
 def _kafka_jars() -> str:
     """Spark's own Kafka source. Nothing where it cannot be had."""
     from windowed.testing.services import ServiceUnavailable
-    from windowed.testing.services.spark_kafka import jars_of_spark_kafka
+    from windowed.testing.services.kafka import jars_of_spark_kafka
 
     try:
         return jars_of_spark_kafka()

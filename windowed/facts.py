@@ -1,17 +1,47 @@
-"""What is known when a run starts. Frozen values: `gather` reads them, `decide` answers them."""
+"""What is known when a run starts: read from log, inputs, sinks and state, as frozen values."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
-from windowed.state_facts import Restart, StateFacts
 from windowlog import codec
-from windowlog.state import LogState
-from windowlog.state_store import STATE
+from windowlog.contracts import STATE, Checkpoint, Input, Sink, StateStore
+from windowlog.errors import RecordNotFound, RecordTorn
+from windowlog.log import LogState, WindowLog
 from windowlog.values import Json
 from windowlog.window import Window
 from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity, TargetState
+
+if TYPE_CHECKING:
+    from windowlog.contracts import Memory
+
+
+# ----------------------------------------------------------------------------
+# What is known of a state when a run starts. Frozen values, part of `facts`.
+
+
+@dataclass(frozen=True, slots=True)
+class StateFacts:
+    """The state's checkpoints of this log, and the kept windows after which a person said that it
+    is empty, ascending."""
+
+    where: str
+    checkpoints: tuple[Checkpoint, ...]
+    emptied: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """A window after which the state is known: by a checkpoint, or because it is empty (None)."""
+
+    window_id: int
+    checkpoint: Checkpoint | None
+
+
+# ----------------------------------------------------------------------------
+# What is known when a run starts. Frozen values: `gather` reads them, `decide` answers them.
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +219,9 @@ class Facts:
         """Was `sink` renamed to `other`? Its row was then moved out of the way."""
         held = sink.held
         known = self.digests.get(held.window_id) if held is not None else None
-        return held is not None and known is not None and held.digest == retired(known, other)
+        return (
+            held is not None and known is not None and held.digest == retired_digest(known, other)
+        )
 
     def recorded_inputs(self) -> dict[str, InputIdentity]:
         """The inputs of the newest window, as changed by the adoptions beside it."""
@@ -213,13 +245,140 @@ def furthest(held: Mapping[str, Held | None]) -> tuple[Mapping[str, Json], tuple
     return positions, tuple(elsewhere)
 
 
-def untold(held: Held | None, target_exists: bool) -> bool:
+def hides_positions(held: Held | None, target_exists: bool) -> bool:
     """Does this memory keep to itself where inputs stand, though its target may have rows? Only one
     that was adopted behind plans which are purged does."""
     return held is not None and held.window_id > 0 and not held.positions and target_exists
 
 
-def retired(digest: str, name: str) -> str:
+def retired_digest(digest: str, name: str) -> str:
     """The digest of a ledger row whose sink was renamed to `name`: no window has it, so a driver
     under the old name is fenced."""
     return codec.digest(f"renamed to {name}: {digest}".encode())
+
+
+# ----------------------------------------------------------------------------
+# An input's memory as a start or a command hands it to the input.
+
+
+class JudgedMemory:
+    """An input's memory after the decision. A damaged one counts as none: row Y has refused, unless
+    a reset took its place."""
+
+    def __init__(self, memory: Memory) -> None:
+        self._memory = memory
+
+    def newest(self) -> tuple[int, bytes] | None:
+        """As it is, if it can be read."""
+        try:
+            return self._memory.newest()
+        except RecordTorn:
+            return None
+
+    def save(self, window_id: int, data: bytes) -> None:
+        """As it is."""
+        self._memory.save(window_id, data)
+
+
+class ReadOnlyMemory(JudgedMemory):
+    """The same for a look that must leave nothing behind."""
+
+    def save(self, window_id: int, data: bytes) -> None:
+        """Nothing is saved."""
+
+
+# ----------------------------------------------------------------------------
+# The facts of a start: all its I/O, in the order that makes them believable.
+#
+# First the header (sinks need the log id), then every ledger, then the log's listing: a driver that
+# is still alive can only make the log *newer* than the ledgers we saw, never older.
+
+
+def read_facts(
+    log: WindowLog,
+    inputs: Mapping[str, Input],
+    sinks: Mapping[str, Sink],
+    store: StateStore | None = None,
+) -> Facts:
+    """Read the ledgers of open sinks, then the open log, and the state's checkpoints in the open
+    store. Creates nothing."""
+    sink_facts = tuple(
+        SinkFacts(name, sink.identity(), sink.held(), sink.target()) for name, sink in sinks.items()
+    )
+    state = log.scan()
+    input_facts = tuple(_remembered(log, name, source) for name, source in inputs.items())
+    all_noted = log.notes.adoptions_from(state.oldest)
+    noted = tuple(adoption for adoption in all_noted if adoption.input != STATE)
+    facts = Facts(
+        header=log.header,
+        log=state,
+        digests={},
+        adoptions=tuple(adoption for adoption in noted if adoption.window_id == state.newest),
+        inputs=input_facts,
+        sinks=sink_facts,
+        resets={adoption.input: adoption.window_id for adoption in noted if adoption.identity},
+        state=_state(store, all_noted),
+    )
+    return _chained(log, facts)
+
+
+def _state(store: StateStore | None, noted: tuple[Adoption, ...]) -> StateFacts | None:
+    if store is None:
+        return None
+    emptied = sorted({adoption.window_id for adoption in noted if adoption.input == STATE})
+    return StateFacts(store.describe(), store.checkpoints(), tuple(emptied))
+
+
+def _remembered(log: WindowLog, name: str, source: Input) -> InputFacts:
+    """An input, with the window of its newest memory, and whether that is damaged."""
+    facts = InputFacts(name, source.identity(), source.remembers, memory=None)
+    if not source.remembers:
+        return facts
+    memory = log.memory(name)
+    try:
+        newest = memory.newest()
+    except RecordTorn:
+        torn, intact = memory.damaged()
+        return replace(facts, memory=memory.version(), torn=torn, intact=intact)
+    return replace(facts, memory=newest[0] if newest is not None else None)
+
+
+def _chained(log: WindowLog, facts: Facts) -> Facts:
+    """With what the plans say that this start needs. Only with their digests is it known which
+    checkpoint it goes on from; where none of those that were looked at can be used, that is further
+    back."""
+    oldest = facts.looked_at_from
+    found = _read_down(log, facts, oldest)
+    while found.needed_from < oldest:
+        oldest = found.needed_from
+        found = _read_down(log, facts, oldest)
+    return found
+
+
+def _read_down(log: WindowLog, facts: Facts, oldest: int) -> Facts:
+    """With what is read from the newest plan down to the oldest: their digests and that of the one
+    before them, which of them are damaged, and whose rows some sink lacks."""
+    digests = {facts.header.first - 1: facts.header.digest}
+    damaged: list[int] = []
+    unheld: dict[str, int] = {}
+    expected: str | None = None
+    for window_id in range(facts.log.newest, oldest - 1, -1):
+        try:
+            window = log.read(window_id)
+        except (RecordNotFound, RecordTorn):
+            window = None
+        if window is None or expected not in (None, window.digest):
+            damaged.append(window_id)
+            expected = None  # what a wrong record names as its previous is not believed either
+            continue
+        if window_id > facts.held_min:
+            unheld |= {name: window_id for name, plan in window.plans.items() if not plan.empty}
+        digests[window_id] = window.digest
+        expected = window.previous
+    if expected is not None and oldest > facts.header.first:
+        digests.setdefault(oldest - 1, expected)
+    if expected not in (None, facts.header.digest) and oldest == facts.header.first:
+        damaged.append(facts.header.first)
+    all_damaged = tuple(sorted({*facts.log.damaged, *damaged}))
+    log_state = replace(facts.log, damaged=all_damaged)
+    return replace(facts, log=log_state, digests=digests, unheld=unheld)

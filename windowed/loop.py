@@ -1,50 +1,117 @@
-"""The life of one window, step by step. docs/guarantees.md says what follows from it.
-
-    0 decide      ledgers, then the log; refuse, or go on            nothing durable
-    1 plan        each input says what comes next                    nothing durable
-    2 log         append, then read the low-water mark               plan n fixed for ever
-    3 read        exactly the plan's rows, lazily                    nothing durable
-    4 transform   the user's function                                nothing durable
-    5 stage       all of Spark's work                                debris at most
-    6 verify      what was planned is what was read                  nothing durable
-    7 hold        each sink: rows and memory in one step             sinks hold n
-    8 committed   inputs fold, sinks publish, listeners hear         theirs, repeatable
-    9 checkpoint  with state, now and then: saved and read back      state after n
-   10 purge       the mark, then plans no recovery can need          plans gone
-
-Invariants kept here: I4 committed(n) is told only after every sink holds n. I5 purge spares the
-plan min(Hmin, the older checkpoint, what inputs have folded) itself and every later one. I6 one
-window in flight. The others are kept by the log (I1, I2, I8) and by the sinks (I3, I7).
-"""
+"""The life of one window, step by step. docs/guarantees.md says what follows from it."""
 
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from windowed import opening
-from windowed.asides import counts, explained, read_all
-from windowed.closing import close
-from windowed.fencing import fencing
-from windowed.frames import arrow_schema, schema_of, shared
-from windowed.keeper import Keeper
-from windowed.timing import Timing
-from windowlog.errors import NotHeld, SourceChanged
+from windowed import lifecycle
+from windowed.frames import (
+    arrow_schema,
+    computed_once,
+    count_rejects,
+    explaining_input_errors,
+    read_all,
+    schema_of,
+)
+from windowed.lifecycle import close
+from windowed.state import Keeper
+from windowlog.errors import Fenced, NotHeld, SourceChanged
 from windowlog.values import Bounds, Json, Plan
 from windowlog.window import Draft, Window
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.clock import Clock
     from windowed.facts import Facts
-    from windowed.listener import Listener
-    from windowed.parts import Parts
+    from windowed.lifecycle import Clock, Parts
+    from windowed.progress import Listener
     from windowed.recovery import Decision
     from windowed.state import Made, State
     from windowlog.contracts import Frame, Sink
+
+
+# ----------------------------------------------------------------------------
+# Where a run's time goes: seconds by step.
+
+
+@dataclass
+class Timing:
+    """Seconds by step, summed over a run. Measured with the machine's own clock, also in tests."""
+
+    seconds: dict[str, float] = field(default_factory=dict)
+    started_s: float = field(default_factory=time.perf_counter)
+
+    def elapsed_s(self) -> float:
+        """Since the run was made: what lies between the steps too."""
+        return time.perf_counter() - self.started_s
+
+    @contextmanager
+    def step(self, name: str) -> Iterator[None]:
+        """Add the time spent inside to step `name`."""
+        start = time.perf_counter()
+        try:
+            yield
+        finally:
+            self.seconds[name] = self.seconds.get(name, 0.0) + time.perf_counter() - start
+
+
+# ----------------------------------------------------------------------------
+# An error that another driver has caused is Fenced.
+
+
+@contextmanager
+def fencing(parts: Parts, held: Mapping[str, int], keeper: Keeper | None = None) -> Iterator[None]:
+    """With state, an error is Fenced where another driver has gone on: it lets go of states older
+    than its own, of those that we have staged or loaded too. It has if a sink does not hold the
+    window any more that it is known to hold; or, as of two drivers that replay for the state none
+    moves a sink, if it has saved a later state than ours. Looks after an error only."""
+    try:
+        yield
+    except Fenced:
+        raise
+    except Exception as error:
+        evidence = _evidence(parts, held, keeper) if parts.store is not None else None
+        if evidence is None:
+            raise
+        raise Fenced(pipeline=parts.pipeline, evidence=evidence) from error
+
+
+def _evidence(parts: Parts, held: Mapping[str, int], keeper: Keeper | None) -> str | None:
+    with suppress(Exception):  # the error that is on its way is told then
+        for name, sink in parts.sinks.items():
+            memory = sink.held()
+            if memory is not None and memory.window_id != held[name]:
+                return f"it has moved sink {name}"
+    with suppress(Exception):
+        saved = keeper.others() if keeper is not None else None
+        if saved is not None:
+            return f"it has saved the state after window {saved}"
+    return None
+
+
+# ----------------------------------------------------------------------------
+# The life of one window, step by step. docs/guarantees.md says what follows from it.
+#
+#     0 decide      ledgers, then the log; refuse, or go on            nothing durable
+#     1 plan        each input says what comes next                    nothing durable
+#     2 log         append, then read the low-water mark               plan n fixed for ever
+#     3 read        exactly the plan's rows, lazily                    nothing durable
+#     4 transform   the user's function                                nothing durable
+#     5 stage       all of Spark's work                                debris at most
+#     6 verify      what was planned is what was read                  nothing durable
+#     7 hold        each sink: rows and memory in one step             sinks hold n
+#     8 committed   inputs fold, sinks publish, listeners hear         theirs, repeatable
+#     9 checkpoint  with state, now and then: saved and read back      state after n
+#    10 purge       the mark, then plans no recovery can need          plans gone
+#
+# Invariants kept here: I4 committed(n) is told only after every sink holds n. I5 purge spares the
+# plan min(Hmin, the older checkpoint, what inputs have folded) itself and every later one. I6 one
+# window in flight. The others are kept by the log (I1, I2, I8) and by the sinks (I3, I7).
 
 # A sink that surely did not hold may be tried again: a reader's lock goes by. More often, a person
 # should look.
@@ -85,12 +152,12 @@ class Loop:
         """Step 0. Raises Refused, Fenced or what the outside raises; nothing is durable until all
         is decided."""
         with self.timing.step("decide"):
-            facts, decision = opening.decide_start(self.parts, self.run_id, self.spark)
+            facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             self.parts.begin()
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
-            opening.open_inputs(self.parts, self.spark)
+            lifecycle.open_inputs(self.parts, self.spark)
             self.start_at(facts.positions())
             self.open_state(facts)
         self._told = min(self._held.values())
@@ -116,7 +183,7 @@ class Loop:
             return None
         with self.timing.step("log"):
             if not self.parts.log.begun:
-                opening.enrol(self.parts, self._facts, self.run_id)
+                lifecycle.create_ledgers(self.parts, self._facts, self.run_id)
             window = self.parts.log.append(self.draft(plans))
         self._positions = window.positions
         self.listener.planned(window, replay=False)
@@ -197,7 +264,10 @@ class Loop:
         hold."""
         for attempt in range(1, HOLD_ATTEMPTS + 1):
             try:
-                with explained(self.parts.inputs), fencing(self.parts, self._held, self.keeper):
+                with (
+                    explaining_input_errors(self.parts.inputs),
+                    fencing(self.parts, self._held, self.keeper),
+                ):
                     self._stage(window, make())
                     self._verify(window)
                 self._hold(window)
@@ -221,7 +291,7 @@ class Loop:
         return [(n, s) for n, s in sorted(self.parts.sinks.items()) if self._held[n] < window.id]
 
     def _stage(self, window: Window, made: Made) -> None:
-        with self.timing.step("stage"), shared(made.frames()):
+        with self.timing.step("stage"), computed_once(made.frames()):
             for name, sink in self._lacking(window):
                 frame = made.outputs[name]
                 schema = schema_of(frame)
@@ -237,7 +307,7 @@ class Loop:
             for name, source in self.parts.inputs.items():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
-        self.aside = counts(self.parts.inputs)
+        self.aside = count_rejects(self.parts.inputs)
         if self.aside:
             self.listener.set_aside(window, self.aside)
 

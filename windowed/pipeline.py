@@ -1,40 +1,168 @@
-"""Pipeline: inputs, a transform, sinks and a window log, under one name. Checked on construction,
-touched by nothing."""
+"""Pipeline: inputs, a transform, sinks and a window log, under one name."""
 
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
-from windowed import checks, looking, place_checks, run_checks
-from windowed.clock import Clock, SystemClock
-from windowed.frames import outputs_by_sink
-from windowed.listener import Listener, Listeners
-from windowed.locator import Locator
+from windowed import lifecycle, validation
+from windowed.frames import explaining_input_errors, outputs_by_sink, read_all
+from windowed.lifecycle import (
+    Clock,
+    Parts,
+    SystemClock,
+    close_quietly,
+    explaining_worker_errors,
+    opened_loop,
+)
 from windowed.loop import Loop
-from windowed.opening import opened
-from windowed.own import OwnRun
-from windowed.parts import Parts
-from windowed.progress import reporter
-from windowed.run import Run
+from windowed.progress import Listener, Listeners, Summary, reporter
+from windowed.run import OwnRun, Run, Trigger, Until, drained
 from windowed.state import Made, NextState, State, taken_apart
-from windowed.summary import Summary
-from windowed.trigger import Trigger, Until, drained
-from windowlog.access.places import named
-from windowlog.errors import BadArgument
+from windowlog.access.urls import naming_argument
+from windowlog.contracts import STATE
+from windowlog.errors import PIPELINE, BadArgument
 from windowlog.log import WindowLog
-from windowlog.state_store import STATE
+from windowlog.window import Window
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Frame, Input, Output, Sink
-    from windowlog.state_store import StateStore
-    from windowlog.window import Window
+    from windowlog.contracts import Frame, Input, Output, Sink, StateStore
+
+
+# ----------------------------------------------------------------------------
+# What the commands call a pipeline: MODULE:NAME or FILE.py:NAME. Found by looking, for messages
+# that can be copied.
+
+# What the commands put before a file's name, when they import it as a module of its own.
+LOCATED = "located_"
+
+_NO_VARIABLE = (
+    f"{PIPELINE}: this pipeline is no variable of a module. Write there what makes it, such as"
+    " \"jobs.counts:build('in')\", or say it once for all commands:"
+    " Pipeline(..., locator=\"jobs.counts:build('in')\")."
+)
+_NO_FILE = (
+    f"{PIPELINE}: this program is in no file, where a command could find its pipeline. Put it in"
+    " one, and run that."
+)
+
+
+class Locator:
+    """`str(locator)` looks when it is asked: a pipeline gets its variable only after it was
+    made."""
+
+    def __init__(self, pipeline: Pipeline, given: str | None) -> None:
+        self._pipeline = pipeline
+        self._given = given
+
+    def look(self) -> tuple[str, str]:
+        """What names the pipeline, and what a person has to know about that, if anything."""
+        if self._given is not None:
+            return self._given, folder_note()
+        without_file = False
+        for module in list(sys.modules.values()):
+            for name, value in list(getattr(module, "__dict__", {}).items()):
+                if value is self._pipeline and name.isidentifier():
+                    place = _place(module)
+                    if place is not None:
+                        return f"{place}:{name}", folder_note()
+                    without_file = True
+        return PIPELINE, _NO_FILE if without_file else _NO_VARIABLE
+
+    def __str__(self) -> str:
+        return self.look()[0]
+
+
+def folder_note() -> str:
+    """Where the commands are to be run: a pipeline's places may be relative."""
+    return f"Run them in {Path.cwd()}, as this was: relative places are meant from there."
+
+
+def _place(module: object) -> str | None:
+    """The module's name, or its file, by which a command can import it."""
+    name = str(getattr(module, "__name__", "__main__"))
+    if name != "__main__" and not name.startswith(LOCATED):
+        return name
+    spec = getattr(module, "__spec__", None)
+    if name == "__main__" and spec is not None:
+        return str(spec.name).removesuffix(".__main__")
+    path = Path(str(getattr(module, "__file__", None) or "<none>"))
+    return str(path.resolve()) if path.is_file() else None
+
+
+# ----------------------------------------------------------------------------
+# Looking without touching: what the next window would hold, and the rows of a window that was.
+
+Make = Callable[[Window, Mapping[str, Any], "State | None"], "Made"]
+
+
+def preview(loop: Loop, make: Make) -> dict[str, Output]:
+    """Sink -> frame of the next window, or of the next replay. Raises what a start would raise."""
+    parts = loop.parts
+    try:
+        facts, decision = lifecycle.decide_start(parts, loop.run_id, loop.spark)
+        lifecycle.open_inputs(parts, loop.spark, read_only=True)
+        loop.open_state(facts)
+        if decision.replay:
+            window = parts.log.read(decision.replay[0])
+        else:
+            loop.start_at(facts.positions())
+            draft = loop.draft(loop.plan(loop.bounds()))
+            window = Window(
+                id=draft.window_id,
+                planned_at=draft.planned_at,
+                plans=draft.plans,
+                inputs=draft.inputs,
+                sinks=draft.sinks,
+                run_id=draft.run_id,
+                log_id=parts.log.header.log_id,
+                previous="",
+                digest="",
+            )
+        with explaining_worker_errors(), explaining_input_errors(parts.inputs):
+            return dict(make(window, loop.read(window), loop.state).outputs)
+    finally:
+        close_quietly(parts)
+
+
+def read_state(loop: Loop) -> Frame:
+    """The state that a start would load. Raises what a start would raise."""
+    try:
+        facts, _ = lifecycle.decide_start(loop.parts, loop.run_id, loop.spark)
+        loop.open_state(facts)
+        assert loop.state is not None, "the pipeline has one"
+        return loop.state.frame
+    finally:
+        close_quietly(loop.parts)
+
+
+def read_window(
+    parts: Parts, spark: SparkSession | None, run_id: str, window_id: int
+) -> dict[str, Frame]:
+    """Input -> frame of a window whose plan is kept. RecordNotFound if it is not."""
+    try:
+        parts.log.open(parts.pipeline, run_id)
+        parts.log.scan()
+        window = parts.log.read(window_id)
+        lifecycle.open_inputs(parts, spark, read_only=True)
+        with explaining_worker_errors():
+            there = {name: one for name, one in parts.inputs.items() if name in window.plans}
+            return read_all(there, window)
+    finally:
+        close_quietly(parts)
+
+
+# ----------------------------------------------------------------------------
+# Pipeline: inputs, a transform, sinks and a window log, under one name. Checked on construction,
+# touched by nothing.
 
 # A checkpoint costs about as much as a small window (docs/state.md), a crash up to so many windows.
 CHECKPOINT_EVERY = 10
@@ -76,21 +204,21 @@ class Pipeline:
         keep: int = 0,
         locator: str | None = None,
     ) -> None:
-        checks.check_name(name)
-        checks.check_inputs(inputs)
-        checks.check_sinks(sinks)
-        checks.check_keep(keep)
-        checks.check_state(state, checkpoint_every)
+        validation.check_name(name)
+        validation.check_inputs(inputs)
+        validation.check_sinks(sinks)
+        validation.check_keep(keep)
+        validation.check_state(state, checkpoint_every)
         self._wants: tuple[str, ...] = ()
         if transform is not None:
-            self._wants = checks.check_transform(transform, inputs, state=state is not None)
+            self._wants = validation.check_transform(transform, inputs, state=state is not None)
         self.name = name
         self.inputs = dict(inputs)
         self.sinks = dict(sorted(sinks.items()))
         self.transform = transform
-        with named(where="log"):
+        with naming_argument(where="log"):
             self.log = log if isinstance(log, WindowLog) else WindowLog(log)
-        place_checks.check_places(self.inputs, self.log, self.sinks, state)
+        validation.check_places(self.inputs, self.log, self.sinks, state)
         self.state = state
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
@@ -164,17 +292,17 @@ class Pipeline:
         if self.transform is None:
             allowed = "a run needs a function of the inputs' frames; without one use Pipeline.open"
             raise BadArgument(argument="transform", value=None, allowed=allowed)
-        run_checks.check_may_run(self.name)
-        run_checks.check_spark(spark)
-        run_checks.check_listeners(listeners)
+        validation.check_may_run(self.name)
+        validation.check_spark(spark)
+        validation.check_listeners(listeners)
         until = until if until is not None else drained()
         reporters = reporter(self.name, progress)
         all_listeners = [*listeners, *reporters]
         return Run(
             lambda: self._loop(spark, clock, all_listeners),
             self._make,
-            until=run_checks.check_until(until),
-            trigger=run_checks.check_trigger(trigger if trigger is not None else Trigger()),
+            until=validation.check_until(until),
+            trigger=validation.check_trigger(trigger if trigger is not None else Trigger()),
             pipeline=self.name,
             signalled=reporters[0].stopping if reporters else None,
         )
@@ -183,9 +311,9 @@ class Pipeline:
     def open(self, spark: SparkSession | None, *, clock: Clock | None = None) -> Iterator[OwnRun]:
         """Your own loop: `while window := run.next(): run.hold(window, {"counts":
         f(window.frames["lines"])})`."""
-        run_checks.check_may_run(self.name)
-        run_checks.check_spark(spark)
-        with opened(self._loop(spark, clock, [])) as loop:
+        validation.check_may_run(self.name)
+        validation.check_spark(spark)
+        with opened_loop(self._loop(spark, clock, [])) as loop:
             yield OwnRun(loop)
 
     def preview(self, spark: SparkSession | None) -> dict[str, Output]:
@@ -193,26 +321,26 @@ class Pipeline:
         if self.transform is None:
             allowed = "a preview needs a function"
             raise BadArgument(argument="transform", value=None, allowed=allowed)
-        run_checks.check_spark(spark)
+        validation.check_spark(spark)
         loop = self._loop(spark, None, [])
         with loop.parts.exclusively():
-            return looking.preview(loop, self._make)
+            return preview(loop, self._make)
 
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
         """Input -> frame of the rows of a window whose plan is kept, and NAME_rejects where an
         input sets records aside. Changes nothing; needs no sink."""
-        run_checks.check_spark(spark)
+        validation.check_spark(spark)
         with self.parts.exclusively():
-            return looking.read_window(self.parts, spark, str(uuid4()), window_id)
+            return read_window(self.parts, spark, str(uuid4()), window_id)
 
     def read_state(self, spark: SparkSession | None) -> Frame:
         """The state as the next start would go on from it, before any replay. Changes nothing."""
         if self.state is None:
             allowed = "a pipeline without state= has none to read"
             raise BadArgument(argument="state", value=None, allowed=allowed)
-        run_checks.check_spark(spark)
+        validation.check_spark(spark)
         with self.parts.exclusively():
-            return looking.read_state(self._loop(spark, None, []))
+            return read_state(self._loop(spark, None, []))
 
     def _loop(
         self, spark: SparkSession | None, clock: Clock | None, listeners: Sequence[Listener]

@@ -1,5 +1,4 @@
-"""Progress that a person can read: a bar on a terminal, a line now and then elsewhere. Both are
-listeners."""
+"""What a run tells: listeners, progress bars and lines, and the summary at its end."""
 
 from __future__ import annotations
 
@@ -7,17 +6,181 @@ import _thread
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TextIO
 
-from windowed.listener import Listener
-from windowed.stopping import CutShort
-from windowed.wording import counted, lasted, sized
+from windowed.lifecycle import CutShort, where_stopped
+from windowlog.window import Window
 
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.status import Status
 
-    from windowlog.window import Window
+
+# ----------------------------------------------------------------------------
+# Numbers as people read them: counts, sizes and seconds.
+
+_SIZES = (("GB", 1e9), ("MB", 1e6), ("kB", 1e3))
+
+
+def count_text(count: int, what: str) -> str:
+    """`1 window`, `1,200 windows`."""
+    return f"{count:,} {what}" if count == 1 else f"{count:,} {what}s"
+
+
+def size_text(count: int) -> str:
+    """`21.0 MB`, `19 bytes`: in the largest unit of which it is one or more."""
+    # Half of the last digit shown: 999,960 bytes are 1.0 MB, not 1,000.0 kB.
+    fits = ((name, unit) for name, unit in _SIZES if count >= unit - unit / 20_000)
+    name, unit = next(fits, ("", 0.0))
+    return f"{count / unit:,.1f} {name}" if unit else count_text(count, "byte")
+
+
+def duration_text(seconds: float) -> str:
+    """`1.2 s`."""
+    return f"{seconds:,.1f} s"
+
+
+# ----------------------------------------------------------------------------
+# What a run did.
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """What a run did. `window_ids` are those it held in every sink, replayed ones too; `records`
+    and `bytes` are sums over the plans that say them; `seconds` by step of the loop, `elapsed_s` of
+    all until the last of them was held. `stopped`: it was told to stop before it had come to its
+    end; `unheld`: the window that it was in then, if that is logged and not held: the next run
+    replays it. `set_aside`: records that inputs have set aside, NAME_rejects. `mirror_away`: the
+    log's mirror was away at the end, and may lack windows that the local folder has."""
+
+    pipeline: str
+    window_ids: range
+    windows_run: int
+    windows_replayed: int
+    records: int
+    bytes: int
+    seconds: Mapping[str, float] = field(default_factory=dict)
+    stopped: bool = False
+    elapsed_s: float = 0.0
+    set_aside: int = 0
+    unheld: int | None = None
+    mirror_away: bool = False
+
+    def __str__(self) -> str:
+        stopped = f"; it was stopped{where_stopped(self.unheld)}" if self.stopped else ""
+        stopped += "; the log's mirror is away, and may lack windows" if self.mirror_away else ""
+        if not self.windows_run:
+            nothing = "nothing new" if self.unheld is None else "nothing held"
+            return f"{self.pipeline}: {nothing}{stopped}"
+        first, last = self.window_ids[0], self.window_ids[-1]
+        which = f"window {first}" if first == last else f"windows {first} to {last}"
+        again = f", {self.windows_replayed} of them replayed" if self.windows_replayed else ""
+        again = ", replayed" if self.windows_replayed == self.windows_run else again
+        aside = f", {count_text(self.set_aside, 'record')} set aside" if self.set_aside else ""
+        return f"{self.pipeline}: {which}{again} in {duration_text(self.elapsed_s)}{aside}{stopped}"
+
+
+# ----------------------------------------------------------------------------
+# Listeners: told what happens to each window. An exception in one ends the run: nothing is
+# swallowed.
+
+
+class Listener:
+    """Subclass, and override what you want to hear. Called in the run's thread; be quick.
+
+    Whatever was told before a crash may be told again after it, except that `planned(…,
+    replay=False)` is told at most once for a window.
+    """
+
+    def planned(self, window: Window, *, replay: bool) -> None:
+        """The window is in the log. `replay`: it was there already, and some sink does not hold
+        it, or the state after it is not known."""
+
+    def uneven(self, window: Window, sinks: Sequence[str]) -> None:
+        """These sinks hold the window already, read with fewer skips than stand beside it now: they
+        have rows that the others will not get. One that holds later windows too is always named,
+        for it may have them."""
+
+    def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
+        """By input, how many records of the window are set aside, NAME_rejects. Told before it is
+        held, if there are any; again, if it could not be held at once."""
+
+    def held(self, window: Window, sink: str) -> None:
+        """Sink `sink` holds the window: its rows are durable."""
+
+    def committed(self, window: Window) -> None:
+        """Every sink holds the window. At least once."""
+
+    def waiting(self, names: Sequence[str]) -> None:
+        """The run waits: for these (files not yet quiet), or for the trigger if there are none."""
+
+    def failed(self, error: BaseException) -> None:
+        """A run ends, or goes on after a pause, because of this."""
+
+    def retrying(self, error: Exception, pause_s: float) -> None:
+        """After `failed` and `ended`: the fault may pass, so the run begins anew in `pause_s`
+        seconds."""
+
+    def ended(self) -> None:
+        """The last call, however the run ended."""
+
+
+class Listeners(Listener):
+    """Several listeners as one, told in order."""
+
+    def __init__(self, listeners: Sequence[Listener]) -> None:
+        self._listeners = tuple(listeners)
+
+    def planned(self, window: Window, *, replay: bool) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.planned(window, replay=replay)
+
+    def uneven(self, window: Window, sinks: Sequence[str]) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.uneven(window, sinks)
+
+    def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.set_aside(window, counts)
+
+    def held(self, window: Window, sink: str) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.held(window, sink)
+
+    def committed(self, window: Window) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.committed(window)
+
+    def waiting(self, names: Sequence[str]) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.waiting(names)
+
+    def failed(self, error: BaseException) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.failed(error)
+
+    def retrying(self, error: Exception, pause_s: float) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.retrying(error, pause_s)
+
+    def ended(self) -> None:
+        """Tell all."""
+        for listener in self._listeners:
+            listener.ended()
+
+
+# ----------------------------------------------------------------------------
+# Progress that a person can read: a bar on a terminal, a line now and then elsewhere. Both are
+# listeners.
 
 # Often enough to see that it lives, seldom enough for a log file.
 LINE_EVERY_S = 10.0
@@ -79,13 +242,13 @@ class Tally(Listener):
         return self._text_of(window)
 
     def _text_of(self, window: Window) -> str:
-        size = f", {sized(self._bytes)}" if self._bytes else ""
-        size += f", {counted(self._records, 'record')}" if self._records else ""
+        size = f", {size_text(self._bytes)}" if self._bytes else ""
+        size += f", {count_text(self._records, 'record')}" if self._records else ""
         size += f" ({self._aside:,} set aside)" if self._aside else ""
         return (
             f"{self._pipeline}: window {window.id} held"
-            f" · {counted(self._windows, 'window')}{size}"
-            f" in {lasted(time.monotonic() - self._start_s)}"
+            f" · {count_text(self._windows, 'window')}{size}"
+            f" in {duration_text(time.monotonic() - self._start_s)}"
         )
 
     def stopping(self, signal: str, say: Callable[[str], None]) -> None:

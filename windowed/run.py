@@ -1,4 +1,6 @@
-"""Run: one driver process working on a pipeline. Start, stop, wait, progress and signals."""
+"""Run: one driver process working on a pipeline. Triggers, signals, retries; and a loop of your
+own.
+"""
 
 from __future__ import annotations
 
@@ -6,23 +8,81 @@ import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import datetime
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from windowed.errors import TimedOut
-from windowed.loop import Loop
-from windowed.opening import opened
-from windowed.stopping import CutShort, StopFlag, interrupting, spark_is_gone
-from windowed.summary import Summary
-from windowed.timing import Timing
-from windowlog.errors import KitError
+from windowed.errors import OutOfTurn, TimedOut
+from windowed.frames import outputs_by_sink
+from windowed.lifecycle import CutShort, StopFlag, interrupting, opened_loop, spark_is_gone
+from windowed.loop import Loop, Timing
+from windowed.progress import Summary
+from windowed.state import Made, NextState, State, check_next
+from windowlog.errors import BadArgument, KitError
 
 if TYPE_CHECKING:
-    from windowed.state import Made, State
-    from windowed.trigger import Trigger, Until
+    from windowlog.contracts import Frame
     from windowlog.values import Bounds
     from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# When to look for the next window, and until when: `every(s)`, `drained()`, `windows(n)`,
+# `forever()`.
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """`every(interval_s)`: windows begin on multiples of this interval since the start; 0: as fast
+    as they come."""
+
+    interval_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Until:
+    """When a run ends by itself. `drain`: at what existed when it began. `count`: after that many
+    new windows. `retry`: passing faults are waited out."""
+
+    drain: bool = False
+    count: int | None = None
+    timeout_s: float | None = None
+    retry: bool = False
+
+
+def every(seconds: float) -> Trigger:
+    """A window each so many seconds; one that takes longer is followed at once."""
+    value: object = seconds
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e9:
+        raise BadArgument(argument="every(seconds)", value=seconds, allowed="seconds above 0")
+    return Trigger(float(value))
+
+
+def drained() -> Until:
+    """Until all that existed when the run began is held: for cron and Airflow. Waits for what is
+    not yet readable."""
+    return Until(drain=True)
+
+
+def windows(count: int, *, timeout_s: float | None = None) -> Until:
+    """Until `count` new windows are held (replayed ones do not count), or TimedOut after
+    `timeout_s` seconds."""
+    value: object = count
+    if isinstance(value, bool) or not isinstance(value, int) or value < 1:
+        raise BadArgument(argument="windows(count)", value=count, allowed="a whole number from 1")
+    if timeout_s is not None and not timeout_s > 0:
+        raise BadArgument(argument="timeout_s", value=timeout_s, allowed="seconds above 0, or None")
+    return Until(count=count, timeout_s=timeout_s)
+
+
+def forever() -> Until:
+    """Until it is stopped. Passing faults are retried with growing pauses."""
+    return Until(retry=True)
+
+
+# ----------------------------------------------------------------------------
+# Run: one driver process working on a pipeline. Start, stop, wait, progress and signals.
 
 # How often to look for new data when there was none: a listing costs little, a tenth of a second
 # would cost ten times it.
@@ -112,7 +172,7 @@ class Run:
             loop = self._make_loop()
             loop.stop, loop.timing = self._stop, self._timing
             try:
-                with opened(loop), self._cut_short(loop):
+                with opened_loop(loop), self._cut_short(loop):
                     self._windows(loop)
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
@@ -288,3 +348,75 @@ class _Look:
         """Look again next time, unless the bounds are fixed."""
         if not self._fixed:
             self._bounds = None
+
+
+# ----------------------------------------------------------------------------
+# Your own loop: `next` gives a window and its frames, `hold` makes it durable.
+
+
+@dataclass(frozen=True, slots=True)
+class OpenWindow:
+    """A window in flight: `frames` are its rows by input, and NAME_rejects what an input has set
+    aside. `planned_at` is what "now" means in it."""
+
+    window: Window
+    frames: Mapping[str, Frame]
+
+    def __repr__(self) -> str:
+        # The plans are long, and for nobody's eyes.
+        return f"OpenWindow(id={self.id}, planned_at={self.planned_at}, frames={[*self.frames]})"
+
+    @property
+    def id(self) -> int:
+        """The window's number."""
+        return self.window.id
+
+    @property
+    def planned_at(self) -> datetime:
+        """When it was planned, in UTC."""
+        return self.window.planned_at
+
+
+class OwnRun:
+    """An open pipeline. One window at a time: `next`, `hold`, `next` …"""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._flight: OpenWindow | None = None
+
+    def next(self) -> OpenWindow | None:
+        """The next window: first those to replay, then what is new. None when nothing is new at
+        this moment."""
+        if self._flight is not None:
+            raise OutOfTurn(what=f"Window {self._flight.id} was given and is not held yet")
+        window = self._loop.next(self._loop.bounds)
+        if window is None:
+            self._loop.idle()
+            return None
+        self._flight = OpenWindow(window, self._loop.read(window))
+        return self._flight
+
+    @property
+    def state(self) -> State:
+        """The state before the window in flight. OutOfTurn where the pipeline has none."""
+        state = self._loop.state
+        if state is None:
+            raise OutOfTurn(what=f"Pipeline {self._loop.parts.pipeline!r} has no state=")
+        return state
+
+    def hold(
+        self,
+        window: OpenWindow,
+        outputs: Mapping[str, Frame] | Frame,
+        state: NextState | None = None,
+    ) -> None:
+        """Write the window into every sink, once: a frame for all of them, or a dict sink ->
+        frame. `state`: what `run.state.replace(…)`, `change` or `unchanged` returned, for a
+        pipeline with state."""
+        if window is not self._flight:
+            raise OutOfTurn(what=f"Window {window.id} is not the one that next() gave last")
+        parts = self._loop.parts
+        frames = outputs_by_sink(outputs, parts.sinks, parts.pipeline, own_loop=True)
+        check_next(state, self._loop.state, parts.pipeline)
+        self._loop.work(window.window, lambda: Made(frames, state))
+        self._flight = None

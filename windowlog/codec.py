@@ -1,15 +1,4 @@
-"""Record bytes <-> JSON: format version, kind, id, length and CRC. Pure functions, no I/O.
-
-A record is one line and a body:
-
-    windowlog 1 window 42 311 8c1f2a90
-    {"window": 42, ...}
-
-that is: magic, format version, kind, id, body length in bytes, CRC-32 (hexadecimal) over everything
-else (the line without the CRC, and the body). The form of the first line is fixed for all future
-formats, and the CRC is checked before the version: a flipped bit anywhere is then *torn*, never "a
-newer format".
-"""
+"""Encode and decode records: frame with version, length and checksum, and timestamps as text."""
 
 from __future__ import annotations
 
@@ -17,10 +6,24 @@ import hashlib
 import json
 import re
 import zlib
+from datetime import UTC, datetime
 from typing import Any
 
 from windowlog.errors import NewerFormat, RecordTorn
 from windowlog.values import Json
+
+# ----------------------------------------------------------------------------
+# Record bytes <-> JSON: format version, kind, id, length and CRC. Pure functions, no I/O.
+#
+# A record is one line and a body:
+#
+#     windowlog 1 window 42 311 8c1f2a90
+#     {"window": 42, ...}
+#
+# that is: magic, format version, kind, id, body length in bytes, CRC-32 (hexadecimal) over
+# everything else (the line without the CRC, and the body). The form of the first line is fixed for
+# all future formats, and the CRC is checked before the version: a flipped bit anywhere is then
+# *torn*, never "a newer format".
 
 FORMAT = 1
 MAGIC = b"windowlog"
@@ -80,3 +83,17 @@ def digest(data: bytes) -> str:
 
 def _crc(start: bytes, body: bytes) -> int:
     return zlib.crc32(body, zlib.crc32(start))
+
+
+# ----------------------------------------------------------------------------
+# A moment <-> text, as records and `show` hold it.
+
+
+def format_time(moment: datetime) -> str:
+    """ISO 8601 in UTC with microseconds."""
+    return moment.astimezone(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+
+
+def parse_time(text: str) -> datetime:
+    """The moment that `format_time` wrote."""
+    return datetime.fromisoformat(text)

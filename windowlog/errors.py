@@ -28,6 +28,8 @@ from __future__ import annotations
 
 import inspect
 import shlex
+import sys
+import warnings
 from collections.abc import Sequence
 from typing import ClassVar, TypeAlias
 
@@ -226,3 +228,35 @@ class MirrorAway(UserWarning):
 
 class MirrorBack(UserWarning):
     """The mirror of a log is back, and level."""
+
+
+# ----------------------------------------------------------------------------
+# Warnings for the code that runs a pipeline.
+
+# A run goes through these, and `with` statements.
+_OURS = ("windowlog", "windowed", "connectors", "jdbc_sink", "file_sink", "contextlib")
+
+
+def warn(warning: Warning) -> None:
+    """A warning at the line that runs the pipeline, none of ours. Each time: Python remembers what
+    it has shown of a line, and would pass over equal words of the next outage, or run."""
+    frame = sys._getframe(1)
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").split(".")[0] in _OURS:
+        frame = frame.f_back
+    code, module = frame.f_code, frame.f_globals.get("__name__")
+    warnings.warn_explicit(warning, None, code.co_filename, frame.f_lineno, module, registry={})
+
+
+# ----------------------------------------------------------------------------
+# A word to whoever watches a run.
+
+# Whoever watches wonders by then why nothing happens.
+TOLD_S = 3.0
+
+
+def tell(text: str) -> None:
+    """A line on standard error, where a run's progress goes too; into a log as well as on a
+    terminal: who reads a log in the morning wants to know what the time went into."""
+    if sys.stderr is not None:
+        sys.stderr.write(f"{text}\n")
+        sys.stderr.flush()

@@ -13,11 +13,12 @@ them owns window n. Nothing is locked: a lock that outlives a killed driver is w
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
-from windowlog import codec, naming, state
+from windowlog import codec, records
 from windowlog.contracts import Storage
 from windowlog.errors import (
     Fenced,
@@ -28,19 +29,123 @@ from windowlog.errors import (
     RecordTorn,
     WrongPipeline,
 )
-from windowlog.exclusive import create_exclusively
-from windowlog.header import NO_HEADER, new_header, stored_header
-from windowlog.judging import check_alone
-from windowlog.marks import Marks
-from windowlog.memory import LogMemory
-from windowlog.notes import Notes
-from windowlog.plan_names import PlanNames
-from windowlog.state import LogState
+from windowlog.records import (
+    NO_HEADER,
+    LogMemory,
+    Marks,
+    Notes,
+    create_exclusively,
+    new_header,
+    stored_header,
+)
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage
+from windowlog.storage.mirror_sides import check_alone
 from windowlog.values import Json, Plan
 from windowlog.window import Draft, Window, from_json, to_json
 from windowlog.wiring import Header
+
+# ----------------------------------------------------------------------------
+# What a folder's listing says, and what is read of it: LogState. Pure functions, no I/O.
+#
+# Rules (docs/recovery.md):
+# 1. Below the low-water mark nothing is believed (I8).
+# 2. The highest attempt at a window counts; lower ones were torn when it was made.
+# 3. The newest window L is the highest one whose record is intact. One damaged record at L+1 is
+# *torn*: its writer
+#    died. Anything beyond that is damage.
+
+
+@dataclass(frozen=True, slots=True)
+class LogState:
+    """A log at one moment: `mark` (low-water mark), `oldest` kept plan F and `newest` intact plan
+    L.
+
+    Without plans `newest` is first - 1 and `oldest` is first. `torn` says that L+1 is there and
+    damaged, `damaged` lists windows that are missing or damaged where they must not be. `window` is
+    plan L.
+    """
+
+    first: int
+    mark: int
+    oldest: int
+    newest: int
+    torn: bool
+    damaged: tuple[int, ...]
+    window: Window | None = field(default=None, repr=False)
+
+
+def attempts_above_mark(names: Iterable[str], mark: int) -> dict[int, int]:
+    """Window -> its highest attempt, ascending, for the names at or above the mark."""
+    return {
+        window_id: attempts[-1]
+        for window_id, attempts in records.attempts_by_record(names).items()
+        if window_id >= mark
+    }
+
+
+def derive_state(
+    first: int, mark: int, attempts: Mapping[int, int], newest: Window | None
+) -> LogState:
+    """The state, once the newest intact window has been found by reading from the top."""
+    last = newest.id if newest is not None else mark - 1
+    beyond = [window_id for window_id in attempts if window_id > last]
+    torn = beyond == [last + 1]
+    damaged = [] if torn else beyond
+    oldest = min((window_id for window_id in attempts if window_id <= last), default=last + 1)
+    # Purge deletes from below and spares the newest plan: with a mark past the first window, some
+    # plan must be there.
+    if newest is None and mark > first:
+        damaged = [mark, *damaged]
+    damaged += [w for w in range(oldest, last) if w not in attempts]
+    return LogState(first, mark, oldest, last, torn, tuple(sorted(set(damaged))), newest)
+
+
+# ----------------------------------------------------------------------------
+# PlanNames: which records the folder of the plans has, and which of them are debris by now.
+
+
+class PlanNames:
+    """The names in `windows`, as far as this driver knows. Those below the low-water mark are
+    debris: nobody believes them (I8), so they may go when there is time."""
+
+    def __init__(self, windows: Storage, notes: Notes) -> None:
+        self._windows = windows
+        self._notes = notes
+        self._kept: set[str] = set()
+        self._debris: deque[str] = deque()
+        self._mark = 0
+
+    def refresh(self) -> set[str]:
+        """Look, and forget what was known before. Also finds what a purge left that was cut off."""
+        self._kept = set(self._windows.list())
+        self._debris.clear()
+        return set(self._kept)
+
+    def add(self, name: str) -> None:
+        """A record that we have created."""
+        self._kept.add(name)
+
+    def let_go(self, mark: int) -> None:
+        """What lies below `mark` is debris from now on."""
+        below = {
+            name for name in self._kept if (records.parse_record_name(name) or (mark,))[0] < mark
+        }
+        self._kept -= below
+        self._debris.extend(sorted(below))
+        self._mark = mark
+
+    def sweep(self, at_once: int | None) -> int:
+        """Delete the oldest debris, at most `at_once` records (None: all); how many went."""
+        count = min(len(self._debris), len(self._debris) if at_once is None else at_once)
+        for _ in range(count):
+            self._windows.delete(self._debris[0], durable=False)
+            self._debris.popleft()
+        # What stands beside a plan goes after it: a plan that can be read has its skips.
+        if count and not self._debris:
+            self._notes.purge(self._mark)
+        return count
+
 
 # A plan is read at each start and kept in the driver's memory: 64 MiB of JSON is some 200,000 files
 # in one window.
@@ -59,9 +164,9 @@ class WindowLog:
         self, where: Place, *, mirror: Place | None = None, mirror_required: bool = True
     ) -> None:
         self.storage = open_sides(where, mirror, required=mirror_required)
-        self._windows = self.storage.within(naming.WINDOWS)
-        self._marks = Marks(self.storage.within(naming.MARKS))
-        self._headers = self.storage.within(naming.HEADERS)
+        self._windows = self.storage.within(records.WINDOWS)
+        self._marks = Marks(self.storage.within(records.MARKS))
+        self._headers = self.storage.within(records.HEADERS)
         self.notes = Notes(self.storage)
         self._header: Header | None = None
         self._header_bytes = b""
@@ -95,7 +200,7 @@ class WindowLog:
 
     def _newest_header(self) -> int | None:
         self._headers.sync()
-        return max(naming.attempts(self._headers.list()), default=None)
+        return max(records.attempts_by_record(self._headers.list()), default=None)
 
     def overtaken(self) -> bool:
         """True when there was no header at `open`, and another driver has created it since."""
@@ -133,13 +238,13 @@ class WindowLog:
                 raise self._fenced(f"it has begun the log {self.describe()}")
             reason = "it holds windows, but its header is missing"
             raise LogUnusable(where=self.describe(), reason=reason, remedy=NO_HEADER)
-        self._attempts = state.believed(names, mark)
+        self._attempts = attempts_above_mark(names, mark)
         self._names.let_go(mark)
         newest = self._newest_intact()
         if newest is not None:
             with self._unless_purged(newest.id):
-                self._windows.sync(naming.numbered(newest.id, self._attempts[newest.id]))
-        self._state = state.derive(self.header.first, mark, self._attempts, newest)
+                self._windows.sync(records.record_name(newest.id, self._attempts[newest.id]))
+        self._state = derive_state(self.header.first, mark, self._attempts, newest)
         return self._state
 
     def _newest_intact(self) -> Window | None:
@@ -157,7 +262,7 @@ class WindowLog:
         attempt = self._attempts.get(window_id)
         if attempt is None:
             raise RecordNotFound(name=f"window {window_id}", where=self.describe())
-        name = naming.numbered(window_id, attempt)
+        name = records.record_name(window_id, attempt)
         with self._unless_purged(window_id):
             data = self._windows.read(name)
         body = codec.decode(data, kind="window", record_id=window_id, name=name)
@@ -188,7 +293,7 @@ class WindowLog:
         # A torn record stays where it is: setting it aside by rename took a good record away.
         attempt = self._attempts[draft.window_id] + 1 if last.torn else 0
         self._create(self._windows, draft.window_id, attempt, data)
-        self._names.add(naming.numbered(draft.window_id, attempt))
+        self._names.add(records.record_name(draft.window_id, attempt))
         self._attempts[draft.window_id] = attempt
         # What is handed on is what was written, not what was meant.
         written = codec.decode(data, kind="window", record_id=draft.window_id, name="draft")
@@ -254,7 +359,7 @@ class WindowLog:
 
     def memory(self, name: str) -> LogMemory:
         """The durable records of input `name`."""
-        return LogMemory(self.storage.within(naming.INPUTS).within(name))
+        return LogMemory(self.storage.within(records.INPUTS).within(name))
 
     def close(self) -> None:
         """Release what the storage holds. The log must be opened anew afterwards."""
@@ -268,7 +373,7 @@ class WindowLog:
         return self._state
 
     def _create(self, storage: Storage, record_id: int, attempt: int, data: bytes) -> None:
-        name = naming.numbered(record_id, attempt)
+        name = records.record_name(record_id, attempt)
         try:
             ours = create_exclusively(storage, name, data)
         except BaseException as failure:

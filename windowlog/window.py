@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from windowlog.moment import format_time, parse_time
+from windowlog.codec import format_time, parse_time
 from windowlog.values import Json, Part, Plan, Skip
 from windowlog.wiring import InputIdentity, SinkIdentity
 

@@ -1,26 +1,121 @@
-"""What was read of which file: the input's position, kept in memory and folded into the log's
-storage.
-
-The index is fixed by the plans: the same plans give the same index, whoever applies them and
-however often a reset is applied. It grows with the files that are there, never with history: files
-that are gone leave it.
-"""
+"""The position of a FileInput: what was read of which file, and the ranges that a plan holds."""
 
 from __future__ import annotations
 
 import builtins
 import json
 import zlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from connectors.files.errors import IndexLost, reset_to
-from connectors.files.identity import FileId, Head
-from connectors.files.parts import ranges
-from connectors.files.walk import Tree
+from connectors.files.filesystems import FileId, FileSystem, Head, OpenFile, Status, Tree, head_of
 from windowlog.errors import NewerFormat, RecordTorn
-from windowlog.values import Json, Plan
+from windowlog.values import Json, Part, Plan
+
+# ----------------------------------------------------------------------------
+# A part of a plan: one byte range of one file, and its JSON. The only place that knows a part's
+# field names.
+
+
+@dataclass(frozen=True, slots=True)
+class FileRange:
+    """Bytes [start, end) of one file, and how to know that they are still the same.
+
+    `before_start` and `before_end` are digests of the last 4 KiB before those places, `head` one of
+    the first bytes; `was` the id under which the index knows it,
+    where its device's number changed.
+    """
+
+    path: str
+    file: FileId
+    size: int
+    mtime_ns: int
+    start: int
+    end: int
+    before_start: str
+    before_end: str
+    head: Head | None = None
+    was: FileId | None = None
+
+    @property
+    def id(self) -> str:
+        """The part's name: a skip gives it on the command line, so it is printable."""
+        return f"{printable(self.path)}@{self.start}"
+
+    @property
+    def length(self) -> int:
+        """Its bytes."""
+        return self.end - self.start
+
+
+def to_part(piece: FileRange) -> Part:
+    """The range as a part of a plan."""
+    detail: dict[str, Any] = {
+        "path": piece.path,
+        "file": str(piece.file),
+        "size": piece.size,
+        "mtime_ns": piece.mtime_ns,
+        "start": piece.start,
+        "end": piece.end,
+        "before_start": piece.before_start,
+        "before_end": piece.before_end,
+    }
+    if piece.head is not None:
+        detail["head"] = list(piece.head)
+    if piece.was is not None:
+        detail["was"] = str(piece.was)
+    return Part(piece.id, detail)
+
+
+def from_part(part: Part) -> FileRange:
+    """The range that `to_part` wrote."""
+    detail: Any = part.detail
+    return FileRange(
+        detail["path"],
+        FileId.parse(detail["file"]),
+        detail["size"],
+        detail["mtime_ns"],
+        detail["start"],
+        detail["end"],
+        detail["before_start"],
+        detail["before_end"],
+        Head(*detail["head"]) if "head" in detail else None,
+        FileId.parse(detail["was"]) if "was" in detail else None,
+    )
+
+
+def ranges_of(parts: Iterable[Part]) -> list[FileRange]:
+    """The ranges of a plan, in its order."""
+    return [from_part(part) for part in parts]
+
+
+def printable(path: str) -> str:
+    """A path as one line of plain text, and no two paths the same: what cannot be printed is
+    escaped.
+    """
+    plain = path.replace("\\", "\\\\")
+    if plain.isprintable():
+        return plain
+    return "".join(c if c.isprintable() else _escaped(c) for c in plain)
+
+
+def _escaped(character: str) -> str:
+    code = ord(character)
+    if 0xDC80 <= code <= 0xDCFF:  # a byte that is not UTF-8, as Python keeps it in a path
+        return f"\\x{code - 0xDC00:02x}"
+    return f"\\x{code:02x}" if code < 0x80 else f"\\u{{{code:x}}}"
+
+
+# ----------------------------------------------------------------------------
+# What was read of which file: the input's position, kept in memory and folded into the log's
+# storage.
+#
+# The index is fixed by the plans: the same plans give the same index, whoever applies them and
+# however often a reset is applied. It grows with the files that are there, never with history:
+# files that are gone leave it.
 
 FORMAT = 1
 
@@ -80,7 +175,7 @@ class Index:
         if plan.empty and (reset := _reset_in(plan.end)) is not None:
             self._reset(reset, plan.end)
             return
-        pieces = ranges(plan.parts)
+        pieces = ranges_of(plan.parts)
         files, total = _totals(plan.end)
         if total - sum(piece.length for piece in pieces) != self.bytes:
             self.gap = self.gap or _words(self.end())
@@ -191,3 +286,74 @@ def _totals(position: Any) -> tuple[int, int]:
 def _words(position: Any) -> str:
     files, total = _totals(position)
     return f"{files} files and {total} bytes"
+
+
+# ----------------------------------------------------------------------------
+# Finding a planned file again: under its path, or after a rotation under another one.
+
+
+class Locator:
+    """Opens files by id. Walks the folder once, and only when a path does not lead to its file any
+    more.
+    """
+
+    def __init__(self, folder: FileSystem, name: str, walk: Callable[[], Tree]) -> None:
+        self._folder = folder
+        self._name = name
+        self._walk = walk
+        self._now: Tree | None = None
+
+    @contextmanager
+    def open(self, path: str, file_id: FileId, head: Head | None) -> Iterator[OpenFile | None]:
+        """The file, wherever it is now; None if it is gone. Raises Unreadable."""
+        file = self._try(path, file_id, head)
+        if file is None:
+            moved = self.find(file_id)
+            file = self._try(moved, file_id, head) if moved is not None else None
+        try:
+            yield file
+        finally:
+            if file is not None:
+                file.close()
+
+    def status(self, path: str) -> Status | None:
+        """What stands at a path now; None if nothing does."""
+        return self._folder.status(path, self._name)
+
+    def now(self) -> Tree:
+        """The folder as a fresh walk sees it: one walk for each Locator."""
+        if self._now is None:
+            self._now = self._walk()
+        return self._now
+
+    def find(self, file_id: FileId) -> str | None:
+        """The path that a file has now, by a fresh walk."""
+        now = self.now()
+        seen = now.files.get(file_id)
+        if seen is None and file_id.born_ns:
+            alike = (s for i, s in now.files.items() if i.could_be(file_id))
+            seen = next(alike, None)
+        return seen.path if seen is not None else None
+
+    def _try(self, path: str, file_id: FileId, head: Head | None) -> OpenFile | None:
+        file = self._folder.open(path, self._name)
+        if file is None:
+            return None
+        try:
+            if _is_it(file, file_id, head):
+                return file
+        except BaseException:
+            file.close()
+            raise
+        file.close()
+        return None
+
+
+def _is_it(file: OpenFile, file_id: FileId, head: Head | None) -> bool:
+    found = file.status
+    if not found.id.could_be(file_id):
+        return False
+    # Truncated to less than the head: what is left decides, and the size is refused elsewhere.
+    if head is None or found.size < head.length:
+        return True
+    return head_of(file.read, found.size, head.length) == head

@@ -3,32 +3,264 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
-from datetime import datetime
-from typing import TYPE_CHECKING
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, NoReturn
 
-from connectors.files import read as reading
-from connectors.files import settings
+import pyarrow
+
 from connectors.files.errors import NothingMatches
-from connectors.files.index import Index
-from connectors.files.locate import Locator
-from connectors.files.parts import FileRange, ranges, to_part
-from connectors.files.pattern import ALL_FILES, compile_pattern
-from connectors.files.places import folder_at, reader_for
-from connectors.files.planning import Planner
-from connectors.files.seek import Seeker
-from connectors.files.tails import Tails
-from connectors.files.verify import Checker
-from connectors.files.walk import Tree
-from connectors.tasks import as_dataframe
-from windowlog.access.webhdfs_url import HdfsPlace
-from windowlog.errors import BadArgument
+from connectors.files.filesystems import (
+    ALL_FILES,
+    FileSystem,
+    Gone,
+    HdfsFileSystem,
+    LocalFileSystem,
+    OpenFile,
+    TaskRange,
+    Tree,
+    compile_pattern,
+)
+from connectors.files.formats.lines import SCHEMA, split_range, tail_digest
+from connectors.files.index import FileRange, Index, Locator, ranges_of, to_part
+from connectors.files.planning import Planner, Seeker, Tails
+from connectors.tasks import as_dataframe, split_evenly
+from windowlog.access.hdfs_path import (
+    WITH_STORAGE,
+    HdfsPlace,
+    hdfs_path,
+    is_hdfs,
+    name_nodes,
+    webhdfs_of,
+)
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.errors import BadArgument, SourceChanged, pipeline_command, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
-from windowlog.warned import warn
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
     from windowlog.contracts import Frame, InputContext
+
+
+# ----------------------------------------------------------------------------
+# What a FileInput was told, checked. BadArgument names the argument, its value and what is allowed.
+
+FORMATS = ("lines",)
+READERS = ("auto", "driver", "executors")
+LAST_LINES = ("take", "wait")
+
+# Some 4,000 parts: a plan of 1.5 MB, far below what the log takes.
+MAX_BYTES_PER_WINDOW_MAX = 64 * 2**30
+# A plan of 4 MB, and as many files opened to plan and to verify a window.
+MAX_FILES_PER_WINDOW_MAX = 10_000
+_QUIET_S_MAX = 86_400.0
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The checked arguments. `pattern` is the expression that `glob` stands for."""
+
+    folder: FileSystem
+    format: str
+    glob: str
+    pattern: re.Pattern[str]
+    max_bytes_per_window: int
+    max_files_per_window: int
+    quiet_s: float
+    last_line: str
+    reader: str
+    clock: Callable[[], datetime]
+
+
+def utc_now() -> datetime:
+    """The machine's clock."""
+    return datetime.now(UTC)
+
+
+def check_folder(path: Any) -> str:
+    """An absolute local path. It need not exist yet. BadArgument for other schemes."""
+    allowed = f"a local folder, as a path or a file:// URL, or {WITH_STORAGE}"
+    try:
+        text = os.fsdecode(path)
+    except TypeError:
+        raise BadArgument(argument="path", value=path, allowed=allowed) from None
+    if text.startswith("file:"):
+        url = re.fullmatch(r"file:(?://(?:localhost)?)?(/(?!/).*)", text, re.DOTALL)
+        if url is None:  # relative, or on another host
+            raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+        text = url[1]
+    if not text or "\0" in text or re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", text):
+        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+    refuse_bare_address("path", path, "hdfs")
+    return os.path.abspath(text)
+
+
+def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
+    """One of a few words."""
+    if not isinstance(value, str) or value not in choices:
+        allowed = " or ".join(repr(choice) for choice in choices)
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return value
+
+
+def check_count(argument: str, value: Any, highest: int) -> int:
+    """A whole number from 1."""
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
+        allowed = f"a whole number from 1 to {highest}"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return value
+
+
+def check_seconds(argument: str, value: Any) -> float:
+    """Seconds, from 0 to a day."""
+    number = isinstance(value, int | float) and not isinstance(value, bool)
+    if not number or not 0 <= value <= _QUIET_S_MAX:
+        allowed = f"seconds from 0 to {_QUIET_S_MAX:.0f}"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return float(value)
+
+
+# ----------------------------------------------------------------------------
+# Which file system an input's path is on.
+
+
+def filesystem_at(path: Any, storage: HdfsPlace | str | None) -> FileSystem:
+    """FileInput's path, checked, and who reads there. BadArgument where they do not go together.
+    Touches nothing."""
+    if storage is None and not is_hdfs(path):
+        return LocalFileSystem(check_folder(path))
+    place = hdfs_path(path)
+    with naming_argument(url="storage"):
+        found = name_nodes(webhdfs_of(place) if storage is None else storage, {})
+    return HdfsFileSystem(place, found)
+
+
+def checked_reader(folder: FileSystem, reader: Any) -> str:
+    """FileInput's reader, checked. BadArgument also for one that cannot read there."""
+    checked = check_choice("reader", reader, READERS)
+    if checked == "executors" and not folder.in_tasks:
+        allowed = (
+            "'driver' or 'auto' with Kerberos, whose ticket tasks do not have; or log in with a"
+            " delegation token"
+        )
+        raise BadArgument(argument="reader", value=reader, allowed=allowed)
+    return checked
+
+
+# ----------------------------------------------------------------------------
+# Is what was planned still what is there? Asked when a plan is read, and again after its rows were
+# used.
+
+_NO_FILE = "no such file (deleted or replaced?)"
+
+
+class Checker:
+    """Opens planned ranges. `window` names the window in messages; it is only known to those who
+    have the log.
+    """
+
+    def __init__(self, name: str, window: str, locator: Locator) -> None:
+        self._name = name
+        self._window = window
+        self._locator = locator
+
+    @contextmanager
+    def open(self, piece: FileRange) -> Iterator[OpenFile]:
+        """The range's file, under whatever path it has now. SourceChanged unless its bytes are
+        those planned: the same file, at least as long, with equal digests before the range's start
+        and end."""
+        # With a birth time, other first bytes are a change of this file, and not another file.
+        head = piece.head if piece.file.born_ns == 0 else None
+        try:
+            with self._locator.open(piece.path, piece.file, head) as file:
+                yield self._checked(piece, file)
+        except Gone:
+            self._refuse(piece, _NO_FILE)
+
+    def _checked(self, piece: FileRange, file: OpenFile | None) -> OpenFile:
+        if file is None:
+            self._refuse(piece, _NO_FILE)
+        if file.status.size < piece.end:
+            self._refuse(piece, f"a file of {file.status.size} bytes (truncated?)")
+        for place, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
+            if tail_digest(file.read, place) != digest:
+                self._refuse(piece, f"other bytes before byte {place} (rewritten?)")
+        return file
+
+    def _refuse(self, piece: FileRange, found: str) -> NoReturn:
+        words = self._window, self._name, "--part", piece.id, "--reason", "WHY"
+        raise SourceChanged(
+            input=self._name,
+            part=f"part {piece.id}",
+            window_id=self._window,
+            expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
+            found=found,
+            remedy="",
+            choices=[
+                ("put the file back (itself, not a copy)", ""),
+                (f"give up these {piece.length:,} bytes", pipeline_command("skip", *words)),
+            ],
+        )
+
+
+# ----------------------------------------------------------------------------
+# Two ways from ranges to rows, with the same rows and schema: in the driver, and in executors.
+
+# Up to here the driver alone is faster than tasks with Python workers. CPU seconds of a word count,
+# driver against executors: 0.54 and 0.66 with 30 kB, 1.10 and 0.99 with 1 MB, 2.04 and 1.42 with
+# 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
+DRIVER_BYTES_MAX = 2**20
+
+# Ranges share a task up to about this size. A task costs 0.1 s of CPU: 64 MiB cost 1.0 s in two,
+# 1.5 in four, 1.8 in eight, and a window should keep some cores busy.
+TASK_BYTES = 16 * 2**20
+
+
+def read_in_driver(pieces: Sequence[FileRange], checker: Checker) -> pyarrow.Table:
+    """The lines of all ranges in order. SourceChanged if one is not what was planned."""
+    return pyarrow.Table.from_batches(_chunks(pieces, checker), SCHEMA)
+
+
+def _chunks(pieces: Sequence[FileRange], checker: Checker) -> Iterator[pyarrow.RecordBatch]:
+    for piece in pieces:
+        with checker.open(piece) as file:
+            yield from split_range(file.read, piece.path, piece.start, piece.end)
+
+
+def read_in_executors(
+    spark: SparkSession, folder: FileSystem, pieces: Sequence[FileRange], checker: Checker
+) -> DataFrame:
+    """The same lines, read by tasks when they are needed. What has changed already is refused
+    here.
+    """
+    tasks = []
+    for group in group_for_tasks(pieces):
+        task: list[TaskRange] = []
+        for piece in group:
+            with checker.open(piece) as file:
+                address = file.address
+            digests = piece.before_start, piece.before_end
+            task.append((address, piece.path, piece.start, piece.end, *digests))
+        tasks.append(task)
+    return folder.load(spark, tasks)
+
+
+def group_for_tasks(pieces: Sequence[FileRange]) -> list[list[FileRange]]:
+    """Consecutive ranges, a group for each task: of about equal size, near TASK_BYTES or half of
+    it, and as many as a power of two. Cores come so; with seven tasks two cores wait an eighth of
+    the time for the last one."""
+    total = sum(piece.length for piece in pieces)
+    count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
+    return split_evenly(pieces, count)
+
+
+# ----------------------------------------------------------------------------
+# FileInput: growing text files of a folder, each byte read once.
 
 # Plans are kept until they are folded, and a fold costs two syncs, or 0.5 s with 100,000 files.
 FOLD_EVERY = 100
@@ -66,25 +298,24 @@ class FileInput:
         quiet_s: float = 2,
         last_line: str = "take",
         reader: str = "auto",
-        clock: Callable[[], datetime] = settings.utc_now,
+        clock: Callable[[], datetime] = utc_now,
         storage: HdfsPlace | str | None = None,
     ) -> None:
-        check = settings
-        folder = folder_at(path, storage)
-        self._settings = settings.Settings(
+        folder = filesystem_at(path, storage)
+        self._settings = Settings(
             folder=folder,
-            format=check.check_choice("format", format, check.FORMATS),
+            format=check_choice("format", format, FORMATS),
             glob=pattern,
             pattern=compile_pattern(pattern),
-            max_bytes_per_window=check.check_count(
-                "max_bytes_per_window", max_bytes_per_window, check.MAX_BYTES_PER_WINDOW_MAX
+            max_bytes_per_window=check_count(
+                "max_bytes_per_window", max_bytes_per_window, MAX_BYTES_PER_WINDOW_MAX
             ),
-            max_files_per_window=check.check_count(
-                "max_files_per_window", max_files_per_window, check.MAX_FILES_PER_WINDOW_MAX
+            max_files_per_window=check_count(
+                "max_files_per_window", max_files_per_window, MAX_FILES_PER_WINDOW_MAX
             ),
-            quiet_s=check.check_seconds("quiet_s", quiet_s),
-            last_line=check.check_choice("last_line", last_line, check.LAST_LINES),
-            reader=reader_for(folder, reader),
+            quiet_s=check_seconds("quiet_s", quiet_s),
+            last_line=check_choice("last_line", last_line, LAST_LINES),
+            reader=checked_reader(folder, reader),
             clock=clock,
         )
         self._context: InputContext | None = None
@@ -180,13 +411,13 @@ class FileInput:
         spark = self._context.spark if self._context is not None else None
         checker = self._checker(plan)
         if spark is not None and self._in_executors(pieces):
-            return reading.in_executors(spark, self._settings.folder, pieces, checker)
-        table = reading.in_driver(pieces, checker)
+            return read_in_executors(spark, self._settings.folder, pieces, checker)
+        table = read_in_driver(pieces, checker)
         return table if spark is None else as_dataframe(spark, table)
 
     def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
         if self._settings.reader == "auto" and self._settings.folder.in_tasks:
-            return sum(piece.length for piece in pieces) > reading.DRIVER_BYTES_MAX
+            return sum(piece.length for piece in pieces) > DRIVER_BYTES_MAX
         # Without ranges there is nothing to start tasks for.
         return self._settings.reader == "executors" and bool(pieces)
 
@@ -199,7 +430,7 @@ class FileInput:
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[FileRange]:
         skipped = {skip.part for skip in skips if skip.input == self._name}
-        return [piece for piece in ranges(plan.parts) if piece.id not in skipped]
+        return [piece for piece in ranges_of(plan.parts) if piece.id not in skipped]
 
     def _checker(self, plan: Plan) -> Checker:
         return Checker(self._name, self._window_of(plan), self._locator())

@@ -1,17 +1,374 @@
-"""What brokers tell of topics, offsets, groups and transactions, in the words of this room."""
+"""What brokers tell of topics, offsets, groups and transactions: kafka-python's clients, with
+retries.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+import ssl
+import threading
+import time
+import warnings
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from connectors.kafka.connection import Connection
-from connectors.kafka.errors import GroupTaken
-from connectors.kafka.look import Look, Offsets, OpenTransaction, PartitionLook, TopicLook
-from windowlog.errors import BadArgument
+from connectors.kafka import security
+from connectors.kafka.errors import (
+    AccessDenied,
+    BrokerNotTrusted,
+    BrokerUnavailable,
+    ClientMissing,
+    GroupTaken,
+)
+from connectors.kafka.fetch import TLS, Secret, Unfit, keep_packets, ready_options
+from connectors.kafka.offsets import Look, Offsets, OpenTransaction, PartitionLook, TopicLook
+from connectors.kafka.security import TlsFailure, preflight
+from connectors.kafka.settings import Settings
+from windowlog.errors import TOLD_S, BadArgument, KitError, tell
 
 if TYPE_CHECKING:
-    from kafka import TopicPartition
+    from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
+
+
+# ----------------------------------------------------------------------------
+# The options of kafka-python's clients: what the promises rest on, and what the user has given.
+#
+# Nothing is imported from kafka-python here.
+
+# Everything that is read lies below the stable end already, so no fetch has to wait for more.
+FETCH_MAX_WAIT_MS = 10
+# What a small window does not take of a fetch is thrown away: 250 records of each of four
+# partitions took 29 ms with kafka-python's own 1 MiB, and 20 ms so. Large ranges take the same.
+PARTITION_FETCH_BYTES_MAX = 2**18
+# kafka-python's own, for a request that the broker does not answer.
+_REQUEST_TIMEOUT_MS_MAX = 30_000
+_RECONNECT_BACKOFF_MAX_MS = 1_000
+# What `fetch.ready_options` makes a context of.
+_OF_TLS = (*security.FILES, "ssl_check_hostname", "ssl_ciphers", "ssl_password")
+# Parts of names of options whose values are shown to nobody; an address of a proxy may have one.
+_SECRET = ("password", "proxy")
+
+
+def common_options(settings: Settings) -> dict[str, Any]:
+    """What every client is given: the addresses, bounded waits, and the user's own options, with
+    the texts of files for files: for `fetch.ready_options`. BadArgument for files that do not
+    serve."""
+    wait_ms = int(settings.stall_timeout_s * 1000)
+    request_ms = min(wait_ms, _REQUEST_TIMEOUT_MS_MAX)
+    return {
+        "bootstrap_servers": list(settings.servers),
+        "client_id": "windowed-connectors",
+        "request_timeout_ms": request_ms,
+        "default_api_timeout_ms": max(wait_ms, request_ms),
+        "bootstrap_timeout_ms": wait_ms,
+        "reconnect_backoff_max_ms": _RECONNECT_BACKOFF_MAX_MS,
+        **_given(settings),
+    }
+
+
+def consumer_options(settings: Settings) -> dict[str, Any]:
+    """What a reading client is given: committed records only, from a given offset or not at all, no
+    group, no topic created."""
+    return {
+        "fetch_max_wait_ms": FETCH_MAX_WAIT_MS,
+        "max_partition_fetch_bytes": PARTITION_FETCH_BYTES_MAX,
+        "metrics_enabled": False,
+        **common_options(settings),
+        "group_id": None,
+        "isolation_level": "read_committed",
+        "auto_offset_reset": "none",
+        "enable_auto_commit": False,
+        "allow_auto_create_topics": False,
+    }
+
+
+def _given(settings: Settings) -> dict[str, Any]:
+    client = settings.client
+    own = {name: _hidden(name, value) for name, value in client.items() if name not in _OF_TLS}
+    if not security.is_tls(client) or client.get("ssl_context") is not None:
+        return own
+    return own | {f"{TLS}{name}": value for name, value in security.texts_of_files(client).items()}
+
+
+def _hidden(name: str, value: Any) -> Any:
+    secret = any(part in name for part in _SECRET) and isinstance(value, str)
+    return Secret(value) if secret else value
+
+
+# ----------------------------------------------------------------------------
+# A word to whoever watches a run, while brokers give no answer.
+
+
+class Outage:
+    """Of one open input: told once when it begins and once when it is over, however many calls
+    fail meanwhile. `who` waits for `whom`, each time for `limit_s` at most."""
+
+    def __init__(self, who: str, whom: str, limit_s: float) -> None:
+        self._who, self._whom, self._limit_s = who, whom, limit_s
+        self._since_s: float | None = None
+        self._one_at_a_time = threading.Lock()
+
+    def begins(self, since_s: float, why: str) -> None:
+        """No answer since `since_s`, of `time.monotonic`."""
+        with self._one_at_a_time:
+            told, self._since_s = self._since_s is not None, self._since_s or since_s
+        if not told:
+            tell(f"{self._who}: waiting up to {self._limit_s:g} s for {self._whom}: {why}")
+
+    def ends(self) -> None:
+        """There is an answer, and a quick one."""
+        if self._since_s is not None:
+            seconds, self._since_s = time.monotonic() - self._since_s, None
+            tell(f"{self._who}: {self._whom} answers again, after {seconds:.0f} s")
+
+
+class Waiting:
+    """For one call, as a context. It has a clock of its own, as one try alone may take half a
+    minute. `slow` is for calls that take long by themselves: they wait for brokers only once a try
+    has failed."""
+
+    def __init__(self, outage: Outage, *, slow: bool) -> None:
+        self._outage = outage
+        self._why = "" if slow else "no answer yet"
+        self._started_s = self._tried_s = time.monotonic()
+        self._timer = threading.Timer(TOLD_S, self._look)
+        self._timer.daemon = True
+
+    def __enter__(self) -> Self:
+        self._timer.start()
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self._timer.cancel()
+        self._timer.join()
+        if kind is None and time.monotonic() - self._tried_s < TOLD_S:
+            self._outage.ends()
+
+    def failed(self, error: Exception) -> None:
+        """A try has failed, and there will be another one."""
+        self._why = f"{type(error).__name__}: {error}"
+        self._tried_s = time.monotonic()
+        if self._tried_s - self._started_s >= TOLD_S:
+            self._look()
+
+    def _look(self) -> None:
+        if self._why:
+            self._outage.begins(self._started_s, self._why)
+
+
+# ----------------------------------------------------------------------------
+# Connections to brokers, with kafka-python, imported late: made when they are needed, made anew
+# after a failure, and waited for no longer than `stall_timeout_s`.
+
+_T = TypeVar("_T")
+_PAUSE_S, _PAUSE_S_MAX = 0.1, 1.0
+# What `call` is told that reads records; all else are questions.
+A_READ = "a read"
+
+
+class Connection:
+    """The clients of one open input. `name` is the input's."""
+
+    def __init__(self, settings: Settings, name: str) -> None:
+        self.settings = settings
+        self.name = name
+        self._admin: KafkaAdminClient | None = None
+        self._consumer: KafkaConsumer | None = None
+        whom = f"Kafka at {settings.where}"
+        self._outage = Outage(f"input {name}", whom, settings.stall_timeout_s)
+        self._let_in = False
+        # Who has let us in last, and brokers that were not reached where they want to be.
+        self._door: str | None = None
+        self._unreached: list[str] = []
+
+    @property
+    def admin(self) -> KafkaAdminClient:
+        """The client for questions and for commits. For use inside `call`."""
+        if self._admin is None:
+            from kafka import KafkaAdminClient
+
+            self._admin = self._made(KafkaAdminClient, common_options(self.settings))
+        return self._admin
+
+    @property
+    def consumer(self) -> KafkaConsumer:
+        """A client that reads committed records, from where it is told and from nowhere else. For
+        use inside `call`."""
+        if self._consumer is None:
+            from kafka import KafkaConsumer
+
+            self._consumer = self._made(KafkaConsumer, consumer_options(self.settings))
+            keep_packets(self._consumer)
+        return self._consumer
+
+    def _made(self, kind: Any, given: Mapping[str, Any]) -> Any:
+        """A client, of a server that has let us in: of several, kafka-python takes any, and waits
+        for one that hangs for as long as it may wait at all."""
+        self._check_client()
+        prepared = ready_options(given)
+        if not self._let_in:
+            timeout_s = prepared["request_timeout_ms"] / 1000
+            shows_one = security.shows_certificate(self.settings.client)
+            servers = sorted(self.settings.servers, key=lambda server: server != self._door)
+            self._door, self._unreached = preflight(
+                servers, prepared, timeout_s, shows_one=shows_one
+            )
+            self._let_in = True
+        if self._door is not None:
+            prepared["bootstrap_servers"] = [self._door]
+        return _begun(kind, prepared)
+
+    def _check_client(self) -> None:
+        from kafka import KafkaConsumer
+
+        client, known = self.settings.client, KafkaConsumer.DEFAULT_CONFIG
+        unknown = client.keys() - known.keys() | client.keys() & {"kafka_client"}
+        if unknown:
+            allowed = "options that kafka-python's KafkaConsumer knows"
+            raise BadArgument(argument="client", value=sorted(unknown), allowed=allowed)
+        # As in {"check_crcs": "false"}, which kafka-python takes for true.
+        numbers = {name for name in client if isinstance(known[name], int | float)}
+        wrong = [name for name in numbers if not isinstance(client[name], int | float)]
+        if wrong:
+            allowed = "numbers, True or False for these, and no text"
+            raise BadArgument(argument="client", value=sorted(wrong), allowed=allowed)
+
+    def call(self, what: str, work: Callable[[], _T]) -> _T:
+        """What `work` gives, tried again on new connections while brokers are away, begun anew only
+        within `stall_timeout_s`: a read that fails after longer has had its one try. AccessDenied,
+        BrokerNotTrusted, BrokerUnavailable, ClientMissing; BadArgument for files that do not serve;
+        other errors than those of connections pass through."""
+        self._need_package()
+        with Waiting(self._outage, slow=what == A_READ) as waiting:
+            return self._tried(what, work, waiting)
+
+    def _tried(self, what: str, work: Callable[[], _T], waiting: Waiting) -> _T:
+        started_s = time.monotonic()
+        limit_s = started_s + self.settings.stall_timeout_s
+        pause_s = _PAUSE_S
+        tries = 0
+        while True:
+            tries += 1
+            try:
+                return work()
+            except KitError:
+                raise
+            except Exception as error:  # noqa: BLE001 (judged, and raised as what it is)
+                self.drop()
+                now_s = time.monotonic()
+                if now_s + pause_s > limit_s or not _passes(error):
+                    tried = _how_often(error, tries, now_s - started_s)
+                    raise self._judged(what, error, tried) from None
+                waiting.failed(error)
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    def _judged(self, what: str, error: Exception, tried: str) -> Exception:
+        """What an error is for a person; itself if it is none of a connection's."""
+        from kafka import errors
+
+        said = f"{type(error).__name__}: {error}"
+        servers = self.settings.where
+        if isinstance(error, Unfit):
+            option, reason = error.args
+            return BadArgument(argument="client", value=option, allowed=f"OpenSSL says: {reason}")
+        if isinstance(error, TlsFailure):
+            return self._distrusted(what, error)
+        denied = (
+            errors.AuthorizationError,
+            errors.SaslAuthenticationFailedError,
+            errors.UnsupportedSaslMechanismError,
+        )
+        if isinstance(error, denied):
+            return AccessDenied(input=self.name, servers=servers, what=what, reason=said)
+        if isinstance(error, errors.KafkaConfigurationError):
+            allowed = f"kafka-python says: {error}"
+            return BadArgument(
+                argument="client", value=sorted(self.settings.client), allowed=allowed
+            )
+        if not isinstance(error, errors.KafkaError | OSError) or isinstance(error, KitError):
+            return error
+        if isinstance(error, ssl.SSLError | ConnectionResetError | errors.KafkaProtocolError):
+            spoken = security.security_protocol(self.settings.client)
+            said += f" (does this listener speak {spoken}? See security_protocol in client=)"
+        if self._unreached:
+            said += (
+                f" (the brokers want to be reached at {', '.join(self._unreached)}: is that right"
+                " from here? See advertised.listeners in their settings)"
+            )
+        return BrokerUnavailable(
+            input=self.name, what=what, servers=servers, tried=tried, reason=said
+        )
+
+    def _distrusted(self, what: str, error: TlsFailure) -> KitError:
+        if error.refused:
+            said = f"{error.reason}. {error.remedy}"
+            return AccessDenied(input=self.name, servers=error.server, what=what, reason=said)
+        return BrokerNotTrusted(
+            input=self.name, server=error.server, reason=error.reason, remedy=error.remedy
+        )
+
+    def drop(self) -> None:
+        """Let go of the connections; what is asked next makes new ones."""
+        for client in (self._consumer, self._admin):
+            if client is not None:
+                with suppress(Exception):
+                    client.close()
+        self._consumer = self._admin = None
+        self._let_in = False
+
+    def _need_package(self) -> None:
+        try:
+            with warnings.catch_warnings():
+                # kafka-python reads its own files in an old way.
+                warnings.simplefilter("ignore", DeprecationWarning)
+                import kafka  # noqa: F401
+        except ImportError as error:
+            raise ClientMissing(input=self.name) from error
+
+
+def _passes(error: Exception) -> bool:
+    """Whether another try may do better: kafka-python says it of its own errors."""
+    return bool(getattr(error, "retriable", isinstance(error, OSError)))
+
+
+def _how_often(error: Exception, tries: int, seconds: float) -> str:
+    """How often, and how long, as it was."""
+    if not _passes(error):
+        return "not worth another try"
+    times = "once, which took" if tries == 1 else f"{tries} times in"
+    return f"tried {times} {seconds:.1f} s"
+
+
+def _begun(kind: Any, given: Mapping[str, Any]) -> Any:
+    """A client, with those of the options that its version and its kind know. One that cannot be
+    made leaves no thread behind."""
+    from kafka.net.compat import KafkaNetClient
+
+    begun: list[KafkaNetClient] = []
+
+    def begin(**values: Any) -> KafkaNetClient:
+        begun.append(KafkaNetClient(**values))
+        return begun[-1]
+
+    try:
+        known = {name: value for name, value in given.items() if name in kind.DEFAULT_CONFIG}
+        return kind(**known, kafka_client=begin)
+    except BaseException:
+        for client in begun:
+            with suppress(Exception):
+                client.close()
+        raise
+
+
+# ----------------------------------------------------------------------------
+# What brokers tell of topics, offsets, groups and transactions, in the words of this room.
 
 # Codes of Kafka's protocol.
 _FINE, _UNKNOWN_TOPIC, _NO_LEADER, _REFUSED_TOPIC = 0, 3, 5, 29

@@ -3,34 +3,88 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from connectors.kafka import bad_records, losses
-from connectors.kafka.client import Client
-from connectors.kafka.connection import Connection
-from connectors.kafka.decoded import Decoded
-from connectors.kafka.decoding import BYTES, MAX_REJECTS, checked_decoding
-from connectors.kafka.look import Look, Offsets
-from connectors.kafka.parts import named, ranges, to_part, without
-from connectors.kafka.planning import joined, plan_ranges
-from connectors.kafka.position import Position, from_json, in_words, to_json
-from connectors.kafka.reading import Reading
-from connectors.kafka.remarks import Remarks
-from connectors.kafka.seek import sought
-from connectors.kafka.settings import checked
-from connectors.kafka.spark_source import check_options
-from connectors.kafka.starting import first_position, milliseconds
-from windowlog.errors import BadArgument
+from connectors.kafka import decode
+from connectors.kafka.client import Client, Connection
+from connectors.kafka.decode import Decoded
+from connectors.kafka.errors import NothingMatches, TransactionOpen
+from connectors.kafka.offsets import (
+    Look,
+    Offsets,
+    OpenTransaction,
+    Position,
+    count_named,
+    lost_before_planning,
+    lost_before_starting,
+    plan_ranges,
+    position_from_json,
+    position_text,
+    position_to_json,
+    ranges_of,
+    records_text,
+    seek_position,
+    to_part,
+    with_new_partitions,
+    without_named,
+)
+from connectors.kafka.read import Reading, check_options
+from connectors.kafka.settings import (
+    BYTES,
+    MAX_REJECTS,
+    Settings,
+    checked_decoding,
+    checked_settings,
+    first_position,
+    milliseconds,
+)
+from windowlog.errors import BadArgument, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from connectors.kafka.parts import OffsetRange
+    from connectors.kafka.offsets import OffsetRange
     from windowlog.contracts import Frame, InputContext
+
+
+# ----------------------------------------------------------------------------
+# What a run is warned of, and goes on.
+
+
+class Remarks:
+    """Of one open input, `name`: each is made once."""
+
+    def __init__(self, settings: Settings, name: str) -> None:
+        self._settings = settings
+        self._name = name
+        self._reported: set[tuple[str, int, int]] = set()
+        self._nothing_told = False
+
+    def transactions(self, open_ones: Iterable[OpenTransaction]) -> None:
+        """Those that have been open for long."""
+        for one in open_ones:
+            key = one.topic, one.partition, one.first
+            age_s = time.time() - one.last_ms / 1000
+            if age_s >= self._settings.stall_timeout_s and key not in self._reported:
+                self._reported.add(key)
+                warn(TransactionOpen(one.told(self._name)))
+
+    def nothing_matches(self, position: Position, look: Look) -> None:
+        """A pattern that was mistyped looks like topics in which nothing is new."""
+        pattern = self._settings.pattern
+        if pattern is None or position.topics or look.topics or self._nothing_told:
+            return
+        self._nothing_told = True
+        text = f"no topic at {self._settings.where} matches pattern={pattern.pattern!r} as a whole"
+        warn(NothingMatches(f"input {self._name}: {text} yet; mend the pattern if one should"))
+
+
+# ----------------------------------------------------------------------------
+# KafkaInput: topics, each record read once, by exact ranges of offsets.
 
 # A loss counts once a second look says the same: a broker may answer from old knowledge.
 SECOND_LOOK_S = 0.2
@@ -81,7 +135,7 @@ class KafkaInput:
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
     ) -> None:
-        self._settings = checked(
+        self._settings = checked_settings(
             bootstrap_servers=bootstrap_servers,
             topics=topics,
             pattern=pattern,
@@ -124,7 +178,7 @@ class KafkaInput:
 
     def standing(self, position: Json) -> str:
         """A position in few words, for `show`."""
-        return in_words(from_json(position))
+        return position_text(position_from_json(position))
 
     def open(self, context: InputContext) -> None:
         """Connects to nothing yet."""
@@ -158,8 +212,8 @@ class KafkaInput:
         pieces, end = plan_ranges(position, look, self._settings.max_records_per_window)
         size = sum(piece.length for piece in pieces)
         if not pieces:
-            return Plan((), after if after is not None else to_json(position), records=0)
-        return Plan(tuple(map(to_part, pieces)), to_json(end), records=size)
+            return Plan((), after if after is not None else position_to_json(position), records=0)
+        return Plan(tuple(map(to_part, pieces)), position_to_json(end), records=size)
 
     def _first(self, look: Look) -> Position:
         start = self._settings.start
@@ -174,11 +228,11 @@ class KafkaInput:
     def _checked(self, after: Json, look: Look) -> Position:
         """Where the next window starts, if nothing of it is lost."""
         first = after is None
-        check = losses.lost_before_starting if first else losses.lost_before_planning
+        check = lost_before_starting if first else lost_before_planning
         for last in (False, True):
             # A first position of a look that was wrong would lack a topic, and so start it at its
             # beginning later, whatever `start` says.
-            position = self._first(look) if first else from_json(after)
+            position = self._first(look) if first else position_from_json(after)
             rest = self._topics(position), self._name, self._settings.where
             error = check(position, look, *rest)
             if error is None:
@@ -217,7 +271,7 @@ class KafkaInput:
     def explain(self, error: Exception) -> Exception | None:
         """BadRecord, HeaderUnreadable, RecordsDamaged, CodecMissing, if a task failed for it."""
         place = self._name, self._window_in_flight()
-        return bad_records.explained(error, *place, self._settings.reads, self._ranges)
+        return decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Are the topics those that were planned? SourceChanged names the part and the command that
@@ -236,7 +290,7 @@ class KafkaInput:
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[OffsetRange]:
         skipped = [skip.part for skip in skips if skip.input == self._name]
-        return without(ranges(plan.parts), skipped)
+        return without_named(ranges_of(plan.parts), skipped)
 
     def _window_in_flight(self) -> str:
         """The one after the newest that was told. Only for messages."""
@@ -249,7 +303,7 @@ class KafkaInput:
         for window_id, plan in windows:
             self._told = max(window_id, self._told or 0)
             if window_id == self._told and plan.end is not None:
-                self._position = from_json(plan.end)
+                self._position = position_from_json(plan.end)
         if self._settings.group_id is not None and self._position is not None:
             offsets = {
                 name: dict(enumerate(topic.offsets))
@@ -266,7 +320,9 @@ class KafkaInput:
         """How many records each partition, "TOPIC:NUMBER", is behind what could be read now: at
         most, as offsets count them. Asks the brokers; for listeners, and between windows."""
         look = self._client.look()
-        here = joined(self._position if self._position is not None else self._first(look), look)
+        here = with_new_partitions(
+            self._position if self._position is not None else self._first(look), look
+        )
         return {
             f"{name}:{number}": max(0, partition.stable - here.topics[name].offsets[number])
             for name, number, partition in look.partitions()
@@ -275,15 +331,15 @@ class KafkaInput:
     def piece(self, plan: Plan, name: str) -> str | None:
         """How much of a plan a skip of `name` gives up, in words; None if that is no part or piece
         of one. A piece is TOPIC:PARTITION@START-END, or TOPIC for all of its parts."""
-        count = named(ranges(plan.parts), name)
-        return losses.records(count) if count else None
+        count = count_named(ranges_of(plan.parts), name)
+        return records_text(count) if count else None
 
     def seek(self, to: str, after: Json) -> Seek:
         """ "beginning", "end", TOPIC@beginning, TOPIC@end, TOPIC@gone (of one that was deleted), or
         TOPIC:PARTITION@OFFSET (@beginning, @end); several that name a topic, with commas."""
         look = self._client.look()
-        position = from_json(after) if after is not None else self._first(look)
-        return sought(to, position, look)
+        position = position_from_json(after) if after is not None else self._first(look)
+        return seek_position(to, position, look)
 
     def close(self) -> None:
         """Let go of the connections. The instance may be opened again."""

@@ -1,19 +1,30 @@
-"""What `client=` may say of security: kafka-python's own options, each of which has an effect.
-
-kafka-python takes a protocol in small letters for PLAINTEXT, and leaves aside what the protocol
-does not use: who forgets `security_protocol` beside `ssl_cafile` sends all in the clear, and is not
-told. Here it is refused. Only names are ever shown, and no value of an option.
+"""TLS and SASL of Kafka's clients: options, certificates, and a pre-flight check with clear
+errors.
 """
 
 from __future__ import annotations
 
+import base64
 import os
+import re
+import socket
 import ssl
-from collections.abc import Mapping
-from typing import Any, NoReturn
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, NoReturn, TypeAlias
 from urllib.parse import urlsplit
 
+from connectors.kafka.fetch import Secret
 from windowlog.errors import BadArgument
+
+# ----------------------------------------------------------------------------
+# What `client=` may say of security: kafka-python's own options, each of which has an effect.
+#
+# kafka-python takes a protocol in small letters for PLAINTEXT, and leaves aside what the protocol
+# does not use: who forgets `security_protocol` beside `ssl_cafile` sends all in the clear, and is
+# not told. Here it is refused. Only names are ever shown, and no value of an option.
 
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
@@ -24,19 +35,19 @@ _TEXTS = ("ssl_ciphers", "ssl_password")
 _PROXIES = ("http", "socks5", "socks5h")
 
 
-def protocol(client: Mapping[str, Any]) -> str:
+def security_protocol(client: Mapping[str, Any]) -> str:
     """What is spoken."""
     return str(client.get("security_protocol", PROTOCOLS[0]))
 
 
 def is_tls(client: Mapping[str, Any]) -> bool:
     """Whether it is over TLS."""
-    return protocol(client).endswith("SSL")
+    return security_protocol(client).endswith("SSL")
 
 
 def is_sasl(client: Mapping[str, Any]) -> bool:
     """Whether it asks for a name."""
-    return protocol(client).startswith("SASL")
+    return security_protocol(client).startswith("SASL")
 
 
 def shows_certificate(client: Mapping[str, Any]) -> bool:
@@ -46,7 +57,7 @@ def shows_certificate(client: Mapping[str, Any]) -> bool:
 
 def check_security(client: Mapping[str, Any], reader: str) -> None:
     """BadArgument unless every option of security has an effect, with this reader."""
-    if protocol(client) not in PROTOCOLS:
+    if security_protocol(client) not in PROTOCOLS:
         _refuse("security_protocol", f"security_protocol as one of {', '.join(PROTOCOLS)}")
     for start, uses, wanted in (
         ("ssl_", is_tls(client), "SSL or SASL_SSL"),
@@ -119,3 +130,312 @@ def _refuse(*names_and_allowed: str) -> NoReturn:
     """The last one is what is allowed."""
     *names, allowed = names_and_allowed
     raise BadArgument(argument="client", value=names, allowed=allowed)
+
+
+# ----------------------------------------------------------------------------
+# What files of TLS hold: certificates, keys and revocations as PEM. Pure but for reading files.
+
+_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
+_CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE")
+_KEY = "PRIVATE KEY"
+_REVOCATIONS = ("X509 CRL",)
+# A bundle of all authorities that there are has a quarter of this.
+_FILE_BYTES_MAX = 2**20
+
+
+def pem_blocks(text: str, *labels: str) -> list[str]:
+    """Those with one of the labels, in order, without what stands around them."""
+    return [found[0] for found in _BLOCK.finditer(text) if found[1] in labels]
+
+
+def key_block(text: str) -> str | None:
+    """The first private key, of whatever form."""
+    found = (match for match in _BLOCK.finditer(text) if match[1].endswith(_KEY))
+    return next((match[0] for match in found), None)
+
+
+def decode_block(block: str) -> bytes:
+    """What stands between the block's first line and its last, without its own headers."""
+    return base64.b64decode("".join(line for line in block.splitlines()[1:-1] if ":" not in line))
+
+
+def is_encrypted(key: str) -> bool:
+    """Whether the key needs a password."""
+    return "ENCRYPTED" in key
+
+
+def texts_of_files(client: Mapping[str, Any]) -> dict[str, Any]:
+    """The texts of all files that the options of TLS name, and what is said beside them, as
+    `fetch.tls_context` takes it. BadArgument with the option and the file."""
+    chain, key = _certificate(client)
+    return {
+        "check_hostname": client.get("ssl_check_hostname", True),
+        "ca": _joined(client, "ssl_cafile", "certificate", _CERTIFICATES),
+        "chain": chain,
+        "key": key,
+        "password": _secret(client.get("ssl_password")),
+        "ciphers": client.get("ssl_ciphers"),
+        "crl": _joined(client, "ssl_crlfile", "list of revoked certificates", _REVOCATIONS),
+    }
+
+
+def _certificate(client: Mapping[str, Any]) -> tuple[str | None, Secret | None]:
+    chain = _joined(client, "ssl_certfile", "certificate", _CERTIFICATES)
+    if chain is None:
+        return None, None
+    option = "ssl_keyfile" if client.get("ssl_keyfile") is not None else "ssl_certfile"
+    key = key_block(_read(client, option))
+    if key is None:
+        what = (
+            "a private key" if option == "ssl_keyfile" else "its private key too, or ssl_keyfile="
+        )
+        raise _unfit(client, option, f"a PEM file with {what}")
+    if is_encrypted(key) and not client.get("ssl_password"):
+        raise _unfit(client, option, "with ssl_password=, as this key is encrypted")
+    return chain, Secret(key)
+
+
+def _joined(
+    client: Mapping[str, Any], option: str, what: str, labels: tuple[str, ...]
+) -> str | None:
+    if client.get(option) is None:
+        return None
+    found = pem_blocks(_read(client, option), *labels)
+    if not found:
+        raise _unfit(client, option, f"a PEM file with a {what}")
+    return "\n".join(found) + "\n"
+
+
+def _read(client: Mapping[str, Any], option: str) -> str:
+    try:
+        with Path(client[option]).open("rb") as file:
+            return file.read(_FILE_BYTES_MAX).decode("latin-1")
+    except OSError as error:
+        allowed = f"a file that can be read here ({error.strerror})"
+        raise _unfit(client, option, allowed) from None
+
+
+def _unfit(client: Mapping[str, Any], option: str, allowed: str) -> BadArgument:
+    return BadArgument(argument=option, value=str(client[option]), allowed=allowed)
+
+
+def _secret(value: Any) -> Secret | None:
+    return Secret(value) if value is not None else None
+
+
+# ----------------------------------------------------------------------------
+# What a failure of TLS means for a person, and what helps. Pure.
+
+# OpenSSL's numbers of what is wrong with a certificate.
+_UNKNOWN = (2, 18, 19, 20, 21, 27)
+_NOT_YET, _EXPIRED, _REVOKED, _NO_LIST, _LIST_EXPIRED = 9, 10, 23, 3, 12
+_NAME = (62, 64)
+# What the other side says, in OpenSSL's words, when it wants or does not like our certificate.
+_DISLIKED = (
+    "CERTIFICATE_REQUIRED",
+    "BAD_CERTIFICATE",
+    "UNKNOWN_CA",
+    "CERTIFICATE_EXPIRED",
+    "CERTIFICATE_REVOKED",
+    "UNSUPPORTED_CERTIFICATE",
+    "CERTIFICATE_UNKNOWN",
+    "ACCESS_DENIED",
+)
+_HELP = {
+    _NOT_YET: "Compare the clocks, or let its owner renew its certificate",
+    _EXPIRED: "Let its owner renew its certificate",
+    _REVOKED: "It is on the list of ssl_crlfile in client=. Let its owner renew its certificate",
+    _NO_LIST: "Name its authority's list of revoked certificates by ssl_crlfile in client=",
+    _LIST_EXPIRED: "Get a newer list of revoked certificates for ssl_crlfile in client=",
+}
+
+
+class TlsFailure(Exception):
+    """No other try makes it better. `server`; `reason`; `remedy`; `refused`: whether it was the
+    broker who did not trust us."""
+
+    def __init__(self, server: str, reason: str, remedy: str, refused: bool) -> None:
+        super().__init__(reason)
+        self.server = server
+        self.reason = reason
+        self.remedy = remedy
+        self.refused = refused
+
+
+def tls_failure(server: str, error: OSError, shows_one: bool) -> TlsFailure | None:
+    """What a failed connection says for good; None if another try may do better. `shows_one`:
+    whether the client has a certificate."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return TlsFailure(server, error.verify_message, _help(error.verify_code), False)
+    said = str(getattr(error, "reason", "") or "")
+    if not any(word in said for word in _DISLIKED):
+        return None
+    if not shows_one:
+        reason = f"it wants a certificate of whoever connects ({said})"
+        remedy = "Name one by ssl_certfile and ssl_keyfile in client="
+    else:
+        reason = f"it does not take the certificate of whoever connects: {said}"
+        remedy = "Name another one by ssl_certfile and ssl_keyfile in client="
+    return TlsFailure(server, reason, remedy, True)
+
+
+def _help(code: int) -> str:
+    if code in _UNKNOWN:
+        return "Name the certificate of its authority by ssl_cafile in client="
+    if code in _NAME:
+        return (
+            "Reach it by a name of its certificate: in bootstrap_servers, and in the brokers'"
+            " advertised.listeners"
+        )
+    return _HELP.get(code, "Let its owner correct its certificate")
+
+
+# ----------------------------------------------------------------------------
+# A knock at the brokers' door before kafka-python comes: one short connection that says what is
+# wrong with a log-in.
+#
+# kafka-python tries again for as long as it may when TLS fails, and says only that it could not
+# bootstrap; and it drops the brokers' answer to a wrong password, which comes together with the end
+# of the connection.
+
+# Host, port.
+Address: TypeAlias = tuple[str, int]
+
+# How many of the brokers' own addresses are tried beside those that were given: they are of one
+# kind, and a start should not wait for a large cluster.
+BROKERS_MAX = 3
+_BROKER_S_MAX = 2.0
+_BYTES = 64 * 1024
+# Versions of questions that all brokers since 1.0 understand.
+_METADATA, _HANDSHAKE, _AUTHENTICATE = 1, 1, 1
+
+
+class Connector:
+    """One connection. `options` are a client's, made `ready`."""
+
+    def __init__(self, address: Address, options: Mapping[str, Any], timeout_s: float) -> None:
+        from kafka.protocol.parser import KafkaProtocol
+
+        self._host = address[0]
+        self._options = options
+        self._protocol = KafkaProtocol(client_id=options["client_id"])
+        self._socket = socket.create_connection(address, timeout_s)
+        try:
+            if options["ssl_context"] is not None:
+                self._socket = self._wrapped(options["ssl_context"])
+        except BaseException:
+            self.close()
+            raise
+
+    def _wrapped(self, context: ssl.SSLContext) -> ssl.SSLSocket:
+        return context.wrap_socket(self._socket, server_hostname=self._host.rstrip("."))
+
+    def log_in(self) -> None:
+        """As the mechanism wants it. What kafka-python raises: SaslAuthenticationFailedError …"""
+        from kafka import errors
+        from kafka.net.sasl import get_sasl_mechanism
+        from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+
+        name = self._options["sasl_mechanism"]
+        answer = self._ask(SaslHandshakeRequest(mechanism=name), _HANDSHAKE)
+        if answer.error_code:
+            known = ", ".join(sorted(answer.mechanisms))
+            told = f"{name} is none of those that are taken here: {known or 'nobody is asked'}"
+            raise errors.UnsupportedSaslMechanismError(told)
+        mechanism = get_sasl_mechanism(name)(host=self._host, **self._options)
+        while not mechanism.is_done():
+            answer = self._ask(SaslAuthenticateRequest(mechanism.auth_bytes()), _AUTHENTICATE)
+            if answer.error_code:
+                raise errors.SaslAuthenticationFailedError(str(answer.error_message))
+            try:
+                mechanism.receive(answer.auth_bytes)
+            except (ValueError, KeyError):
+                told = "the broker does not know the password itself"
+                raise errors.SaslAuthenticationFailedError(told) from None
+
+    def brokers(self) -> list[Address]:
+        """The addresses by which brokers want to be reached: an answer to a question, too."""
+        from kafka.protocol.metadata import MetadataRequest
+
+        answer = self._ask(MetadataRequest(topics=[]), _METADATA)
+        return [(broker.host, broker.port) for broker in answer.brokers]
+
+    def _ask(self, request: Any, version: int) -> Any:
+        request.API_VERSION = version
+        self._protocol.send_request(request)
+        # What the other side has said before it closed can still be read.
+        with suppress(ConnectionError):
+            self._socket.sendall(self._protocol.send_bytes())
+        while data := self._socket.recv(_BYTES):
+            for _, answer in self._protocol.receive_bytes(data):
+                return answer
+        raise ConnectionResetError("the connection was closed instead of an answer")
+
+    def close(self) -> None:
+        """Let go of it."""
+        with suppress(OSError):
+            self._socket.close()
+
+
+def preflight(
+    servers: Sequence[str], options: Mapping[str, Any], timeout_s: float, *, shows_one: bool
+) -> tuple[str | None, list[str]]:
+    """The first of the servers that lets us in, and where those brokers that it names first want to
+    be reached and are not, with the reason. None through a proxy, where nobody knocks. `options`
+    are a client's, made `ready`; `shows_one`: whether there may be a certificate of ours among
+    them. Raises Distrusted, what kafka-python raises for a log-in, OSError for what may pass."""
+    from kafka import KafkaConsumer
+
+    given = {**KafkaConsumer.DEFAULT_CONFIG, **options}
+    if given["proxy_url"] is not None or given["socks5_proxy"] is not None:
+        return None, []
+    failures: list[Exception] = []
+    addresses = [_address(server) for server in servers]
+    for server, address in zip(servers, addresses, strict=True):
+        try:
+            brokers = _try(address, given, timeout_s / len(addresses), shows_one)
+        except Exception as error:  # noqa: BLE001 (the worst one is raised below)
+            failures.append(error)
+        else:
+            others = [one for one in brokers if one not in addresses]
+            return server, _try_others(others, given, shows_one)
+    raise _worst(failures)
+
+
+def _try(
+    address: Address, options: Mapping[str, Any], timeout_s: float, shows_one: bool
+) -> list[Address]:
+    try:
+        with closing(Connector(address, options, timeout_s)) as door:
+            if is_sasl(options):
+                door.log_in()
+            return door.brokers()
+    except (ssl.SSLError, ConnectionError) as error:
+        told = tls_failure(f"{address[0]}:{address[1]}", error, shows_one)
+        if told is None:
+            raise
+        raise told from None
+
+
+def _try_others(brokers: list[Address], options: Mapping[str, Any], shows_one: bool) -> list[str]:
+    """Those that are not reached, with the reason. A broker that is down is nothing new; one whose
+    certificate is for another name will never do."""
+    unreached = []
+    until_s = time.monotonic() + _BROKER_S_MAX
+    for address in brokers[:BROKERS_MAX]:
+        try:
+            _try(address, options, max(0.1, until_s - time.monotonic()), shows_one)
+        except OSError as error:
+            unreached.append(f"{address[0]}:{address[1]} ({error})")
+    return unreached
+
+
+def _worst(failures: list[Exception]) -> Exception:
+    """One that no other try makes better goes first."""
+    definite = [one for one in failures if not isinstance(one, OSError)]
+    return (definite or failures)[0]
+
+
+def _address(server: str) -> Address:
+    host, _, port = server.rpartition(":")
+    return host.strip("[]"), int(port)

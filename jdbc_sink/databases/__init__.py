@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import sqlalchemy as sql
 
-from windowlog.access.engines import make_engine
+from windowlog.access.urls import make_engine
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection, Engine
 
-    from jdbc_sink.rows import Rows
-    from jdbc_sink.table import Column, TableName
+    from jdbc_sink.databases.common import Column, TableName
+    from jdbc_sink.staging import Rows
 
 
 class Place(Protocol):
@@ -49,7 +49,7 @@ class Place(Protocol):
         wait for others' locks, as its caller does; a COMMIT may, for `lock_wait_s`."""
 
     def enclose(self, connection: Connection) -> AbstractContextManager[None]:
-        """Around people's own work inside the open transaction. jdbc_sink.guard.Ended if that ended
+        """Around people's own work inside the open transaction. jdbc_sink.modes.Ended if that ended
         it, was kept from it, or hid an error after which it cannot be kept."""
 
     def refuses_values(self, error: sql.exc.DBAPIError) -> bool:

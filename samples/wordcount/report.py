@@ -11,8 +11,8 @@ from rich.table import Table
 from samples.wordcount.topics import REJECTS
 from samples.wordcount.words import TABLE
 from windowed import Listener, Summary
-from windowed.wording import sized
-from windowlog.access.engines import make_engine
+from windowed.progress import size_text
+from windowlog.access.urls import make_engine
 
 if TYPE_CHECKING:
     from windowlog.window import Window
@@ -55,7 +55,7 @@ class Report(Listener):
         for window, replay in shown:
             plan = window.plans["lines"]
             planned = f"{window.planned_at:%Y-%m-%d %H:%M:%S} UTC"
-            size = f"{plan.records or 0:,}" if topics else sized(plan.bytes or 0)
+            size = f"{plan.records or 0:,}" if topics else size_text(plan.bytes or 0)
             cells = [str(window.id), planned, f"{len(plan.parts):,}", size]
             table.add_row(*cells, *(["yes"] if replay else []))
         self.console.print(table)

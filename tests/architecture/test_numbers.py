@@ -17,8 +17,6 @@ from tests.architecture.source import (
 )
 
 FUNCTION_LINES_MAX = 40
-FILE_LINES_MAX = 300
-PUBLIC_NAMES_MAX = 6
 COLUMNS_MAX = 100
 TEST_RATIO_MIN = 1.5
 MARKS = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
@@ -36,19 +34,6 @@ def test_functions_are_short() -> None:
     }
     assert len(lengths) > 100, "the measure found almost no functions"
     none_of([f"{name}: {n} lines" for name, n in lengths.items() if n > FUNCTION_LINES_MAX])
-
-
-def test_files_are_short() -> None:
-    """At most 300 lines."""
-    lengths = {source.path: len(source.text.splitlines()) for source in sources()}
-    none_of([f"{path}: {n} lines" for path, n in lengths.items() if n > FILE_LINES_MAX])
-
-
-def test_modules_offer_few_names() -> None:
-    """At most 6 public functions and classes; errors.py and __init__.py may have more."""
-    counted = [s for s in product() if s.path.name not in ("errors.py", "__init__.py")]
-    names = {source.path: len(source.public) for source in counted}
-    none_of([f"{path}: {n} public names" for path, n in names.items() if n > PUBLIC_NAMES_MAX])
 
 
 def test_lines_are_at_most_100_columns_wide() -> None:

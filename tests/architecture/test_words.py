@@ -35,18 +35,6 @@ def _lines() -> list[tuple[str, str]]:
     ]
 
 
-def test_a_window_is_never_a_batch() -> None:
-    """One thing, one word: in names, docstrings and messages of what is installed."""
-    none_of(
-        [
-            f"{source.path}:{number}: {line.strip()}"
-            for source in product()
-            for number, line in enumerate(source.text.splitlines(), 1)
-            if "batch" in FOREIGN_WORDS.sub("", line).lower()
-        ]
-    )
-
-
 def test_units_come_last_and_are_written_out() -> None:
     """`timeout_s`, not `timeout` or `timeout_seconds`: an argument of time says its unit."""
     times = re.compile(

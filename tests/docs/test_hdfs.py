@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.blocks import DOCS, module_of
-from windowlog.access.webhdfs_url import PATIENCE_S, TIMEOUT_S
+from windowlog.access.hdfs_path import PATIENCE_S, TIMEOUT_S
 from windowlog.storage import HdfsStorage
 
 TEXT = (DOCS / "hdfs.md").read_text()

@@ -7,7 +7,7 @@ import secrets
 
 import pytest
 
-from connectors.kafka.security import PROTOCOLS, protocol
+from connectors.kafka.security import PROTOCOLS, security_protocol
 from tests.docs.blocks import DOCS, module_of
 
 TESTS = [DOCS.parent / "tests" / folder for folder in ("connectors/kafka", "kill")]
@@ -29,7 +29,7 @@ def test_there_is_an_example_for_each_protocol(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setenv("KAFKA_PASSWORD", password)
     page = module_of("kafka.md")
     made = [page.plaintext, page.sasl, page.tls, page.mutual, page.tls_and_name]
-    assert {protocol(one._settings.client) for one in made} == set(PROTOCOLS)
+    assert {security_protocol(one._settings.client) for one in made} == set(PROTOCOLS)
     assert password not in repr([vars(one) for one in made])
 
 

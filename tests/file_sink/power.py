@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from file_sink import local_tree
-from file_sink.renaming import exchange, rename_exclusively
+from file_sink import tree
+from file_sink.tree import exchange_folders, rename_exclusively
 from tests.windowlog.storage.watched_os import Choose, WatchedOs
-from windowlog.storage import disk, local
+from windowlog.storage import local
 
 
 class PoweredOs(WatchedOs):
@@ -65,7 +65,7 @@ class PoweredOs(WatchedOs):
     def exchange(self, folder: str, other: str) -> None:
         """Both folders change places in one step."""
         self._tell("exchange", folder)
-        exchange(folder, other)
+        exchange_folders(folder, other)
         one, two = self._node(folder), self._node(other)
         self._enter(folder, two)
         self._enter(other, one)
@@ -105,9 +105,9 @@ def powered(base: Path) -> Iterator[PoweredOs]:
     base.mkdir()
     with pytest.MonkeyPatch.context() as patch:
         fake = PoweredOs(base)
-        for module in (local, disk, local_tree):
+        for module in (local, tree):
             patch.setattr(module, "os", fake)
-        patch.setattr(local_tree, "rename_exclusively", fake.rename)
-        patch.setattr(local_tree, "exchange", fake.exchange)
-        patch.setattr(local_tree, "shutil", SimpleNamespace(rmtree=fake.rmtree))
+        patch.setattr(tree, "rename_exclusively", fake.rename)
+        patch.setattr(tree, "exchange_folders", fake.exchange)
+        patch.setattr(tree, "shutil", SimpleNamespace(rmtree=fake.rmtree))
         yield fake

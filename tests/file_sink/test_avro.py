@@ -15,7 +15,7 @@ import pytest
 
 from tests.machine import absent
 from windowed.testing.services import ServiceUnavailable
-from windowed.testing.services.java import fetch_jars
+from windowed.testing.services.daemon import fetch_jars
 
 ROOT = Path(__file__).parents[2]
 # A window with rows, one without, and one more; what Spark's own reader then finds.

@@ -30,7 +30,7 @@ from tests.file_sink.hdfs_world import HdfsWorld, files_of, rows_at
 from tests.file_sink.world import LAYOUTS
 from tests.windowlog.storage.hdfs_world import ask
 from tests.windowlog.storage.lossy_proxy import LossyProxy
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowed.testing.services.daemon import free_port
 from windowed.testing.sink_contract import SinkContract
 from windowlog.contracts import Sink

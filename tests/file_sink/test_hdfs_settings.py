@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 
 from file_sink import FileSink
-from file_sink.hdfs_files import Reading, Writing
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.hdfs_tree import HdfsTree, Reading, Writing
 from windowlog.access.hdfs_path import webhdfs_of
 from windowlog.errors import BadArgument
 

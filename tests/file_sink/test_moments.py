@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.file_sink.world import LAYOUTS, World
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync")

@@ -10,7 +10,7 @@ import pyarrow
 import pytest
 
 from file_sink.errors import FrameUnsuitable
-from file_sink.partitions import folder
+from file_sink.layout import partition_folder
 from tests.file_sink.bench import Bench
 
 
@@ -61,4 +61,4 @@ def test_what_has_no_words_is_no_folders_name(tmp_path: Path, kind: pyarrow.Data
 )
 def test_values_as_folders(value: object, text: str) -> None:
     """As Hive and Spark escape them."""
-    assert folder(["k"], [value]) == text
+    assert partition_folder(["k"], [value]) == text

@@ -11,7 +11,7 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import FolderUnsuitable
-from file_sink.local_tree import LocalTree
+from file_sink.tree import LocalTree
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from windowed.testing.sink_story import Story

@@ -12,11 +12,10 @@ from typing import Any
 
 import pytest
 
-from file_sink import choosing
+from file_sink import rollup
 from file_sink.errors import NotRolledUp, RollUpRefused
-from file_sink.joining import LeftAlone
-from file_sink.joining_parquet import ParquetJoiner
 from file_sink.rollup import RollUp
+from file_sink.rollup_files import LeftAlone, ParquetJoiner
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.test_fencing import Paused
@@ -229,7 +228,7 @@ def test_a_roll_up_of_too_many_files_says_that_there_are_more(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Said again, it goes on."""
-    monkeypatch.setattr(choosing, "REPLACED_MAX", 4)
+    monkeypatch.setattr(rollup, "REPLACED_MAX", 4)
     bench = filled(tmp_path / "out", 9, layout="files")
     said = roll_up(bench)
     assert said == ["4 files become 1 (4 rows)", "there are more: say it again then"]

@@ -16,7 +16,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from file_sink import rolling, sweeping
+from file_sink import rollup, rollup_files
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.test_commands import Place
 from tests.file_sink.test_rollup import filled, roll_up
@@ -35,7 +35,7 @@ PAUSES = 12
 @pytest.fixture(autouse=True)
 def readers(no_reader: None, monkeypatch: pytest.MonkeyPatch) -> None:
     """There are some, which take their time."""
-    monkeypatch.setattr(sweeping, "LISTING_S", LISTING_S)
+    monkeypatch.setattr(rollup_files, "LISTING_S", LISTING_S)
 
 
 class Waits(Exception):
@@ -110,7 +110,7 @@ def test_a_reader_that_lists_slowly_sees_every_row_once_or_an_error(
     """Wherever it pauses, also between opening a folder and reading it. ‡"""
     bench, pauses = windows_of_two_kinds(tmp_path / "out"), 0
 
-    def rest(self: rolling.Rolling) -> None:
+    def rest(self: rollup.Rolling) -> None:
         if self.rest_s():
             raise Waits
 
@@ -121,7 +121,7 @@ def test_a_reader_that_lists_slowly_sees_every_row_once_or_an_error(
             with suppress(Waits):
                 meanwhile(bench)
 
-    monkeypatch.setattr(rolling.Rolling, "rest", rest)
+    monkeypatch.setattr(rollup.Rolling, "rest", rest)
     listed = walked(bench.path, pause, backwards=backwards)
     assert pauses > at
     with suppress(FileNotFoundError):  # which its reader is told
@@ -160,7 +160,7 @@ def test_what_was_never_shown_is_swept_at_once(tmp_path: Path, monkeypatch: Any)
         raise Waits
 
     with monkeypatch.context() as patch:
-        patch.setattr(rolling.Rolling, "complete", die)
+        patch.setattr(rollup.Rolling, "complete", die)
         with pytest.raises(Waits):
             roll_up(bench)
     assert len(old_trees(bench)) == 1

@@ -14,7 +14,7 @@ import pytest
 from tests.file_sink.readers import paths
 from tests.file_sink.test_moments import each, offset, sides, steps
 from tests.file_sink.world import World
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync")

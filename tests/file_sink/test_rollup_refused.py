@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from file_sink import FileSink, renaming
+from file_sink import FileSink, tree
 from file_sink.errors import RollUpRefused
-from file_sink.local_tree import LocalTree
+from file_sink.tree import LocalTree
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.test_rollup import filled, roll_up, rows
@@ -69,7 +69,7 @@ def test_a_file_system_without_exchange_is_refused(
     """Before anything is read or written; with `rollup=` before the first window."""
     bench = filled(tmp_path / "out", 3)
     before = bench.published()
-    monkeypatch.setattr(renaming, "_RENAMEAT2", None)
+    monkeypatch.setattr(tree, "_RENAMEAT2", None)
     with pytest.raises(RollUpRefused, match="exchang"):
         roll_up(bench)
     assert bench.published() == before

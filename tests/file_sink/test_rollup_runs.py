@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from file_sink import rolling
+from file_sink import rollup
 from file_sink.errors import NotRolledUp, RollUpRefused
 from file_sink.rollup import RollUp
 from tests.file_sink.bench import Bench, words
@@ -93,7 +93,7 @@ def test_an_unfinished_roll_up_is_abandoned_at_the_end(
 
         try:
             return build(self, look, folder, waiting)
-        except rolling.Stopped:
+        except rollup.Stopped:
             stopped.append(folder)
             raise
 

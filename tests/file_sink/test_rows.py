@@ -17,7 +17,7 @@ import pytest
 
 from file_sink import staging
 from file_sink.errors import CountsDiffer, FormatUnavailable, FrameUnsuitable, TooManyFiles
-from file_sink.json_lines import to_json
+from file_sink.writers import to_json
 from tests.file_sink.bench import Bench, words
 
 NESTED = pyarrow.schema([("word", pyarrow.string()), ("many", pyarrow.list_(pyarrow.int64()))])
@@ -253,7 +253,7 @@ def test_rows_that_the_writer_lost_are_an_error(
 ) -> None:
     """Footers are read back, whoever wrote them."""
     bench = Bench(tmp_path / "out", max_records_per_file=1)
-    monkeypatch.setattr("file_sink.formats.rows_in", lambda name, stream: 0)
+    monkeypatch.setattr("file_sink.settings.rows_in", lambda name, stream: 0)
     with pytest.raises(CountsDiffer, match=r"wrote 2 rows of window 1, and the driver finds 0"):
         bench.stage(words(("a", 1), ("b", 2)))
 

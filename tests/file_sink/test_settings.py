@@ -10,16 +10,13 @@ import pytest
 
 from connectors import FileInput
 from file_sink import FileSink
-from file_sink.layout import Places, from_spark
-from file_sink.local_tree import LocalTree
-from file_sink.paths import folders
-from file_sink.published_names import newest_published
-from file_sink.tree import Tree
+from file_sink.layout import Places, folders_of, from_spark, newest_published
+from file_sink.tree import LocalTree, Tree
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowlog import WindowLog
 from windowlog.errors import BadArgument
-from windowlog.naming import staged_name, staged_window
+from windowlog.records import staged_name, staged_window
 
 
 @pytest.mark.parametrize(
@@ -181,7 +178,7 @@ def test_places_that_overlap(other: str, overlaps: bool) -> None:
 
 def test_folders_come_inner_ones_first() -> None:
     """Each is made durable before the one that names it."""
-    assert folders(["a/b/x", "a/y", "z"]) == ["a/b", "a", ""]
+    assert folders_of(["a/b/x", "a/y", "z"]) == ["a/b", "a", ""]
 
 
 def _pipeline(sink: FileSink, log: Any, source: FileInput | None = None) -> Pipeline:

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from file_sink.errors import CountsDiffer, FormatUnavailable, FrameUnsuitable
-from file_sink.local_tree import LocalTree
 from file_sink.settings import Settings
-from file_sink.spark_writing import write
+from file_sink.tree import LocalTree
+from file_sink.writers import write_frame
 from tests.file_sink.bench import Bench
 from tests.file_sink.readers import rows_by_duckdb, rows_by_pyarrow
 
@@ -270,7 +270,7 @@ def test_spark_writes_no_checksums_that_nobody_would_read(
     """Its files alone; a session's other writes are as they were."""
     frame = numbers(spark, 10).select("t")
     plain = Settings(name, "windows", (), (), {}, None, None, None)
-    rows = write(frame, f"file:{tmp_path / 'ours'}", plain, None, "out")
+    rows = write_frame(frame, f"file:{tmp_path / 'ours'}", plain, None, "out")
     assert rows == 10
     assert list((tmp_path / "ours").rglob("*.crc")) == []
     frame.write.format(name).save(f"file:{tmp_path / 'others'}")

@@ -11,12 +11,11 @@ from typing import Any, BinaryIO
 from uuid import uuid4
 
 from file_sink import FileSink
-from file_sink.local_tree import LocalTree
-from file_sink.tree import Entry, Kind
+from file_sink.tree import Entry, Kind, LocalTree
 from tests.file_sink.readers import paths, rows_by_pyarrow, rows_of_json
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowed.testing.crash import STORAGE_VERBS
+from windowed.testing.faults import STORAGE_VERBS
 from windowlog import WindowLog
 from windowlog.contracts import SinkContext, Storage
 from windowlog.storage import MemoryStorage

@@ -8,8 +8,8 @@ import pyarrow
 import pytest
 
 from jdbc_sink import append, upsert
-from jdbc_sink.effects import Mode
 from jdbc_sink.errors import TargetUnsuitable
+from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import DATABASES, Bench, ask
 from windowlog.errors import NotHeld
 

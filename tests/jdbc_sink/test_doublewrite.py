@@ -12,9 +12,8 @@ from typing import Any
 import duckdb
 import pytest
 
-from jdbc_sink.databases import database_of
-from jdbc_sink.databases.duckdb import doublewrite
-from jdbc_sink.databases.duckdb.doublewrite import Doublewrite
+from jdbc_sink.databases import database_of, duckdb_recovery
+from jdbc_sink.databases.duckdb_recovery import Doublewrite
 from jdbc_sink.errors import DatabaseFailed
 from tests.jdbc_sink.processes import another_process
 from tests.jdbc_sink.windows import Bench, ask
@@ -174,8 +173,8 @@ def test_a_file_that_somebody_has_open_is_left_alone(moment: Moment, tmp_path: P
 def kept_away(path: Path) -> bool:
     """A copy that would change the file is made, and tried."""
     content = path.read_bytes()
-    all_gaps = doublewrite.Block(HEADER, list(range(64)), bytes(PAGE))
-    doublewrite._write(Path(f"{path}.doublewrite"), content[:HEADER], [all_gaps])
+    all_gaps = duckdb_recovery.Block(HEADER, list(range(64)), bytes(PAGE))
+    duckdb_recovery._write(Path(f"{path}.doublewrite"), content[:HEADER], [all_gaps])
     Doublewrite(path).mend()
     return path.read_bytes() == content
 

@@ -8,7 +8,7 @@ import duckdb
 import pytest
 
 from jdbc_sink.databases import database_of
-from jdbc_sink.databases.duckdb.doublewrite import Doublewrite
+from jdbc_sink.databases.duckdb_recovery import Doublewrite
 from tests.jdbc_sink.test_doublewrite import HEADER, TABLES, Moment, lay, through_the_kit
 from tests.jdbc_sink.windows import Bench
 

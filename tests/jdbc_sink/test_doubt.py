@@ -11,7 +11,7 @@ from typing import Any
 import duckdb
 import pytest
 
-from jdbc_sink.doubt import Verdict, judge
+from jdbc_sink.ledger import Verdict, judge_commit
 from tests.jdbc_sink.windows import DATABASES, Bench
 from windowed.testing.sink_story import Story, frame
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
@@ -38,8 +38,8 @@ def test_the_ledger_decides_what_a_window_is(bench: Bench) -> None:
     run_id, log_id = story.run_id, window.log_id
     ours = Held(log_id, window.id, window.digest, run_id, beginning.identity)
     before = replace(ours, window_id=window.id - 1, digest=window.previous, run_id=OTHER)
-    assert judge(window, run_id, ours.identity, ours) is Verdict.HELD
-    assert judge(window, run_id, ours.identity, before) is Verdict.NOT_HELD
+    assert judge_commit(window, run_id, ours.identity, ours) is Verdict.HELD
+    assert judge_commit(window, run_id, ours.identity, before) is Verdict.NOT_HELD
     fenced = (
         None,
         replace(ours, run_id=OTHER),
@@ -53,7 +53,7 @@ def test_the_ledger_decides_what_a_window_is(bench: Bench) -> None:
         replace(before, identity=replace(before.identity, mode="another mode")),
     )
     for found in fenced:
-        assert judge(window, run_id, ours.identity, found) is Verdict.FENCED, found
+        assert judge_commit(window, run_id, ours.identity, found) is Verdict.FENCED, found
 
 
 def test_our_digest_under_another_run_is_not_ours(bench: Bench) -> None:

@@ -14,7 +14,7 @@ import duckdb
 import pytest
 import sqlalchemy
 
-from jdbc_sink.databases.duckdb.place import DuckDbPlace
+from jdbc_sink.databases.duckdb import DuckDbPlace
 from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.processes import in_child
 from tests.jdbc_sink.windows import DATABASES, Bench, ask

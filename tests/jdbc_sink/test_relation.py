@@ -13,8 +13,8 @@ import pytest
 import sqlalchemy
 
 from jdbc_sink import accumulate, append
-from jdbc_sink.databases.duckdb import load
-from jdbc_sink.spool.files import Spool, SpoolFile
+from jdbc_sink.databases import duckdb as databases_duckdb
+from jdbc_sink.staging import Spool, SpoolFile
 from tests.jdbc_sink.windows import Bench, ask
 from windowlog.errors import NotHeld
 
@@ -30,16 +30,16 @@ def rows(*pairs: tuple[str, int]) -> pyarrow.Table:
 def registered(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """What DuckDB is given a name for, from now on."""
     found: list[Any] = []
-    inner = load._in_place
+    inner = databases_duckdb._in_place
 
     def counted(connection: Any, schema: pyarrow.Schema) -> Any:
-        before = connection.info.get(load._IN_PLACE)
+        before = connection.info.get(databases_duckdb._IN_PLACE)
         after = inner(connection, schema)
         if after is not before:
             found.append(after)
         return after
 
-    monkeypatch.setattr(load, "_in_place", counted)
+    monkeypatch.setattr(databases_duckdb, "_in_place", counted)
     return found
 
 
@@ -59,7 +59,7 @@ def test_small_and_large_windows_take_turns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two rows are many here."""
-    monkeypatch.setattr(load, "_ROWS_IN_PLACE_MAX", 1)
+    monkeypatch.setattr(databases_duckdb, "_ROWS_IN_PLACE_MAX", 1)
     bench = Bench(tmp_path / "x.duckdb", mode=append())
     bench.hold_all(rows(("a", 1)), rows(("b", 2), ("c", 3)), rows(("d", 4)), rows(("e", 5)))
     bench.sink.close()
@@ -84,7 +84,7 @@ def test_a_spool_in_between_takes_the_name_and_gives_it_back(tmp_path: Path) -> 
     found: list[Any] = []
     with sqlalchemy.create_engine("duckdb:///:memory:").connect() as connection:
         for each in (small, spool, small, rows(("c", 3))):
-            with load.DuckDbLoad().relation(connection, each) as name:
+            with databases_duckdb.DuckDbLoad().relation(connection, each) as name:
                 found += connection.exec_driver_sql(f"SELECT word FROM {name}").fetchall()
     assert [word for (word,) in found] == ["a", "b", "a", "c"]
 
@@ -132,7 +132,9 @@ def test_a_statement_that_fails_is_given_its_rows_again(
     bench.hold_all(rows(("a", 1)))
     window = bench.stage(rows(("b", 2)))
     with monkeypatch.context() as patch:
-        patch.setattr(load, "quote", lambda connection, name: f'"no such column {name}"')
+        patch.setattr(
+            databases_duckdb, "quote", lambda connection, name: f'"no such column {name}"'
+        )
         with pytest.raises(NotHeld):
             bench.sink.hold(window)
     bench.sink.stage(window, rows(("b", 2)))

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from jdbc_sink import upsert
-from jdbc_sink.databases.sqlite.place import SqlitePlace
+from jdbc_sink.databases.sqlite import SqlitePlace
 from jdbc_sink.errors import DatabaseFailed, DatabaseLocked, DatabaseUnusable
 from tests.jdbc_sink.processes import another_process, in_child
 from tests.jdbc_sink.test_files import NOBODY

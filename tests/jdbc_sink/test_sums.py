@@ -11,7 +11,7 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate
-from jdbc_sink.databases.duckdb.types import DuckDbTypes
+from jdbc_sink.databases.duckdb import DuckDbTypes
 from tests.jdbc_sink.windows import Bench
 from windowlog.errors import NotHeld
 

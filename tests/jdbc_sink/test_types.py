@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given as given_any
 from hypothesis import strategies as some
 
-from jdbc_sink.databases.plain import values
+from jdbc_sink.databases.common import sqlite_values
 from jdbc_sink.errors import BadValue
 from jdbc_sink.rejects import row_json
 from tests.jdbc_sink.typed import NAIVE, ZONED, Case, Refused, given, instant, naive
@@ -195,5 +195,5 @@ def test_any_nesting_becomes_its_json(rows: list[Any], start: int, length: int) 
     numbers = pyarrow.list_(pyarrow.int8())
     parts = pyarrow.struct([("m", pyarrow.map_(pyarrow.string(), numbers)), ("l", numbers)])
     column = pyarrow.array(rows, pyarrow.list_(parts)).slice(start, length)
-    found = [None if text is None else json.loads(text) for text in values(column)]
+    found = [None if text is None else json.loads(text) for text in sqlite_values(column)]
     assert found == rows[start : start + length]

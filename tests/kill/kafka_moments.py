@@ -7,7 +7,7 @@ from typing import Any
 from connectors import KafkaInput
 from connectors.kafka import read
 from connectors.kafka.client import Client
-from connectors.kafka.rows import to_chunks as original
+from connectors.kafka.fetch import to_chunks as original
 from tests.kill.moments import Trap, after
 
 

@@ -14,8 +14,8 @@ from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Variant
 from tests.windowlog.storage.hdfs_world import ask
 from windowlog import WindowLog
-from windowlog.storage.level import Folders
-from windowlog.storage.pair import Pair
+from windowlog.storage.mirror_sides import FolderPairs
+from windowlog.storage.mirrored import Pair
 
 MIRROR = "mirror: "
 AWAY = "mirror, for some runs"
@@ -158,7 +158,7 @@ class MirrorVariant(Variant):
 def install(trap: Trap) -> None:
     """Wrap what the two sides share, in this process, which is about to die."""
     after(Pair, "_compare", lambda *_: trap.passed("sides compared"))
-    after(Folders, "level", lambda *_: trap.passed("brought level"))
+    after(FolderPairs, "level", lambda *_: trap.passed("brought level"))
 
 
 def _records(folder: Path) -> dict[str, bytes]:

@@ -11,11 +11,11 @@ from typing import Any
 
 import sqlalchemy
 
-import windowlog.storage.local as local
 from connectors import FileInput
 from jdbc_sink import JdbcSink
 from jdbc_sink.ledger import Ledger
 from jdbc_sink.tables import Tables
+from windowlog.storage import local
 from windowlog.storage.local import LocalStorage
 
 # Of each pipeline, whatever its sink.

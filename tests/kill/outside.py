@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from file_sink import FileSink, sweeping
+from file_sink import FileSink, rollup_files
 from tests.kill import outside_reader
 from tests.kill.plain_gear import Tell
 from windowed import Listener, Pipeline
@@ -107,7 +107,7 @@ def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, looked: Path
     if child == 0:
         status = 1
         try:
-            sweeping.LISTING_S = LISTING_S
+            rollup_files.LISTING_S = LISTING_S
             pauses = [] if looked is None else [_Pause(looked)]
             listeners = [Tell(writer), *pauses]
             pipeline().run(None, progress=False, listeners=listeners)

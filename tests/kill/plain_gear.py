@@ -9,7 +9,7 @@ import time
 import warnings
 
 import connectors.files.input
-import file_sink.sweeping
+import file_sink.rollup_files
 import windowed.loop
 from tests.kill.check import Checker
 from tests.kill.losses import lose_sometimes
@@ -100,7 +100,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
     try:
         warnings.filterwarnings("ignore", category=MirrorAway)
         windowed.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
-        file_sink.sweeping.LISTING_S = 0  # who looks, does so when this driver is dead
+        file_sink.rollup_files.LISTING_S = 0  # who looks, does so when this driver is dead
         install_all(trap, world.archive, world.variant.side)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])
         status = 0

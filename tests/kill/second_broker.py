@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
-from windowed.testing.services.kafka_settings import PLAIN
+from windowed.testing.services.kafka import PLAIN
 
 
 def second_broker(first: KafkaService) -> KafkaService:

@@ -13,7 +13,7 @@ from tests.kill.pipeline import build, variant_of
 from tests.kill.topic import reader_of
 from tests.kill.traps import install_all
 from windowed import Listener
-from windowed.testing.services.spark_kafka import jars_of_spark_kafka
+from windowed.testing.services.kafka import jars_of_spark_kafka
 
 if TYPE_CHECKING:
     from windowlog.window import Window

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import pyarrow
 
 from file_sink import FileState
-from file_sink.state_files import StateFiles
+from file_sink.state import StateFiles
 from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Rows, Variant, Windows
-from windowlog.checkpoints import CheckpointRecords
+from windowlog.records import CheckpointRecords
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("count", pyarrow.int64())])
 OF_A_STATE = ("state staged", "checkpoint recorded", "older records gone", "older states gone")

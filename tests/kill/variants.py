@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
-from jdbc_sink.databases.duckdb.doublewrite import Doublewrite
+from jdbc_sink.databases.duckdb_recovery import Doublewrite
 from tests.kill.moments import MOMENTS
 from tests.kill.place import Place
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from windowed.testing.services.daemon import Daemon
-from windowed.testing.services.java import fetch_jars, find_java
-from windowed.testing.services.local import LocalService
+from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, find_java
 
 REALM = "EXAMPLE.COM"
 _SERVICE = "Kerberos"

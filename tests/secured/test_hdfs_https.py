@@ -21,7 +21,7 @@ from tests.secured.world import SecuredHdfs
 from tests.windowlog.storage.fake_name_node import FakeNameNode
 from windowlog import WindowLog
 from windowlog.access.hdfs_in_tasks import login_of, task_client
-from windowlog.access.webhdfs_url import parse_place
+from windowlog.access.hdfs_path import parse_place
 from windowlog.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 

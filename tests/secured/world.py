@@ -22,9 +22,8 @@ from urllib.parse import quote, urlencode
 from tests.secured.authority import Certified, certified
 from tests.secured.kdc import REALM, Kdc
 from windowed.testing.services import HdfsService
-from windowed.testing.services.daemon import READY_S_MAX
-from windowed.testing.services.hdfs_settings import write
-from windowed.testing.services.java import fetch_jars, find_java
+from windowed.testing.services.daemon import READY_S_MAX, fetch_jars, find_java
+from windowed.testing.services.hdfs import write
 
 # Whose tokens and tickets tests use; those who may do anything.
 USER = "etl"

@@ -5,10 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from windowed.facts import Facts, InputFacts, SinkFacts
-from windowed.state_facts import StateFacts
-from windowlog.state import LogState
-from windowlog.state_store import Checkpoint
+from windowed.facts import Facts, InputFacts, SinkFacts, StateFacts
+from windowlog.contracts import Checkpoint
+from windowlog.log import LogState
 from windowlog.values import Json, Plan
 from windowlog.window import Window
 from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity, TargetState

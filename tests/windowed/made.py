@@ -7,10 +7,9 @@ from typing import Any
 
 import pyarrow
 
-from windowed.listener import Listener
 from windowed.pipeline import Pipeline
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import RowsInput
+from windowed.progress import Listener
+from windowed.testing.fakes import ListSink, RowsInput
 from windowlog.contracts import Frame, SinkContext
 from windowlog.log import WindowLog
 from windowlog.values import Plan, Skip

@@ -10,9 +10,8 @@ from tests.windowed.worlds import RUNNING, RowsWorld
 from windowed import Pipeline
 from windowed.state import NextState, State
 from windowed.testing import StorageState
-from windowed.testing.crash import Fuse, fused
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink, RowsInput
+from windowed.testing.faults import Fuse, fused
 from windowlog import WindowLog
 from windowlog.storage.memory import MemoryStorage
 

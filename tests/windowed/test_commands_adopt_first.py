@@ -10,7 +10,7 @@ import pytest
 from tests.windowed.cases import LINES
 from tests.windowed.test_commands_reset_killed import Changes
 from tests.windowed.worlds import RUNNING, FileWorld, command, counted
-from windowed.testing.crash import Crash, Fuse, fused
+from windowed.testing.faults import Crash, Fuse, fused
 
 MORE = "line6 word"
 

@@ -11,7 +11,7 @@ import pytest
 from tests.windowed.cases import LINES, begin
 from tests.windowed.worlds import FileWorld, Numbers, RowsWorld, command, counted
 from windowed import Refused
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, SourceChanged
 
 MORE = "line6 word"

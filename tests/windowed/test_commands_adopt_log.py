@@ -12,8 +12,8 @@ import pytest
 
 from tests.windowed.worlds import FileWorld, RowsWorld, command
 from windowed import Pipeline, windows
-from windowed.own import OwnRun
-from windowed.testing.crash import Crash, Fuse
+from windowed.run import OwnRun
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced
 from windowlog.storage.memory import MemoryStorage
 

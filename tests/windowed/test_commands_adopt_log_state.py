@@ -11,10 +11,10 @@ import pytest
 from tests.windowed.state_world import StateWorld, counting
 from windowed import Pipeline, Refused
 from windowed.testing import StorageState
-from windowed.testing.crash import Crash, Fuse
-from windowed.testing.list_sink import ListStore
+from windowed.testing.fakes import ListStore
+from windowed.testing.faults import Crash, Fuse
+from windowlog.contracts import StateContext
 from windowlog.errors import Fenced
-from windowlog.state_store import StateContext
 
 BEFORE = [(1, 0), (2, 1), (3, 2)]
 

@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.worlds import command
-from windowed.commands.locate import locate
+from windowed.commands.common import locate
 from windowed.errors import NotLocated
-from windowed.run_checks import check_may_run
+from windowed.validation import check_may_run
 from windowlog.errors import BadArgument
 
 JOB = """
 from windowed import Pipeline
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink
+from windowed.testing.fakes import RowsInput
 from helper import NAME
 
 def build(name=NAME, *, keep=0):

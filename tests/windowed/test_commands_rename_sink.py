@@ -7,7 +7,7 @@ import pytest
 from tests.windowed.worlds import Interloper, RowsWorld
 from windowed import Pipeline, Refused
 from windowed.errors import SinkRenamed
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced
 
 

@@ -12,7 +12,7 @@ from tests.windowed.cases import LINES, begin, begin_purged
 from tests.windowed.worlds import FileWorld, command, count_words, counted
 from windowed import Pipeline
 from windowed.errors import MemoryLost
-from windowed.testing.crash import Crash, Fuse, fused
+from windowed.testing.faults import Crash, Fuse, fused
 from windowlog.errors import Fenced
 
 MORE = "line6 word"

@@ -12,9 +12,9 @@ import pytest
 
 from tests.windowed.cases import LINES, begin_purged
 from tests.windowed.worlds import RUNNING, FileWorld, command, counted
-from windowed.testing.crash import Crash, Fuse, fused
+from windowed.testing.faults import Crash, Fuse, fused
 from windowlog.errors import KitError
-from windowlog.memory import LogMemory
+from windowlog.records import LogMemory
 
 LATER = ["later1", "later2"]
 MORE = "line6 word"

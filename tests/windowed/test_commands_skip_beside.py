@@ -10,7 +10,7 @@ import pytest
 
 from tests.windowed.worlds import RowsWorld
 from windowed import Listener
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced
 from windowlog.window import Window
 

@@ -11,7 +11,7 @@ from tests.windowed.state_cases import KEPT, counted_lines
 from tests.windowed.state_world import StateWorld
 from tests.windowed.worlds import FileWorld, command, counted
 from windowed import Refused
-from windowed.testing.list_sink import ListStore
+from windowed.testing.fakes import ListStore
 from windowlog.errors import SourceChanged
 
 

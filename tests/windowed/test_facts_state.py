@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowed.conditions import ACheckpoint, ALog, AnInput, ASink, AState, facts_of
 from windowed.facts import Facts
-from windowlog.state_store import Checkpoint
+from windowlog.contracts import Checkpoint
 
 
 def _facts(

@@ -10,9 +10,8 @@ import pytest
 
 from tests.windowed.made import pipeline, rows, words
 from windowed.errors import WrongOutputs
-from windowed.frames import arrow_schema, is_frame, outputs_by_sink, shared
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import RowsInput
+from windowed.frames import arrow_schema, computed_once, is_frame, outputs_by_sink
+from windowed.testing.fakes import ListSink, RowsInput
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -76,10 +75,10 @@ def test_only_a_frame_that_several_sinks_use_is_kept() -> None:
     once: Any = _Counted(heard, "once")
     twice: Any = _Counted(heard, "twice")
     frames = {"a": twice, "b": once, "c": twice, "d": TABLE, "e": TABLE}
-    with shared(frames):
+    with computed_once(frames):
         assert heard == ["persist twice"]
     assert heard == ["persist twice", "unpersist twice"]
-    with pytest.raises(ZeroDivisionError), shared(frames):
+    with pytest.raises(ZeroDivisionError), computed_once(frames):
         1 / 0  # noqa: B018 (the failure is what is wanted)
     assert heard[2:] == ["persist twice", "unpersist twice"]
 

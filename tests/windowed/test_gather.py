@@ -6,9 +6,8 @@ import pytest
 
 from tests.windowed.made import HeardInput, HeardSink
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
-from windowed.facts import Facts
-from windowed.gather import gather
-from windowed.testing.list_sink import ListSink
+from windowed.facts import Facts, read_facts
+from windowed.testing.fakes import ListSink
 from windowlog import codec
 from windowlog.contracts import SinkContext
 from windowlog.log import WindowLog
@@ -43,7 +42,7 @@ def _facts(
         row = Held(log_id or header.log_id, held, "digest", "run-a", sink.identity())
         sink.adopt(None, row)
     source = _Remembering([], []) if remembers else HeardInput([], [])
-    return gather(log, {"lines": source}, {"counts": sink})
+    return read_facts(log, {"lines": source}, {"counts": sink})
 
 
 def _digest(storage: MemoryStorage, window_id: int) -> str:
@@ -73,7 +72,7 @@ def test_ledgers_are_read_before_the_log(storage: MemoryStorage) -> None:
     sink = Late("s", [])
     sink.open(SinkContext(PIPELINE, "s", log.header.log_id, "run-b"))
     reader = opened(storage)
-    assert gather(reader, {}, {"s": sink}).log.newest == 2
+    assert read_facts(reader, {}, {"s": sink}).log.newest == 2
 
 
 def test_a_log_that_is_not_there_has_the_digest_of_its_header_alone(storage: MemoryStorage) -> None:

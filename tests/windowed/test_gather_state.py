@@ -7,15 +7,13 @@ import pytest
 
 from tests.windowed.made import HeardInput
 from tests.windowlog.drafts import PIPELINE, begun, opened, tear
-from windowed.facts import Facts
-from windowed.gather import gather
+from windowed.facts import Facts, read_facts
 from windowed.recovery import TABLE
 from windowed.testing import StorageState
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 from windowlog import codec
-from windowlog.contracts import SinkContext
+from windowlog.contracts import SinkContext, StateContext
 from windowlog.log import WindowLog
-from windowlog.state_store import StateContext
 from windowlog.storage.memory import MemoryStorage
 from windowlog.wiring import Adoption, Held, InputIdentity
 
@@ -66,7 +64,7 @@ class _World:
         sink.open(SinkContext(PIPELINE, "counts", header.log_id, "run-b"))
         held = Held(header.log_id, self.held, self.digest(self.held), "run-a", sink.identity())
         sink.adopt(None, held)
-        return gather(log, {"lines": HeardInput([], [])}, {"counts": sink}, self.store())
+        return read_facts(log, {"lines": HeardInput([], [])}, {"counts": sink}, self.store())
 
 
 def _refusing(facts: Facts) -> set[str]:

@@ -17,7 +17,7 @@ from windowlog.errors import KitError
 JOB = """
 from connectors import FileInput
 from windowed import Pipeline
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 
 def build():
     return Pipeline("words", inputs={"lines": FileInput("in", quiet_s=0)},

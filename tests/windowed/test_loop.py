@@ -9,10 +9,9 @@ import pytest
 
 from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, same, words
 from windowed import loop as loop_module
-from windowed.listener import Listener
 from windowed.pipeline import Pipeline
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import RowsInput
+from windowed.progress import Listener
+from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowlog.errors import Fenced
 from windowlog.window import Window
 

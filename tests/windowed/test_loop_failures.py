@@ -9,10 +9,8 @@ import pytest
 from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, words
 from windowed.errors import InUse
 from windowed.pipeline import Pipeline
-from windowed.testing.clock import ManualClock
-from windowed.testing.crash import Crash, crash_everywhere
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import CRASH, RowsInput
+from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput
+from windowed.testing.faults import Crash, crash_everywhere
 from windowlog.errors import CommitUnknown, Fenced, NotHeld
 from windowlog.log import WindowLog
 

@@ -14,9 +14,8 @@ from tests.windowed.mirror_job import Job, windows_in
 from tests.windowed.worlds import count_words
 from windowed import Pipeline
 from windowed.errors import LogMismatch
-from windowed.testing.crash import crash_everywhere
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink, ListStore, RowsInput
+from windowed.testing.faults import crash_everywhere
 from windowlog.errors import (
     BadArgument,
     MirrorAway,

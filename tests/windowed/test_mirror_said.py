@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.mirror_job import Job
-from windowed import opening
+from windowed import lifecycle
 from windowlog.errors import MirrorAway, MirrorNotAdopted, StorageFailed
 
 
@@ -53,7 +53,7 @@ def test_what_goes_by_is_no_refusal(job: Job, monkeypatch: pytest.MonkeyPatch) -
     def full(*arguments: object) -> None:
         raise StorageFailed(where="near", reason="the disk is full", remedy="Make room.")
 
-    monkeypatch.setattr(opening, "open_and_gather", full)
+    monkeypatch.setattr(lifecycle, "open_and_read", full)
     assert job.command("show") == 1
 
 

@@ -8,12 +8,12 @@ import pytest
 
 from tests.windowed.made import HeardInput, HeardSink, pipeline, rows
 from tests.windowlog.drafts import begun, records
-from windowed import opening
+from windowed import lifecycle
 from windowed.errors import LedgerLost, LogMismatch
-from windowed.parts import Parts
-from windowed.read_only import ReadOnlyMemory
-from windowed.testing.crash import STORAGE_VERBS, Crash, Fuse, Seam
-from windowed.testing.list_sink import ListSink, ListStore
+from windowed.facts import ReadOnlyMemory
+from windowed.lifecycle import Parts
+from windowed.testing.fakes import ListSink, ListStore
+from windowed.testing.faults import STORAGE_VERBS, Crash, Fuse, Seam
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
@@ -48,7 +48,7 @@ def test_a_refusal_is_raised_when_both_readings_agree() -> None:
     begun(storage, 2)
     before = records(storage)
     with pytest.raises(LedgerLost):
-        opening.decide_start(_parts(WindowLog(storage), ListSink()), "run-b")
+        lifecycle.decide_start(_parts(WindowLog(storage), ListSink()), "run-b")
     assert records(storage) == before
 
 
@@ -58,7 +58,7 @@ def test_a_refusal_is_a_fence_when_the_log_has_moved_between_the_readings() -> N
     begun(storage, 2)
     sink = _Meanwhile(2, lambda: begun(storage, 3))
     with pytest.raises(Fenced, match="changed while this start was reading"):
-        opening.decide_start(_parts(WindowLog(storage), sink), "run-b")
+        lifecycle.decide_start(_parts(WindowLog(storage), sink), "run-b")
 
 
 def test_a_refusal_is_a_fence_when_another_driver_has_begun_the_log() -> None:
@@ -72,10 +72,10 @@ def test_a_refusal_is_a_fence_when_another_driver_has_begun_the_log() -> None:
 
     sink = _Meanwhile(1, begin)
     with pytest.raises(Fenced):
-        opening.decide_start(_parts(WindowLog(storage), sink), "run-b")
+        lifecycle.decide_start(_parts(WindowLog(storage), sink), "run-b")
     log = WindowLog(MemoryStorage())
     with pytest.raises(LogMismatch):
-        opening.decide_start(_parts(log, ListSink(sink.store)), "run-c")
+        lifecycle.decide_start(_parts(log, ListSink(sink.store)), "run-c")
 
 
 def test_the_header_is_created_before_any_ledger_row() -> None:

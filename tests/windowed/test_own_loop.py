@@ -11,11 +11,9 @@ import pytest
 from tests.windowed.made import HeardSink, pipeline, rows, words
 from windowed.errors import OutOfTurn, WrongOutputs
 from windowed.pipeline import Pipeline
-from windowed.testing.clock import START, ManualClock
-from windowed.testing.crash import Crash
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import CRASH
-from windowlog import naming
+from windowed.testing.fakes import CRASH, START, ListSink, ManualClock
+from windowed.testing.faults import Crash
+from windowlog import records
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 
@@ -58,7 +56,7 @@ def test_what_is_no_session_is_refused_before_anything_is_made(call: str) -> Non
         ExitStack() as stack,
     ):
         stack.push(getattr(made, call)(no_session, *more))
-    assert not made.log.storage.within(naming.HEADERS).list()
+    assert not made.log.storage.within(records.HEADERS).list()
 
 
 def test_a_window_is_printed_in_a_line() -> None:

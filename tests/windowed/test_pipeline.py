@@ -10,9 +10,8 @@ import pytest
 
 from tests.windowed.made import pipeline, rows, same, words
 from windowed import Pipeline, drained, every, windows
-from windowed.testing.crash import Crash
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import CRASH, RowsInput
+from windowed.testing.fakes import CRASH, ListSink, RowsInput
+from windowed.testing.faults import Crash
 from windowlog.errors import BadArgument, RecordNotFound
 from windowlog.log import WindowLog
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-import windowed.loop as loop_module
 from windowed import Listener, Pipeline
+from windowed import loop as loop_module
 from windowed.testing import ListSink, RowsInput
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage

@@ -11,9 +11,7 @@ import pytest
 from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
 from windowed import Listener, drained, every, forever, windows
 from windowed.errors import TimedOut
-from windowed.testing.clock import ManualClock
-from windowed.testing.list_sink import ListSink
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink, ManualClock, RowsInput
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure, StorageFailed
 from windowlog.values import Bounds
 

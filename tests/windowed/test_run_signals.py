@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.windowed.made import pipeline, rows, words
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 
 BOTH = (signal.SIGTERM, signal.SIGINT)
 # For what takes a moment: a busy machine is never as slow.
@@ -113,7 +113,7 @@ def test_two_signals_in_one_window_interrupt_it() -> None:
 
 def test_a_second_signal_ends_the_thread_that_works_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """An interpreter that ends while DuckDB works in another thread is aborted."""
-    monkeypatch.setattr("windowed.stopping.INTERRUPT_S", PATIENCE_S)
+    monkeypatch.setattr("windowed.lifecycle.INTERRUPT_S", PATIENCE_S)
     begun = threading.Event()
 
     def endless(lines: Any) -> Any:

@@ -11,7 +11,7 @@ import pytest
 from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
 from windowed import Summary
 from windowed.errors import WrongOutputs
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 from windowlog.errors import CommitUnknown
 
 UNKNOWN = CommitUnknown(sink="s", window_id=1, reason="the server is gone")

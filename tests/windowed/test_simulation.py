@@ -20,14 +20,11 @@ from tests.windowed.made import Ear
 from tests.windowed.search.numbers import Numbers
 from windowed import loop as loop_module
 from windowed.errors import LedgerLost, LogMismatch, PlansPurged, Refused, TargetLost
-from windowed.own import OpenWindow, OwnRun
 from windowed.pipeline import Pipeline
-from windowed.testing.clock import ManualClock
-from windowed.testing.crash import Crash, Fuse, fused
-from windowed.testing.faulty import Fault
-from windowed.testing.forgetful import ForgetfulStorage
-from windowed.testing.list_sink import ListSink, ListStore
-from windowlog import naming
+from windowed.run import OpenWindow, OwnRun
+from windowed.testing.fakes import ListSink, ListStore, ManualClock
+from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Fuse, fused
+from windowlog import records
 from windowlog.contracts import Storage
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
@@ -250,8 +247,8 @@ class Life(RuleBasedStateMachine):
 
     def _plans(self) -> tuple[int, int]:
         """The oldest plan at or above the mark, and the newest; (1, 0) before the first."""
-        mark = max(naming.attempts(self.storage.within("marks").list()), default=1)
-        plans = naming.attempts(self.storage.within("windows").list())
+        mark = max(records.attempts_by_record(self.storage.within("marks").list()), default=1)
+        plans = records.attempts_by_record(self.storage.within("windows").list())
         kept = [window_id for window_id in plans if window_id >= mark]
         return min(kept, default=1), max(kept, default=0)
 

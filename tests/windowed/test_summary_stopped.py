@@ -9,7 +9,7 @@ import pytest
 
 from tests.windowed.made import pipeline, rows
 from windowed import Pipeline, Run, Summary, drained, forever
-from windowed.listener import Listener
+from windowed.progress import Listener
 from windowed.testing import ListSink, RowsInput
 from windowlog import WindowLog
 from windowlog.window import Window
@@ -116,7 +116,7 @@ def test_an_error_after_a_signal_is_an_error_where_spark_is_there(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It has nothing to do with it."""
-    monkeypatch.setattr("windowed.stopping.GONE_S", 0.3)
+    monkeypatch.setattr("windowed.lifecycle.GONE_S", 0.3)
 
     def transform(lines: Any) -> Any:
         signal.raise_signal(signal.SIGTERM)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowed.worlds import FileWorld, RowsWorld
 from windowed.errors import LedgerLost, TargetLost
-from windowed.testing.list_sink import ListStore
+from windowed.testing.fakes import ListStore
 
 
 def test_a_sink_that_tells_nothing_has_no_ledger() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from windowed.wording import counted, lasted, sized
+from windowed.progress import count_text, duration_text, size_text
 
 
 @pytest.mark.parametrize(
@@ -25,14 +25,14 @@ from windowed.wording import counted, lasted, sized
 )
 def test_a_size_is_never_0_of_a_large_unit(count: int, text: str) -> None:
     """A small window has some bytes too."""
-    assert sized(count) == text
+    assert size_text(count) == text
 
 
 def test_counts_and_seconds() -> None:
     """One of it, several, none."""
-    assert [counted(number, "window") for number in (0, 1, 1200)] == [
+    assert [count_text(number, "window") for number in (0, 1, 1200)] == [
         "0 windows",
         "1 window",
         "1,200 windows",
     ]
-    assert lasted(18.64) == "18.6 s"
+    assert duration_text(18.64) == "18.6 s"

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from connectors import FileInput
-from connectors.files.source import LinesSource
+from connectors.files.executors_source import LinesSource
 from jdbc_sink import JdbcSink
 from windowed import Pipeline
 from windowed.errors import WorkersUnfit
-from windowed.workers import explaining
+from windowed.lifecycle import explaining_worker_errors
 from windowlog import WindowLog
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def test_what_workers_lack_is_said_with_the_remedy(
 ) -> None:
     """Which Python they are, and which one would do."""
     monkeypatch.setenv("PYSPARK_PYTHON", "/opt/other/python")
-    with pytest.raises(WorkersUnfit) as raised, explaining():
+    with pytest.raises(WorkersUnfit) as raised, explaining_worker_errors():
         raise SparksError(text)
     said = str(raised.value)
     assert f"cannot do their work: {SAID[text]}" in said
@@ -63,14 +63,14 @@ def test_without_the_variable_it_is_the_python_of_the_path(monkeypatch: pytest.M
     """That which a job of cron finds."""
     monkeypatch.delenv("PYSPARK_PYTHON", raising=False)
     said = "PYSPARK_PYTHON is not set, so python3 of each machine's path"
-    with pytest.raises(WorkersUnfit, match=said), explaining():
+    with pytest.raises(WorkersUnfit, match=said), explaining_worker_errors():
         raise SparksError(next(iter(SAID)))
 
 
 def test_a_module_of_ones_own_may_be_sent() -> None:
     """Another Python would not have it either."""
     said = "module of your own can be sent with --py-files"
-    with pytest.raises(WorkersUnfit, match=said), explaining():
+    with pytest.raises(WorkersUnfit, match=said), explaining_worker_errors():
         raise SparksError("ModuleNotFoundError: No module named 'shop.prices'")
 
 
@@ -85,7 +85,7 @@ def test_a_module_of_ones_own_may_be_sent() -> None:
 )
 def test_any_other_error_passes_as_it_is(error: Exception) -> None:
     """An import in the driver is nothing of the workers'."""
-    with pytest.raises(type(error)) as raised, explaining():
+    with pytest.raises(type(error)) as raised, explaining_worker_errors():
         raise error
     assert raised.value is error
 

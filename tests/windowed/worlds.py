@@ -19,14 +19,13 @@ import pyarrow
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink, accumulate
-from jdbc_sink.effects import Mode
+from jdbc_sink.modes import Mode
 from windowed import Pipeline
 from windowed.commands.app import main
 from windowed.state import NextState, State
 from windowed.testing import StorageState
-from windowed.testing.crash import Fuse, fused
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink, ListStore, RowsInput
+from windowed.testing.faults import Fuse, fused
 from windowlog import WindowLog
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.windowed.search.world import World
-from windowlog import codec, naming
+from windowlog import codec, records
 
 FAR = "far"
 COUNTED = "counted"
@@ -36,5 +36,5 @@ def broken(world: World, may_lose: str, *, adopts: bool) -> str | None:
 
 
 def _digest(world: World, side: str, window_id: int) -> str | None:
-    data = world.folder(f"{side}/{naming.WINDOWS}").get(naming.numbered(window_id))
+    data = world.folder(f"{side}/{records.WINDOWS}").get(records.record_name(window_id))
     return codec.digest(data) if data is not None else None

@@ -22,10 +22,10 @@ from tests.windowed.search.tracks import Place, Tracks, Universe
 from tests.windowed.search.world import Action, Record, World
 from tests.windowlog.drafts import NOON, PIPELINE, draft
 from tests.windowlog.mirror_promises import COUNTED, FAR, LOST, broken
-from windowlog import header, naming
+from windowlog import records as windowlog_records
 from windowlog.errors import StorageFailed
 from windowlog.log import WindowLog
-from windowlog.storage import MirroredStorage, absence
+from windowlog.storage import MirroredStorage, mirror_sides
 from windowlog.window import Window
 
 WEATHER = "weather"
@@ -52,7 +52,7 @@ class OneStep(SeamStorage):
 
     def __init__(self, perform: Perform, folder: str) -> None:
         super().__init__(perform, folder)
-        self._quiet = folder.endswith((naming.SKIPS, naming.ADOPTIONS))
+        self._quiet = folder.endswith((windowlog_records.SKIPS, windowlog_records.ADOPTIONS))
 
     def create(self, name: str, data: bytes) -> None:
         """One step."""
@@ -120,8 +120,8 @@ def drive(setting: Setting, number: int, run: int, perform: Perform) -> None:
     log = WindowLog(storage)
     with identified(run_id), pytest.MonkeyPatch.context() as patch, warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        patch.setattr(header, "datetime", Stopped)
-        patch.setattr(absence, "RETRY_S", 0.0 if setting.due else 60.0)
+        patch.setattr(windowlog_records, "datetime", Stopped)
+        patch.setattr(mirror_sides, "RETRY_S", 0.0 if setting.due else 60.0)
         if number in setting.adopts:
             storage.pair.take_over()
         log.open(PIPELINE, run_id)

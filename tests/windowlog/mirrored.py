@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from tests.windowlog.drafts import PIPELINE, draft
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import ForgetfulStorage
 from windowlog.contracts import Storage
 from windowlog.errors import StorageFailed
 from windowlog.log import WindowLog

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from windowlog.checkpoints import CheckpointRecords, Saved, SavedFile
+from windowlog.contracts import Checkpoint
 from windowlog.errors import NewerFormat
-from windowlog.state_store import Checkpoint
+from windowlog.records import CheckpointRecords, Saved, SavedFile
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 

@@ -6,12 +6,10 @@ import uuid
 
 import pytest
 
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import ForgetfulStorage
 from windowlog import codec
 from windowlog.errors import NewerFormat, RecordExists, RecordNotFound, RecordTorn
-from windowlog.exclusive import create_exclusively, create_once
-from windowlog.header import new_header, read_header
-from windowlog.marks import Marks
+from windowlog.records import Marks, create_exclusively, create_once, new_header, read_header
 from windowlog.storage.memory import MemoryStorage
 
 

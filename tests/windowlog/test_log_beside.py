@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import ForgetfulStorage
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage

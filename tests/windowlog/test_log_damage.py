@@ -5,9 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, records, tear
-from windowed.testing.faulty import Fault, Moment
-from windowed.testing.forgetful import ForgetfulStorage
-from windowlog import naming
+from windowed.testing.faults import Fault, ForgetfulStorage, Moment
 from windowlog.errors import (
     Fenced,
     LogUnusable,
@@ -18,6 +16,7 @@ from windowlog.errors import (
     StorageFailed,
 )
 from windowlog.log import WindowLog
+from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage
 from windowlog.values import Skip
 
@@ -74,7 +73,7 @@ def test_the_highest_attempt_counts(storage: MemoryStorage) -> None:
     for attempt in (0, 1, 2):
         opened(storage).append(draft(2, run_id=f"run-{attempt}"))
         if attempt < 2:
-            tear(storage, naming.numbered(2, attempt))
+            tear(storage, record_name(2, attempt))
     log = opened(storage)
     assert (log.newest, log.read(2).run_id) == (2, "run-2")
     assert log.append(draft(3)).previous == log.read(2).digest

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, records, tear
-from windowed.testing.faulty import Fault, every_fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import Fault, ForgetfulStorage, every_fault
 from windowlog.errors import Fenced, RecordNotFound
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.windowlog.drafts import begun, draft, opened, records
-from windowed.testing.faulty import every_fault
+from windowed.testing.faults import every_fault
 from windowlog.contracts import Storage
 from windowlog.errors import PreviousFailure, StorageFailed
 from windowlog.storage.memory import MemoryStorage

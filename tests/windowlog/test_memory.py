@@ -6,11 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from windowed.testing.faulty import every_fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import ForgetfulStorage, every_fault
 from windowlog import codec
 from windowlog.errors import RecordNotFound, RecordTorn
-from windowlog.memory import LogMemory
+from windowlog.records import LogMemory
 from windowlog.storage.memory import MemoryStorage
 
 

@@ -11,8 +11,7 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import everything
-from windowed.testing.faulty import Fault, every_fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import Fault, ForgetfulStorage, every_fault
 from windowlog.contracts import Storage
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage

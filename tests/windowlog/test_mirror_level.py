@@ -10,13 +10,12 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft
 from tests.windowlog.mirrored import World, everything, windows
-from windowed.testing.faulty import Fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import Fault, ForgetfulStorage
 from windowlog.contracts import Storage
 from windowlog.errors import MirrorAway, MirrorMismatch, StorageFailed
 from windowlog.log import WindowLog
-from windowlog.pairing import folder_id, look
 from windowlog.storage import MemoryStorage, MirroredStorage
+from windowlog.storage.mirror_sides import folder_id, read_side
 
 
 def _copy(side: dict[str, bytes]) -> Storage:
@@ -52,9 +51,9 @@ def test_a_folder_that_has_joined_is_known_at_the_next_start() -> None:
     world = World()
     world.run(2, "one")
     world.driver("two")
-    assert look(world.near("two")).number == 1
+    assert read_side(world.near("two")).number == 1
     assert world.run(3, "two").newest == 3
-    assert look(world.far).number == 1
+    assert read_side(world.far).number == 1
 
 
 def test_a_change_of_the_choice_is_never_made_without_the_mirror() -> None:
@@ -74,7 +73,7 @@ def test_a_change_of_the_choice_is_never_made_without_the_mirror() -> None:
             except StorageFailed:
                 assert storage.pair.away is None
         if storage.pair.away is not None:
-            made = look(world.far).pairing
+            made = read_side(world.far).pairing
             assert made is not None
             assert not made.required
         if fault.struck is None:

@@ -8,8 +8,7 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import World, everything, windows
-from windowed.testing.crash import Crash
-from windowed.testing.faulty import Fault
+from windowed.testing.faults import Crash, Fault
 from windowlog.errors import (
     Fenced,
     MirrorAway,
@@ -20,7 +19,7 @@ from windowlog.errors import (
 )
 from windowlog.log import WindowLog
 from windowlog.storage import MirroredStorage
-from windowlog.storage.absence import RETRY_S
+from windowlog.storage.mirror_sides import RETRY_S
 
 
 @pytest.fixture

@@ -11,11 +11,10 @@ import pytest
 from tests.windowed.worlds import Interloper
 from tests.windowlog.drafts import draft
 from tests.windowlog.mirrored import World, everything, windows
-from windowed.testing.crash import STORAGE_VERBS, Seam
-from windowed.testing.faulty import Fault
+from windowed.testing.faults import STORAGE_VERBS, Fault, Seam
 from windowlog.errors import Fenced, MirrorAway, MirrorBack, StorageFailed
 from windowlog.log import WindowLog
-from windowlog.storage import MirroredStorage, pair
+from windowlog.storage import MirroredStorage, mirrored
 from windowlog.values import Skip
 
 
@@ -30,7 +29,7 @@ def test_two_machines_begin_at_once(
     world: World, monkeypatch: pytest.MonkeyPatch, races: int
 ) -> None:
     """Both found nothing; the slower one looks again, and joins. If that never ends it gives up."""
-    monkeypatch.setattr(pair, "RACES_MAX", races)
+    monkeypatch.setattr(mirrored, "RACES_MAX", races)
     slow = world.storage("one")
     slow.pair.start()
     world.run(1, "two")

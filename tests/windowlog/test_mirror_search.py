@@ -10,7 +10,7 @@ import pytest
 from tests.windowlog.mirror_search import Search, Setting
 from windowlog.errors import RecordExists
 from windowlog.storage import MirroredStorage
-from windowlog.storage.level import put
+from windowlog.storage.mirror_sides import put_record
 
 ONE, TWO, ONE_TWICE, TWO_TWICE = ("one", 1), ("two", 1), ("one", 2), ("two", 2)
 SETTINGS = [
@@ -108,7 +108,7 @@ class MirrorFirst(MirroredStorage):
             if self.pair.reachable():
                 self.mirror.create(name, data)
         with self.pair.explaining():
-            put(self.local, name, data)
+            put_record(self.local, name, data)
         self.pair.check()
 
 

@@ -12,8 +12,7 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft
 from tests.windowlog.mirrored import World, everything, windows
-from windowed.testing.crash import Crash
-from windowed.testing.faulty import Fault
+from windowed.testing.faults import Crash, Fault
 from windowlog.errors import (
     BadArgument,
     Fenced,
@@ -24,8 +23,8 @@ from windowlog.errors import (
     StorageFailed,
 )
 from windowlog.log import WindowLog
-from windowlog.pairing import Pairing, give_up, look
 from windowlog.storage import HdfsStorage, LocalStorage, MemoryStorage, MirroredStorage
+from windowlog.storage.mirror_sides import Pairing, give_up_mirror, read_side
 
 
 @pytest.fixture
@@ -150,7 +149,7 @@ def test_the_choice_may_change(world: World, first: bool) -> None:
     again = world.driver()
     assert again.newest == 3
     assert again.append(draft(4)).id == 4
-    assert look(world.far).number == 2
+    assert read_side(world.far).number == 2
     near, far = world.sides()
     assert near == far
 
@@ -172,7 +171,7 @@ def test_a_mirror_may_be_given_up(world: World) -> None:
     """The folder is a log by itself; and what was its mirror is refused, should it be named
     again."""
     world.run(2)
-    give_up(world.near())
+    give_up_mirror(world.near())
     log = _opened(world.near())
     log.scan()
     assert log.append(draft(3)).id == 3
@@ -282,6 +281,6 @@ def test_a_pairing_is_read_as_format_1_wrote_it(world: World) -> None:
     pairings = world.near().within("pairings")
     pairings.create("000000000003.json", record)
     pairings.create("000000000000.json", b"%s %08x\n%s" % (own, zlib.crc32(own + body), body))
-    side = look(world.near())
+    side = read_side(world.near())
     assert side.pairing == Pairing(3, "p", "f", True, "/near", "/far", "h")
     assert (side.folder, side.number, side.header) == ("f", 3, None)

@@ -10,8 +10,8 @@ from tests.windowlog.mirrored import Mounted, World, everything, windows
 from windowlog.contracts import Storage
 from windowlog.errors import MirrorAway, MirrorMismatch
 from windowlog.log import WindowLog
-from windowlog.pairing import Pairing, folder_id, give_up
 from windowlog.storage import MemoryStorage
+from windowlog.storage.mirror_sides import Pairing, folder_id, give_up_mirror
 from windowlog.values import Skip
 
 
@@ -89,7 +89,7 @@ def test_a_given_up_mirror_of_another_log_is_not_offered() -> None:
     """The folder's own pairing says nothing any more; folder and header do."""
     world, other = World(), _another()
     world.run(2)
-    give_up(world.near())
+    give_up_mirror(world.near())
     other.run(1)
     world.far = other.far
     with pytest.raises(MirrorMismatch, match="given a mirror up") as caught:

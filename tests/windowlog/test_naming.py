@@ -6,20 +6,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from windowlog import naming
+from windowlog import records
 
 
 @given(st.integers(0, 10**18 - 1), st.integers(0, 10**9 - 1))
 def test_a_name_says_its_record_and_attempt(record_id: int, attempt: int) -> None:
     """And no other name does."""
-    assert naming.parse(naming.numbered(record_id, attempt)) == (record_id, attempt)
+    assert records.parse_record_name(records.record_name(record_id, attempt)) == (
+        record_id,
+        attempt,
+    )
 
 
 def test_names_are_as_documented() -> None:
     """Twelve digits, so that a listing is in order; more when they are needed."""
-    assert naming.numbered(42) == "000000000042.json"
-    assert naming.numbered(42, 3) == "000000000042.3.json"
-    assert naming.numbered(10**12) == "1000000000000.json"
+    assert records.record_name(42) == "000000000042.json"
+    assert records.record_name(42, 3) == "000000000042.3.json"
+    assert records.record_name(10**12) == "1000000000000.json"
 
 
 @pytest.mark.parametrize(
@@ -42,12 +45,12 @@ def test_names_are_as_documented() -> None:
 )
 def test_a_name_written_in_another_way_is_not_ours(name: str) -> None:
     """One record, one name: copies and notes of people do not count."""
-    assert naming.parse(name) is None
+    assert records.parse_record_name(name) is None
 
 
 def test_attempts_are_gathered_by_record_in_order() -> None:
     """By number, not by letter: the tenth attempt comes after the ninth."""
     names = ["000000000007.10.json", "000000000007.9.json", "x", "000000000002.json"]
     names += ["000000000007.json"]
-    assert list(naming.attempts(names).items()) == [(2, [0]), (7, [0, 9, 10])]
-    assert naming.attempts([]) == {}
+    assert list(records.attempts_by_record(names).items()) == [(2, [0]), (7, [0, 9, 10])]
+    assert records.attempts_by_record([]) == {}

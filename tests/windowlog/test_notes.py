@@ -6,10 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from windowed.testing.faulty import every_fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import ForgetfulStorage, every_fault
 from windowlog.errors import LogUnusable, RecordExists
-from windowlog.notes import Notes
+from windowlog.records import Notes
 from windowlog.storage.memory import MemoryStorage
 from windowlog.values import Json, Skip
 from windowlog.wiring import Adoption, InputIdentity

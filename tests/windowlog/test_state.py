@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.windowlog.drafts import begun
-from windowlog.state import LogState, believed, derive
+from windowlog.log import LogState, attempts_above_mark, derive_state
 from windowlog.storage.memory import MemoryStorage
 from windowlog.window import Window
 
@@ -57,7 +57,7 @@ def test_a_listing_says(name: str) -> None:
     first, mark, attempts, newest, (oldest, end, torn, damaged) = CASES[name]
     window = _newest(newest)
     wanted = LogState(first, mark, oldest, end, torn, damaged, window)
-    assert derive(first, mark, attempts, window) == wanted
+    assert derive_state(first, mark, attempts, window) == wanted
 
 
 def test_only_names_at_or_above_the_mark_are_believed() -> None:
@@ -70,5 +70,5 @@ def test_only_names_at_or_above_the_mark_are_believed() -> None:
         "000000000003.json",
         "notes.txt",
     ]
-    assert list(believed(names, 3).items()) == [(3, 10), (5, 0)]
-    assert believed(names, 6) == {}
+    assert list(attempts_above_mark(names, 3).items()) == [(3, 10), (5, 0)]
+    assert attempts_above_mark(names, 6) == {}

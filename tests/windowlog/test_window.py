@@ -11,8 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.windowlog.drafts import NOON, draft
-from windowlog.codec import decode, encode
-from windowlog.moment import format_time, parse_time
+from windowlog.codec import decode, encode, format_time, parse_time
 from windowlog.values import Json, Part, Plan
 from windowlog.window import (
     from_json,

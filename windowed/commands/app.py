@@ -12,7 +12,7 @@ from windowed.commands.rollup import rollup
 from windowed.commands.show import show
 from windowed.commands.skip import skip
 from windowed.commands.verify import verify
-from windowlog.access.engines import redacted
+from windowlog.access.urls import redacted
 from windowlog.errors import KitError
 
 app = typer.Typer(no_args_is_help=True, add_completion=False, pretty_exceptions_enable=False)

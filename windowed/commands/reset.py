@@ -6,10 +6,19 @@ from typing import Annotated
 
 import typer
 
-from windowed.commands.moving import MAY_STAND, costs, record, sought
-from windowed.commands.opened import Opened, opened
-from windowed.commands.proposal import Proposal, carry_out, impossible, words_of
-from windowed.refusals import command
+from windowed.commands.common import (
+    MAY_STAND,
+    Opened,
+    Proposal,
+    carry_out,
+    cost_text,
+    impossible,
+    opened_pipeline,
+    record_move,
+    seek_position,
+    words_of,
+)
+from windowed.recovery import command_line
 
 REASON = "reset --to {to}"
 
@@ -26,7 +35,7 @@ def reset(
     it, or was faster, and then nothing is changed.
     """
     words = words_of("reset", pipeline, name, to=to)
-    with opened(pipeline) as look:
+    with opened_pipeline(pipeline) as look:
         _check(look, name, to, words)
         carry_out(_proposal(look, name, to), words, apply=apply)
 
@@ -40,7 +49,7 @@ def _check(look: Opened, name: str, to: str, words: list[str]) -> None:
         reason = "a start is refused for another reason"
         raise impossible(words, reason, "`show` says which; decide that first.")
     if look.facts.log.newest < look.facts.header.first:
-        adopt = command(look.parts, "adopt", name, "--from", to)
+        adopt = command_line(look.parts, "adopt", name, "--from", to)
         remedy = f"The first run starts where the input says; to let it start there: {adopt}"
         raise impossible(words, "the log has no window yet", remedy)
     if look.facts.unheld and name not in standing.get("Y", ()):
@@ -49,12 +58,12 @@ def _check(look: Opened, name: str, to: str, words: list[str]) -> None:
 
 
 def _proposal(look: Opened, name: str, to: str) -> Proposal:
-    seek = sought(look, name, to)
+    seek = seek_position(look, name, to)
     identity = look.parts.inputs[name].identity()
     window_id = look.facts.log.newest + 1
     moved = f"input {name} goes on at {to}, by an empty window {window_id}"
     reason = REASON.format(to=to)
-    lines = [moved, *costs(name, seek)]
+    lines = [moved, *cost_text(name, seek)]
     if look.parts.store is not None:
         lines.append("the state stays as it is: rows that are read again come to it once more")
-    return Proposal(lines, lambda: record(look, name, identity, seek.end, reason))
+    return Proposal(lines, lambda: record_move(look, name, identity, seek.end, reason))

@@ -7,11 +7,17 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from windowed.commands.adopt_sink import SINK_ROWS
-from windowed.commands.opened import LOG_ROWS, Opened, opened
-from windowed.commands.proposal import Proposal, carry_out, impossible, words_of
-from windowed.recovery import TABLE
-from windowed.refusals import command
+from windowed.commands.adopt import SINK_ROWS
+from windowed.commands.common import (
+    LOG_ROWS,
+    Opened,
+    Proposal,
+    carry_out,
+    impossible,
+    opened_pipeline,
+    words_of,
+)
+from windowed.recovery import TABLE, command_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -30,7 +36,7 @@ def rollup(
     the number of its newest window, so `window_id` is no longer each row's own.
     """
     words = words_of("rollup", pipeline, sink=sink)
-    with opened(pipeline) as look:
+    with opened_pipeline(pipeline) as look:
         carry_out(_proposal(look, sink, words), words, apply=apply)
 
 
@@ -46,7 +52,7 @@ def _proposal(look: Opened, sink: str, words: list[str]) -> Proposal:
             row = next(row for row in SINK_ROWS if name in standing.get(row, ()))
             kind = next(known.refusal for known in TABLE if known.letter == row)
             why = f" ({kind.__name__})" if kind is not None else ""
-            remedy = f"`{command(look.parts, 'show')}` says what can be done."
+            remedy = f"`{command_line(look.parts, 'show')}` says what can be done."
             raise impossible(words, f"a start would refuse sink {name}{why}", remedy)
         said, deed = roll_up()
         lines += [f"sink {name}: {line}" for line in said]

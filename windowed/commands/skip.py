@@ -6,9 +6,17 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from windowed.commands.opened import LOG_ROWS, Opened, opened
-from windowed.commands.proposal import Proposal, carry_out, impossible, windows_text, words_of
-from windowed.wording import counted
+from windowed.commands.common import (
+    LOG_ROWS,
+    Opened,
+    Proposal,
+    carry_out,
+    impossible,
+    opened_pipeline,
+    windows_text,
+    words_of,
+)
+from windowed.progress import count_text
 from windowlog.values import Skip
 
 if TYPE_CHECKING:
@@ -36,7 +44,7 @@ def skip(
     A driver that is working on this window still reads it with the parts: stop it first.
     """
     words = words_of("skip", pipeline, str(window), name, part=part, reason=reason)
-    with opened(pipeline) as look:
+    with opened_pipeline(pipeline) as look:
         carry_out(_proposal(look, window, name, part, reason, words), words, apply=apply)
 
 
@@ -118,10 +126,10 @@ def amount_of(part: Part, plan: Plan) -> str:
         if planned is None:
             continue
         if len(plan.parts) == 1:
-            return counted(planned, unit)
+            return count_text(planned, unit)
         size = sizes[part.id]
         if size is not None and None not in sizes.values() and total == planned:
-            return counted(size, unit)
+            return count_text(size, unit)
     return f"1 of {len(plan.parts)} parts"
 
 

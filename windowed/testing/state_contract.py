@@ -1,34 +1,347 @@
-"""StateContract: the tests that every store of a state passes. An author subclasses it.
-
-class TestMyState(StateContract):
-    @pytest.fixture
-    def place(self, tmp_path):
-        return tmp_path                     # where an empty store is to be
-
-    def store(self, place, schema=SCHEMA):
-        return MyState(place, schema, key=["word"])     # as another process would make it
-
-    def listing(self, place):
-        return [str(p.relative_to(place)) for p in place.rglob("*") if p.is_file()]
-
-    def damage(self, place, name):
-        …                                   # change a byte in the middle of place / name
-
-    def lose(self, place, name):
-        (place / name).unlink()
-"""
+"""StateContract: the tests that every store of a state passes. An author subclasses it."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Any
+from uuid import uuid4
 
+import pyarrow
 import pytest
 
-from windowed.testing.state_apart import ApartContract
-from windowed.testing.state_story import StateStory, digest_of, rows_of
-from windowed.testing.state_sweeping import SweepingContract
+from windowed.state import column_types
+from windowlog.contracts import Checkpoint, Staged, StateContext, StateStore
 from windowlog.errors import Fenced
-from windowlog.state_store import StateStore
+
+# ----------------------------------------------------------------------------
+# What the tests of a state's store are made of: a place, stores of one log, and what a keeper does
+# with them.
+
+SCHEMA = "word string, n bigint"
+_TABLE = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
+
+Row = tuple[Any, ...]
+
+
+def digest_of(window_id: int) -> str:
+    """What stands for the digest of a window's record: any 64 digits that no other window has."""
+    return f"{window_id:064x}"
+
+
+class StatePlace:
+    """What an author gives: where an empty store is to be, a store, what is there, and ways to
+    damage it. `frame`, `rows` and `session` are for stores that take no Arrow tables."""
+
+    @pytest.fixture
+    def place(self) -> Any:
+        """Where an empty store is to be. Yours to give."""
+        raise NotImplementedError("give a fixture `place`")
+
+    def store(self, place: Any, schema: str = SCHEMA) -> StateStore:
+        """A new store on this place with columns like "word string, n bigint" and the key `word`,
+        as another process would make it. Yours to give."""
+        raise NotImplementedError("give a method `store`")
+
+    def listing(self, place: Any) -> Sequence[str]:
+        """All files or records that are there, as paths from the place on with `/` between, below
+        LOG/checkpoints and LOG/states; without empty folders. Yours to give."""
+        raise NotImplementedError("give a method `listing`")
+
+    def damage(self, place: Any, name: str) -> None:
+        """Change a byte in the middle of what the listing calls so. Yours to give."""
+        raise NotImplementedError("give a method `damage`")
+
+    def lose(self, place: Any, name: str) -> None:
+        """Remove what the listing calls so. Yours to give."""
+        raise NotImplementedError("give a method `lose`")
+
+    @pytest.fixture
+    def session(self) -> Any:
+        """The Spark session of the frames; None: they are Arrow tables."""
+        return None
+
+    def frame(self, session: Any, *rows: Row) -> Any:
+        """Rows as a frame of SCHEMA."""
+        table = table_of(*rows)
+        return table if session is None else session.createDataFrame(table)
+
+    @pytest.fixture
+    def story(self, place: Any, session: Any) -> Iterator[StateStory]:
+        """Stores of one log, one of them open as `story.store`."""
+        story = StateStory(self, place, session)
+        yield story
+        story.close()
+
+
+def table_of(*rows: Row) -> pyarrow.Table:
+    """Rows as an Arrow table of SCHEMA."""
+    words, numbers = [row[0] for row in rows], [row[1] for row in rows]
+    return pyarrow.table({"word": words, "n": numbers}, schema=_TABLE)
+
+
+def rows_of(staged: Staged) -> list[Row]:
+    """What windows read of a state, in an order of its own; its columns are those of SCHEMA."""
+    assert list(column_types(staged.frame)) == ["word", "n"]
+    frame: Any = staged.frame
+    table = frame if isinstance(frame, pyarrow.Table) else frame.toArrow()
+    found = zip(table["word"].to_pylist(), table["n"].to_pylist(), strict=True)
+    return sorted(found, key=repr)
+
+
+class StateStory:
+    """The stores of one log in one place, and what drivers do with them."""
+
+    def __init__(self, by: StatePlace, place: Any, session: Any) -> None:
+        self._by = by
+        self.place = place
+        self._session = session
+        self._opened: list[StateStore] = []
+        self.log_id = str(uuid4())
+        self.store = self.another()
+
+    def another(
+        self, *, log_id: str | None = None, pipeline: str = "contract", schema: str = SCHEMA
+    ) -> StateStore:
+        """One more store of the place, open, as the next driver would have it."""
+        store = self._by.store(self.place, schema)
+        self._opened.append(store)
+        return self.open(store, log_id=log_id, pipeline=pipeline)
+
+    def open(
+        self, store: StateStore, *, log_id: str | None = None, pipeline: str = "contract"
+    ) -> StateStore:
+        """Open a store, as a new run does."""
+        log = log_id if log_id is not None else self.log_id
+        store.open(StateContext(self._session, pipeline, log, str(uuid4())))
+        return store
+
+    def stage(self, window_id: int, *rows: Row, by: StateStore | None = None) -> Staged:
+        """Stage these rows as the state after a window."""
+        return (by or self.store).stage(window_id, self._by.frame(self._session, *rows))
+
+    def save(self, window_id: int, *rows: Row, by: StateStore | None = None) -> Checkpoint:
+        """Stage and save."""
+        staged = self.stage(window_id, *rows, by=by)
+        return (by or self.store).save(window_id, digest_of(window_id), staged)
+
+    def listing(self) -> list[str]:
+        """All that is there."""
+        return sorted(self._by.listing(self.place))
+
+    def record(self, checkpoint: Checkpoint, log_id: str | None = None) -> str:
+        """What the listing calls the record of a checkpoint."""
+        attempt = f".{checkpoint.attempt}" if checkpoint.attempt else ""
+        name = f"{checkpoint.window_id:012d}{attempt}.json"
+        return self._only(f"{log_id or self.log_id}/checkpoints/{name}")
+
+    def rows(self, staged: Checkpoint | Staged) -> list[str]:
+        """What the listing calls the rows of a state: one name, or several."""
+        assert staged.folder
+        return [name for name in self.listing() if staged.folder in name]
+
+    def close(self) -> None:
+        """Close all of them."""
+        for store in self._opened:
+            store.close()
+
+    def _only(self, end: str) -> str:
+        found = [name for name in self.listing() if name.endswith(end)]
+        assert len(found) == 1, f"one record {end} in {self.listing()}"
+        return found[0]
+
+
+# ----------------------------------------------------------------------------
+# ApartContract: a state's store keeps the states of each log to themselves, and hands one on to
+# another log. A part of StateContract.
+
+
+class ApartContract(StatePlace):
+    """Two pipelines may have one place; and a log that takes over gets the state of the one that
+    is lost."""
+
+    def test_two_logs_in_one_place_know_nothing_of_each_other(self, story: StateStory) -> None:
+        """Neither their checkpoints, nor what they let go of."""
+        other = story.another(log_id=str(uuid4()), pipeline="other")
+        ours = story.save(1, ("ours", 1))
+        assert other.checkpoints() == ()
+        theirs = [story.save(n, ("theirs", n), by=other) for n in (1, 2)]
+        staged = story.stage(1, ("theirs", 3), by=other)
+        assert story.store.checkpoints() == (ours,)
+        story.store.let_go(9)
+        assert story.store.checkpoints() == ()
+        assert list(other.checkpoints()) == theirs
+        assert [rows_of(other.load(one)) for one in theirs] == [[("theirs", 1)], [("theirs", 2)]]
+        assert rows_of(staged) == [("theirs", 3)]
+
+    def test_a_state_is_handed_on_to_another_log(self, story: StateStory) -> None:
+        """As that log's state after a window of its own; also when it is done twice, as by a
+        command that was killed in between."""
+        saved, log_id = story.save(7, ("a", 1), ("b", 2)), str(uuid4())
+        for _ in range(2):
+            story.store.hand_on(saved, log_id, 40, "d" * 64)
+        found = story.another(log_id=log_id).checkpoints()
+        assert [(one.window_id, one.attempt, one.problem) for one in found] == [
+            (40, 0, ""),
+            (40, 1, ""),
+        ]
+        assert {(one.digest, one.rows) for one in found} == {("d" * 64, 2)}
+        for one in found:
+            assert rows_of(story.another(log_id=log_id).load(one)) == [("a", 1), ("b", 2)]
+        assert story.another().checkpoints() == (saved,)
+
+    def test_an_empty_state_is_handed_on(self, story: StateStory) -> None:
+        """It has no rows that could be named."""
+        saved, log_id = story.save(7), str(uuid4())
+        story.store.hand_on(saved, log_id, 40, digest_of(40))
+        after = story.another(log_id=log_id)
+        assert [(one.rows, one.problem) for one in after.checkpoints()] == [(0, "")]
+        assert rows_of(after.load(after.checkpoints()[0])) == []
+
+    def test_the_log_that_takes_over_goes_on_from_what_it_was_handed(
+        self, story: StateStory
+    ) -> None:
+        """It saves states of its own, lets go of the one that it was handed, and removes nothing
+        of the log before."""
+        saved, log_id = story.save(7, ("a", 1)), str(uuid4())
+        before = story.listing()
+        story.store.hand_on(saved, log_id, 40, digest_of(40))
+        after = story.another(log_id=log_id)
+        handed = after.load(after.checkpoints()[0])
+        first = after.save(41, digest_of(41), handed)
+        after.let_go(41)
+        assert rows_of(story.another(log_id=log_id).load(first)) == [("a", 1)]
+        second = after.save(42, digest_of(42), after.stage(42, after.load(first).frame))
+        after.let_go(42)
+        assert after.checkpoints() == (second,)
+        assert rows_of(story.another(log_id=log_id).load(second)) == [("a", 1)]
+        assert set(before) <= set(story.listing())
+        assert story.another().checkpoints() == (saved,)
+
+
+# ----------------------------------------------------------------------------
+# SweepingContract: what a state's store removes, and what it spares. A part of StateContract.
+
+
+class SweepingContract(StatePlace):
+    """Nothing that grows, and nothing that another driver may want."""
+
+    def test_what_is_dropped_is_gone(self, story: StateStory) -> None:
+        """All of it, and nothing else; what is gone already, and the empty state, are dropped
+        without a word."""
+        saved = story.save(1, ("a", 1))
+        before = story.listing()
+        staged, other = story.stage(2, ("b", 2)), story.stage(2, ("c", 3))
+        story.store.drop(staged)
+        assert rows_of(other) == [("c", 3)]
+        story.store.drop(other)
+        story.store.drop(other)
+        story.store.drop(story.stage(2))
+        story.store.drop(story.store.load(None))
+        assert story.listing() == before
+        assert story.another().checkpoints() == (saved,)
+
+    def test_checkpoints_before_the_floor_go(self, story: StateStory) -> None:
+        """Records and rows of windows before it, damaged ones and all attempts too; from it on
+        all stay."""
+        for window_id in (1, 2, 2):
+            story.save(window_id, ("old", window_id))
+        kept = [story.save(n, ("new", n)) for n in (3, 3, 4)]
+        wanted = sorted(name for one in kept for name in [story.record(one), *story.rows(one)])
+        story.store.let_go(3)
+        assert story.listing() == wanted
+        assert list(story.another().checkpoints()) == kept
+
+    def test_a_damaged_checkpoint_before_the_floor_goes_too(self, story: StateStory) -> None:
+        """Its rows as well, whatever its record says."""
+        bad, torn = story.save(1, ("a", 1)), story.save(2, ("b", 2))
+        self.damage(story.place, story.rows(bad)[0])
+        self.damage(story.place, story.record(torn))
+        kept = story.save(3, ("c", 3))
+        story.store.let_go(3)
+        assert story.listing() == sorted([story.record(kept), *story.rows(kept)])
+
+    def test_letting_go_again_changes_nothing(self, story: StateStory) -> None:
+        """Nor of a floor that was reached already, nor of an empty place."""
+        story.store.let_go(5)
+        story.save(1, ("a", 1))
+        kept = story.save(2, ("b", 2))
+        for floor in (2, 2, 1):
+            story.store.let_go(floor)
+        assert story.another().checkpoints() == (kept,)
+
+    def test_rows_that_a_kept_record_names_stay(self, story: StateStory) -> None:
+        """They are as old as the state has been unchanged."""
+        staged = story.stage(1, ("a", 1))
+        for window_id in (1, 2, 3):
+            last = story.store.save(window_id, digest_of(window_id), staged)
+        story.store.let_go(3)
+        after = story.another()
+        assert after.checkpoints() == (last,)
+        assert rows_of(after.load(last)) == [("a", 1)]
+
+    def test_what_drivers_left_staged_before_the_floor_goes(self, story: StateStory) -> None:
+        """A crash leaves it; nobody else would remove it, ever."""
+        story.stage(1, ("lost", 1))
+        story.store.close()
+        after = story.another()
+        kept = story.save(2, ("a", 1), by=after)
+        after.let_go(2)
+        assert story.listing() == sorted([story.record(kept), *story.rows(kept)])
+
+    def test_what_others_staged_since_stays(self, story: StateStory) -> None:
+        """Another driver may be at work: of the floor's own window, and later ones."""
+        other = story.another()
+        staged = [story.stage(n, ("theirs", n), by=other) for n in (5, 6)]
+        story.save(5, ("ours", 5))
+        story.store.let_go(5)
+        assert [rows_of(one) for one in staged] == [[("theirs", 5)], [("theirs", 6)]]
+        saved = other.save(6, digest_of(6), staged[1])
+        assert rows_of(story.another().load(saved)) == [("theirs", 6)]
+
+    def test_what_others_saved_since_stays(self, story: StateStory) -> None:
+        """A driver that was overtaken lets go of what it knows to be old, and of nothing more."""
+        story.save(3, ("ours", 3))
+        other = story.another()
+        theirs = [story.save(n, ("theirs", n), by=other) for n in (4, 5)]
+        story.store.let_go(3)
+        assert list(story.another().checkpoints())[1:] == theirs
+
+    def test_nothing_grows(self, story: StateStory) -> None:
+        """Two checkpoints are kept, as a run does; windows between them stage, and are dropped."""
+        sizes, now, saved = [], story.store.load(None), [0]
+        for window_id in range(1, 13):
+            staged = story.stage(window_id, ("a", window_id))
+            if now.folder and window_id - 1 not in saved:
+                story.store.drop(now)
+            now = staged
+            if window_id % 2 == 0:
+                story.store.save(window_id, digest_of(window_id), now)
+                saved.append(window_id)
+                story.store.let_go(saved[-2])
+            sizes.append(len(story.listing()))
+        assert max(sizes[6:]) == max(sizes[:6])
+        assert [one.window_id for one in story.another().checkpoints()] == [10, 12]
+
+
+# ----------------------------------------------------------------------------
+# StateContract: the tests that every store of a state passes. An author subclasses it.
+#
+# class TestMyState(StateContract):
+#     @pytest.fixture
+#     def place(self, tmp_path):
+#         return tmp_path                     # where an empty store is to be
+#
+#     def store(self, place, schema=SCHEMA):
+#         return MyState(place, schema, key=["word"])     # as another process would make it
+#
+#     def listing(self, place):
+#         return [str(p.relative_to(place)) for p in place.rglob("*") if p.is_file()]
+#
+#     def damage(self, place, name):
+#         …                                   # change a byte in the middle of place / name
+#
+#     def lose(self, place, name):
+#         (place / name).unlink()
 
 # What a file format may change on its way.
 ODD = [("", 0), ("a\nb", -1), ("ü", 2**62), ("NULL", None), (None, 1)]
@@ -36,7 +349,7 @@ OTHER_SCHEMA = "word string, n int"
 
 
 class StateContract(SweepingContract, ApartContract):
-    """What windowlog.state_store.StateStore promises, on frames of `word string, n bigint`."""
+    """What windowlog.contracts.StateStore promises, on frames of `word string, n bigint`."""
 
     def test_it_is_a_store_and_says_where(self, place: Any) -> None:
         """Also before it is opened: messages, and the checks of a pipeline, ask then."""

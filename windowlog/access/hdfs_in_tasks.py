@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from windowlog.access.webhdfs_login import user_of
+from windowlog.access.webhdfs import user_of
 
 if TYPE_CHECKING:
-    from windowlog.access.webhdfs_url import HdfsPlace
+    from windowlog.access.hdfs_path import HdfsPlace
 
 
 def login_of(place: HdfsPlace) -> dict[str, Any]:

@@ -6,8 +6,8 @@ import os
 import re
 from typing import TypeAlias
 
-from windowlog.access.places import named, refuse_bare_address, shown
-from windowlog.access.webhdfs_url import SCHEMES
+from windowlog.access.hdfs_path import SCHEMES
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument
 from windowlog.storage.hdfs import HdfsStorage
@@ -44,10 +44,10 @@ def open_storage(where: Place) -> Storage:
     if isinstance(where, str):
         url = _SCHEME.match(where)
         if url is not None and url[1] in SCHEMES and where.startswith(f"{url[1]}://"):
-            with named(url="where"):
+            with naming_argument(url="where"):
                 return HdfsStorage(where)
         if url is not None:
-            raise BadArgument(argument="where", value=shown(where), allowed=_ALLOWED)
+            raise BadArgument(argument="where", value=shown_place(where), allowed=_ALLOWED)
         refuse_bare_address("where", where, "webhdfs")
     elif isinstance(where, Storage):
         return where
@@ -62,7 +62,7 @@ def open_sides(where: Place, mirror: Place | None, *, required: bool) -> Storage
         raise BadArgument(argument="mirror_required", value=required, allowed="True or False")
     if mirror is not None:
         first = open_storage(where)
-        with named(where="mirror"):
+        with naming_argument(where="mirror"):
             second = open_storage(mirror)
         return MirroredStorage(first, second, required=required)
     if not required:

@@ -1,31 +1,200 @@
-"""LocalStorage: durable records as files in a folder of this machine.
-
-How a record comes into being, so that a cut at any point leaves nothing half:
-
-    1. a temporary file beside it is written and fsynced; its name begins with a dot, unlisted
-    2. the folder's own entry, and those of the folders above, are made durable (once)
-    3. link(temporary, record) shows the whole record at once, and fails if the name is taken
-    4. the temporary name is removed; a leftover is debris
-    5. the folder is fsynced, so that the record's name survives a power cut
-
-A record that can be seen has durable bytes in a durable folder, therefore; only its name may still
-be lost, and `sync` makes sure of that before a listing is believed (I1). From the file system this
-takes that link is atomic and refuses a name that is taken.
-"""
+"""LocalStorage: durable records as files in a folder of this machine."""
 
 from __future__ import annotations
 
 import copy
+import errno
 import os
 import re
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from windowlog.errors import BadArgument, KitError, PreviousFailure, RecordExists, RecordNotFound
-from windowlog.storage.disk import Disk, remove, remove_folders
-from windowlog.storage.explain import explained, lacks_links
-from windowlog.storage.names import check_name
+from windowlog.errors import (
+    BadArgument,
+    KitError,
+    PreviousFailure,
+    RecordExists,
+    RecordNotFound,
+    StorageFailed,
+    StorageUnsuitable,
+)
+from windowlog.records import check_name
+
+# ----------------------------------------------------------------------------
+# What an error of the operating system means for a storage, and what a person can do about it.
+
+# The place is wrong: trying again cannot help before a person has changed something.
+_UNSUITABLE = {
+    errno.ENOTDIR: "A file stands where a folder is wanted: name a folder.",
+    errno.EACCES: "Let this user read, write and enter the folder, or name another one.",
+    errno.EPERM: "Let this user write in the folder, or name another one.",
+    errno.EROFS: "Mount it writable, or name another folder.",
+    errno.ENAMETOOLONG: "Use a shorter path.",
+    errno.ELOOP: "Its symbolic links lead in a circle: name a folder.",
+}
+# The place is right, and the fault may pass.
+_FULL = "Free some space there; the next run goes on from where this one was."
+_FAILED = {errno.ENOSPC: _FULL, errno.EDQUOT: _FULL}
+_CHECK = "Check the disk and its mount; the next run goes on from what is durable."
+
+_NO_LINKS = {errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS}
+
+
+def explain_os_error(error: OSError, where: str, doing: str) -> KitError:
+    """StorageUnsuitable or StorageFailed for what happened while `doing` ("creating 42.json")."""
+    reason = f"{doing} failed ({error.strerror or error})"
+    if error.errno in _UNSUITABLE:
+        return StorageUnsuitable(where=where, reason=reason, remedy=_UNSUITABLE[error.errno])
+    remedy = _FAILED.get(error.errno or 0, _CHECK)
+    return StorageFailed(where=where, reason=reason, remedy=remedy)
+
+
+def lacks_links(error: OSError, where: str) -> StorageUnsuitable | None:
+    """The refusal of a file system that answers `error` to a hard link; None for other errors."""
+    if error.errno not in _NO_LINKS:
+        return None
+    return StorageUnsuitable(
+        where=where,
+        reason=f"its file system makes no hard links ({error.strerror})",
+        remedy="Name a folder on ext4, XFS, Btrfs, APFS or NFS. Nothing was left behind.",
+    )
+
+
+# ----------------------------------------------------------------------------
+# Disk: what is known to be durable in one tree of folders, and the failure that ended it.
+#
+# What this takes from the world: fsync of a file and of a folder survives a power cut (on macOS it
+# does not empty the drive's own cache).
+
+_FILE = os.O_RDONLY | os.O_CLOEXEC
+_FOLDER = _FILE | os.O_DIRECTORY
+
+
+class Disk:
+    """The folders of one storage. Raises OSError; after a failed fsync `failure` says so (I7)."""
+
+    def __init__(self) -> None:
+        self.failure: str | None = None
+        self._settled: set[str] = set()
+
+    def forget(self) -> None:
+        """Know nothing: as in a new process."""
+        self.failure = None
+        self._settled.clear()
+
+    def write(self, descriptor: int, data: bytes) -> None:
+        """Write all of `data`, make it durable, and close the descriptor whatever happens."""
+        try:
+            rest = memoryview(data)
+            while rest:
+                rest = rest[os.write(descriptor, rest) :]
+            self._fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def sync_file(self, path: str) -> None:
+        """Make a file's bytes durable. FileNotFoundError if there is none."""
+        self._sync(path, _FILE)
+
+    def sync_folder(self, path: str) -> None:
+        """Make durable which names the folder has. FileNotFoundError if there is no folder."""
+        self._sync(path, _FOLDER)
+
+    def settle(self, folder: str) -> None:
+        """Make durable that `folder` exists: its entry, and those of the folders above it.
+
+        Where they were there before, too: the process that made them may have been killed before it
+        synced them, and a folder that vanishes takes its records along. Once for each folder.
+        """
+        if folder not in self._settled:
+            # Where the folder itself cannot be synced, better to know before a record shows in it.
+            self.sync_folder(folder)
+            self._settle_real(os.path.realpath(folder))
+            self._settled.add(folder)
+
+    def make_folders(self, folder: str) -> list[str]:
+        """Make `folder` and what is missing above it; those that were made, outer ones first."""
+        # One that was known has been removed by somebody: what is known no longer holds.
+        self._settled.clear()
+        made: list[str] = []
+        _make_folders(folder, made)
+        return made
+
+    def _settle_real(self, folder: str) -> None:
+        above = os.path.dirname(folder)
+        if folder in self._settled or above == folder:
+            return
+        # Above a mount point lies another disk, which knows nothing of what is created here.
+        if os.stat(above).st_dev == os.stat(folder).st_dev:
+            try:
+                self.sync_folder(above)
+            except PermissionError:
+                # Where this user may not write, no process of ours made a folder to be lost.
+                if os.access(above, os.W_OK):
+                    raise
+            self._settle_real(above)
+        self._settled.add(folder)
+
+    def _sync(self, path: str, flags: int) -> None:
+        descriptor = os.open(path, flags)
+        try:
+            self._fsync(descriptor, folder=flags == _FOLDER)
+        finally:
+            os.close(descriptor)
+
+    def _fsync(self, descriptor: int, *, folder: bool = False) -> None:
+        try:
+            os.fsync(descriptor)
+        except OSError as error:
+            # Some network and FUSE mounts know no fsync of a *folder* and answer EINVAL: there the
+            # server decides when an entry is durable. EIO is a lost write, and is never let pass;
+            # nor is fsync asked again, for it would say yes over what was lost.
+            if folder and error.errno == errno.EINVAL:
+                return
+            self.failure = f"an fsync failed: {error.strerror or error}"
+            raise
+
+
+def remove(path: str) -> None:
+    """Remove a temporary file if that can be. What stays is debris that no listing shows."""
+    with suppress(OSError):
+        os.unlink(path)
+
+
+def remove_folders(made: list[str]) -> None:
+    """Remove folders just made, if that can be. One that another process uses by now stays."""
+    with suppress(OSError):
+        for folder in reversed(made):
+            os.rmdir(folder)
+
+
+def _make_folders(folder: str, made: list[str]) -> None:
+    # It exists where another process was faster, before or after we made what is above it; or it is
+    # a file, and then creating a record in it says so.
+    with suppress(FileExistsError):
+        try:
+            os.mkdir(folder)
+        except FileNotFoundError:
+            _make_folders(os.path.dirname(folder), made)
+            os.mkdir(folder)
+        made.append(folder)
+
+
+# ----------------------------------------------------------------------------
+# LocalStorage: durable records as files in a folder of this machine.
+#
+# How a record comes into being, so that a cut at any point leaves nothing half:
+#
+#     1. a temporary file beside it is written and fsynced; its name begins with a dot, unlisted
+#     2. the folder's own entry, and those of the folders above, are made durable (once)
+#     3. link(temporary, record) shows the whole record at once, and fails if the name is taken
+#     4. the temporary name is removed; a leftover is debris
+#     5. the folder is fsynced, so that the record's name survives a power cut
+#
+# A record that can be seen has durable bytes in a durable folder, therefore; only its name may
+# still be lost, and `sync` makes sure of that before a listing is believed (I1). From the file
+# system this takes that link is atomic and refuses a name that is taken.
 
 # A creation takes milliseconds: what is an hour old belongs to a process that died. One that was
 # only paused finds its temporary file gone and begins again: sweeping too early is safe as well.
@@ -172,7 +341,7 @@ class LocalStorage:
         except KitError:
             raise
         except OSError as error:
-            raise explained(error, self._folder, doing) from error
+            raise explain_os_error(error, self._folder, doing) from error
 
     def _create(self, temporary: str, path: str, data: bytes) -> None:
         """FileNotFoundError if the folder is not there."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 
 from windowlog.errors import RecordExists, RecordNotFound
-from windowlog.storage.names import check_name
+from windowlog.records import check_name
 
 
 class MemoryStorage:

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from connectors.files import identity
+from connectors.files import filesystems
 from tests.connectors.files.world import World
 from tests.machine import absent
 
@@ -41,7 +41,7 @@ def any_world(
 ) -> World:
     """The world twice: on a file system that keeps birth times, and on one that does not."""
     if request.param == "no birth times":
-        monkeypatch.setattr(identity, "_statx", None)
+        monkeypatch.setattr(filesystems, "_statx", None)
     return make_world()
 
 

@@ -15,7 +15,7 @@ from urllib.parse import quote, urlsplit
 
 from connectors import FileInput
 from tests.windowlog.storage.hdfs_world import ask
-from windowed.testing.input_run import InputRun
+from windowed.testing.input_contract import InputRun
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

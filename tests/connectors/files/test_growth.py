@@ -6,8 +6,9 @@ import os
 
 import pytest
 
-from connectors.files import identity, lines, planning, split
+from connectors.files import filesystems, planning
 from connectors.files.errors import LineTooLong
+from connectors.files.formats import lines
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
 from tests.machine import absent
@@ -174,7 +175,7 @@ def test_a_line_of_many_blocks_is_one_value(
 ) -> None:
     """Reading and looking for its end go block by block."""
     for module, name in (
-        (split, "BLOCK_BYTES"),
+        (lines, "BLOCK_BYTES"),
         (lines, "_BLOCK_BYTES"),
         (lines, "_BIG_BLOCK_BYTES"),
     ):
@@ -270,7 +271,7 @@ def test_a_touched_file_that_vanishes_while_it_is_planned_is_not_missed(any_worl
 def test_a_new_file_waits_since_it_came_into_being(world: World) -> None:
     """A time in the future, or one that is set again and again, does not push it back."""
     world.write("a", "a\n")
-    if identity.status(os.fsencode(world.folder / "a")).id.born_ns == 0:
+    if filesystems.status_at(os.fsencode(world.folder / "a")).id.born_ns == 0:
         absent("a file system with birth times")
     world.write("b", "b\n")
     world.set_time("a", -1000)

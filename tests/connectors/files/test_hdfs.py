@@ -14,8 +14,7 @@ from connectors.files.errors import (
     FileTruncated,
     UnreadVanished,
 )
-from connectors.files.folder import Gone
-from connectors.files.hdfs_folder import HdfsFolder
+from connectors.files.filesystems import Gone, HdfsFileSystem
 from tests.connectors.files.hdfs_world import HdfsWorld
 from windowlog.access.hdfs_path import name_nodes
 from windowlog.access.webhdfs import WebHdfs
@@ -40,9 +39,9 @@ def world(make_world: MakeWorld) -> HdfsWorld:
     return make_world()
 
 
-def folder_of(world: HdfsWorld) -> HdfsFolder:
+def folder_of(world: HdfsWorld) -> HdfsFileSystem:
     """The folder alone."""
-    return HdfsFolder(world.path, name_nodes(world.options["storage"], {}))
+    return HdfsFileSystem(world.path, name_nodes(world.options["storage"], {}))
 
 
 def test_a_file_of_hdfs_is_known_by_its_number(world: HdfsWorld) -> None:
@@ -169,9 +168,9 @@ def test_a_file_deleted_on_hdfs_while_it_is_looked_at_is_gone(
     world: HdfsWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After the name node has told of it, before a byte is read."""
-    opened = HdfsFolder.open
+    opened = HdfsFileSystem.open
 
-    def deleting(self: HdfsFolder, path: str, name: str) -> Any:
+    def deleting(self: HdfsFileSystem, path: str, name: str) -> Any:
         file = opened(self, path, name)
         if file is not None:
             world.delete(path)
@@ -185,7 +184,7 @@ def test_a_file_deleted_on_hdfs_while_it_is_looked_at_is_gone(
     for name in ("b.txt", "c.txt", "d.txt"):
         world.write(name, "three\n")
     bounds = world.run.input.bounds()
-    monkeypatch.setattr(HdfsFolder, "open", deleting)
+    monkeypatch.setattr(HdfsFileSystem, "open", deleting)
     with pytest.raises(SourceChanged, match="no such file"):
         world.run.rows(window)
     after = world.run.windows.read(1).plans["source"].end

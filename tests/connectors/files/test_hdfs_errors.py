@@ -10,7 +10,7 @@ from connectors.files.errors import FolderMissing, Unreadable
 from tests.connectors.files.hdfs_world import HdfsWorld
 from tests.windowlog.storage.fake_name_node import nobody
 from tests.windowlog.storage.hdfs_world import ask
-from windowed.testing.input_run import InputRun
+from windowed.testing.input_contract import InputRun
 from windowlog.errors import StorageFailed
 
 

@@ -14,15 +14,14 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from connectors import FileInput
-from connectors.files.doors import AHEAD_BYTES, BLOCK_BYTES, Blocks
-from connectors.files.hdfs_folder import HdfsFolder
-from connectors.files.places import reader_for
+from connectors.files.file_readers import AHEAD_BYTES, BLOCK_BYTES, Blocks
+from connectors.files.filesystems import HdfsFileSystem
+from connectors.files.input import checked_reader
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
 from windowed import Pipeline
-from windowlog.access.hdfs_path import name_nodes
+from windowlog.access.hdfs_path import name_nodes, parse_place
 from windowlog.access.webhdfs import WebHdfs
-from windowlog.access.webhdfs_url import parse_place
 from windowlog.errors import BadArgument, StorageFailed, StorageUnsuitable
 
 if TYPE_CHECKING:
@@ -58,7 +57,7 @@ def test_a_name_node_that_does_not_number_files_is_refused(
         listed["fileId"] = number
     answer = {"FileStatuses": {"FileStatus": [listed]}}
     monkeypatch.setattr(WebHdfs, "ask", lambda *_: answer)
-    folder = HdfsFolder("hdfs://nn:8020/in", name_nodes(WEB, {}))
+    folder = HdfsFileSystem("hdfs://nn:8020/in", name_nodes(WEB, {}))
     with pytest.raises(StorageUnsuitable, match="Name the name nodes themselves"):
         folder.walk(re.compile(".*"), "lines")
 
@@ -93,8 +92,8 @@ def test_tasks_without_a_ticket_are_refused() -> None:
     """A Kerberos ticket is the driver's alone."""
     folder: Any = SimpleNamespace(in_tasks=False)
     with pytest.raises(BadArgument, match="ticket"):
-        reader_for(folder, "executors")
-    assert reader_for(folder, "auto") == "auto"
+        checked_reader(folder, "executors")
+    assert checked_reader(folder, "auto") == "auto"
 
 
 @pytest.mark.parametrize(
@@ -172,7 +171,9 @@ def test_a_token_is_nowhere_to_be_seen(
         storage = name_nodes(url, {"token": "Geheimnis+1", "patience_s": 0.1})
         source = FileInput("hdfs://nn:8020/in", storage=storage)
         shown = [repr([source, source.identity(), vars(source), storage])]
-        frame = HdfsFolder("hdfs://nn:8020/in", storage).load(spark, [[("/a", "a", 0, 4, "", "")]])
+        frame = HdfsFileSystem("hdfs://nn:8020/in", storage).load(
+            spark, [[("/a", "a", 0, 4, "", "")]]
+        )
         frame.explain(True)
         with pytest.raises(Exception, match="HdfsError: no …") as refused:
             frame.collect()

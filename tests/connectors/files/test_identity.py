@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from connectors.files import identity
-from connectors.files.identity import FileId, Head
+from connectors.files import filesystems
+from connectors.files.filesystems import FileId, Head
 from tests.machine import absent
 
 
-def _statuses(path: Path) -> list[identity.Status]:
+def _statuses(path: Path) -> list[filesystems.Status]:
     """By path, and of the open file."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        return [identity.status(os.fsencode(path)), identity.status_of(descriptor)]
+        return [filesystems.status_at(os.fsencode(path)), filesystems.status_of(descriptor)]
     finally:
         os.close(descriptor)
 
@@ -32,7 +32,7 @@ def test_a_status_is_what_stat_says(
 ) -> None:
     """Device, inode, mode, size and time to the nanosecond; links are followed."""
     if not with_statx:
-        monkeypatch.setattr(identity, "_statx", None)
+        monkeypatch.setattr(filesystems, "_statx", None)
     path = tmp_path / "a b"
     path.write_bytes(b"12345")
     os.utime(path, ns=(1, 1_234_567_890_123_456_789))
@@ -60,7 +60,7 @@ def test_what_is_not_there_is_an_error(tmp_path: Path) -> None:
     """With its name, with and without statx."""
     missing = os.fsencode(tmp_path / "missing")
     with pytest.raises(FileNotFoundError, match="missing"):
-        identity.status(missing)
+        filesystems.status_at(missing)
 
 
 @pytest.mark.parametrize("code", [errno.ENOSYS, errno.EPERM])
@@ -73,7 +73,7 @@ def test_a_system_that_forbids_statx_has_no_birth_times(
         ctypes.set_errno(code)
         return -1
 
-    monkeypatch.setattr(identity, "_statx", forbidden)
+    monkeypatch.setattr(filesystems, "_statx", forbidden)
     (tmp_path / "a").write_bytes(b"123")
     for status in _statuses(tmp_path / "a"):
         assert (status.size, status.id.born_ns) == (3, 0)
@@ -106,8 +106,8 @@ def test_a_head_is_a_digest_of_the_first_bytes(tmp_path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     read = partial(os.pread, descriptor)
     try:
-        assert identity.head_of(read, 5000) == expected(4096)
-        assert identity.head_of(read, 100) == expected(100)
-        assert identity.head_of(read, 5000, 100) == expected(100)
+        assert filesystems.head_of(read, 5000) == expected(4096)
+        assert filesystems.head_of(read, 100) == expected(100)
+        assert filesystems.head_of(read, 5000, 100) == expected(100)
     finally:
         os.close(descriptor)

@@ -9,10 +9,15 @@ from typing import Any
 import pytest
 
 from connectors.files.errors import IndexLost
-from connectors.files.identity import FileId, Head
-from connectors.files.index import MISSED_FOLDS_MAX, Entry, Index, entries_to_json
-from connectors.files.parts import FileRange, to_part
-from connectors.files.walk import Seen, Tree
+from connectors.files.filesystems import FileId, Head, Seen, Tree
+from connectors.files.index import (
+    MISSED_FOLDS_MAX,
+    Entry,
+    FileRange,
+    Index,
+    entries_to_json,
+    to_part,
+)
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import NAME, World
 from windowlog.errors import NewerFormat, RecordTorn

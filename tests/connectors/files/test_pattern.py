@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from connectors.files.errors import NothingMatches
-from connectors.files.pattern import compile_pattern
+from connectors.files.filesystems import compile_pattern
 from tests.connectors.files.world import World
 from windowlog.errors import BadArgument
 

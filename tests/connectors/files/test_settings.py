@@ -11,7 +11,7 @@ import pytest
 from connectors import FileInput
 from connectors.files.input import FOLD_EVERY
 from tests.connectors.files.world import World
-from windowed.testing.input_run import InputRun
+from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument
 
 WRONG = [

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from connectors.files.identity import FileId
-from connectors.files.tails import Tails
+from connectors.files.filesystems import FileId
+from connectors.files.planning import Tails
 
 FILE, OTHER = FileId(1, 2, 3), FileId(1, 4, 5)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from connectors.files.identity import FileId
-from connectors.files.parts import FileRange
-from connectors.files.read import TASK_BYTES, grouped
+from connectors.files.filesystems import FileId
+from connectors.files.index import FileRange
+from connectors.files.input import TASK_BYTES, group_for_tasks
 
 MIB = 2**20
 
@@ -37,7 +37,7 @@ def test_tasks_are_of_one_size(sizes: list[int], count: int) -> None:
     """But for what a part more or less makes; none is much larger than TASK_BYTES, unless one part
     is."""
     given = pieces(*[size * MIB for size in sizes])
-    groups = grouped(given)
+    groups = group_for_tasks(given)
     assert [piece for group in groups for piece in group] == given
     assert len(groups) == count
     assert all(groups)
@@ -49,4 +49,4 @@ def test_tasks_are_of_one_size(sizes: list[int], count: int) -> None:
 
 def test_parts_without_bytes_are_read_too() -> None:
     """An empty range is a range."""
-    assert grouped(pieces(0, 0)) == [pieces(0, 0)]
+    assert group_for_tasks(pieces(0, 0)) == [pieces(0, 0)]

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pytest
 
-from connectors.files import split
-from connectors.files.split import SCHEMA, split_range
+from connectors.files.formats import lines
+from connectors.files.formats.lines import SCHEMA, split_range
 from connectors.tasks import as_dataframe
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
@@ -41,13 +41,13 @@ def test_lines_are_those_written_by_hand(
     data: bytes, expected: list[tuple[str, int]], block: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However the file is cut into blocks."""
-    monkeypatch.setattr(split, "BLOCK_BYTES", block)
+    monkeypatch.setattr(lines, "BLOCK_BYTES", block)
     assert _lines(data) == expected
 
 
 def test_lines_of_random_bytes_are_those_of_python(monkeypatch: pytest.MonkeyPatch) -> None:
     """Cut at line feeds and decoded one by one."""
-    monkeypatch.setattr(split, "BLOCK_BYTES", 16)
+    monkeypatch.setattr(lines, "BLOCK_BYTES", 16)
     chance = random.Random(1)
     for _ in range(300):
         data = b"x" + bytes(chance.choices(b"ab\r\n\x00\xc3\xa4\xff", k=chance.randrange(60)))

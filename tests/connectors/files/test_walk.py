@@ -12,10 +12,9 @@ from pathlib import Path
 import pytest
 
 from connectors import FileInput
-from connectors.files import identity
-from connectors.files import walk as walking
+from connectors.files import filesystems
 from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.pattern import compile_pattern
+from connectors.files.filesystems import compile_pattern
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
 
@@ -24,7 +23,7 @@ ALL = compile_pattern("*")
 
 def found(folder: Path, pattern: re.Pattern[str] = ALL) -> list[str]:
     """Paths that a walk finds, sorted."""
-    tree = walking.walk(str(folder), pattern, "source")
+    tree = filesystems.walk(str(folder), pattern, "source")
     return sorted(seen.path for seen in tree.files.values())
 
 
@@ -156,16 +155,16 @@ def test_a_folder_that_vanishes_during_the_walk_is_not_there(
     (tmp_path / "x").mkdir()
     (tmp_path / "a").touch()
     (tmp_path / "b").touch()
-    real = identity.status
+    real = filesystems.status_at
 
-    def removing(path: bytes) -> identity.Status:
+    def removing(path: bytes) -> filesystems.Status:
         for victim in (tmp_path / "a", tmp_path / "b"):
             victim.unlink(missing_ok=True)
         if (tmp_path / "x").exists():
             (tmp_path / "x").rmdir()
         return real(path)
 
-    monkeypatch.setattr(walking, "status", removing)
+    monkeypatch.setattr(filesystems, "status_at", removing)
     assert found(tmp_path) == []
 
 
@@ -211,12 +210,12 @@ def test_a_path_that_is_too_long_is_an_error(
 
 OPENED_ELSEWHERE = r"""
 import sys
-from connectors.files.identity import FileId
-from connectors.files.local_folder import LocalFolder
-from connectors.files.locate import Locator
-from connectors.files.pattern import compile_pattern
+from connectors.files.filesystems import FileId
+from connectors.files.filesystems import LocalFileSystem
+from connectors.files.index import Locator
+from connectors.files.filesystems import compile_pattern
 
-folder = LocalFolder(sys.argv[1])
+folder = LocalFileSystem(sys.argv[1])
 locator = Locator(folder, "source", lambda: folder.walk(compile_pattern("*"), "source"))
 with locator.open("caf\u00e9.txt", FileId.parse(sys.argv[2]), None) as file:
     print(file.status.size)
@@ -227,7 +226,7 @@ def test_a_planned_name_is_found_under_another_locale(tmp_path: Path) -> None:
     """The plan was made where `é` can be written, and is replayed where it cannot: the file is
     known by its id."""
     (tmp_path / "caf\u00e9.txt").write_text("one\n")
-    file_id = identity.status(os.fsencode(tmp_path / "caf\u00e9.txt")).id
+    file_id = filesystems.status_at(os.fsencode(tmp_path / "caf\u00e9.txt")).id
     ascii_only = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     said = subprocess.run(
         [sys.executable, "-c", OPENED_ELSEWHERE, str(tmp_path), str(file_id)],

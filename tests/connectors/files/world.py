@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from connectors import FileInput
-from windowed.testing.input_run import NAME, InputRun
+from windowed.testing.input_contract import NAME, InputRun
 
 __all__ = ["NAME", "World"]
 

@@ -108,17 +108,17 @@ def run(spark: SparkSession, folder: Path, source: KafkaInput) -> None:
 
 def spark_reads(spark: SparkSession, given: dict[str, Any], failing: dict[str, Any]) -> None:
     """A read of offsets that are not there, or with a log-in that fails where Spark reads."""
-    from connectors.kafka.parts import OffsetRange
-    from connectors.kafka.settings import checked
-    from connectors.kafka.spark_source import in_spark
+    from connectors.kafka.offsets import OffsetRange
+    from connectors.kafka.read import read_in_spark
+    from connectors.kafka.settings import checked_settings
 
     options = {
         "pattern": None, "start": "earliest", "fallback": "earliest", "stop_at": None,
         "max_records_per_window": 5, "group_id": None, "reader": "spark", "stall_timeout_s": 5,
     } | given["input"]  # fmt: skip
-    settings = checked(**options | {"client": options["client"] | failing["client"]})
+    settings = checked_settings(**options | {"client": options["client"] | failing["client"]})
     piece = OffsetRange(options["topics"][0], "x", 0, failing["start"], failing["end"])
-    tell(in_spark(spark, settings, [piece]).collect())
+    tell(read_in_spark(spark, settings, [piece]).collect())
 
 
 def shown(work: Any) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from connectors import KafkaInput
 from tests.connectors.kafka.world import Broker
-from windowed.testing.input_run import NAME, InputRun
+from windowed.testing.input_contract import NAME, InputRun
 from windowlog.values import Skip
 from windowlog.window import Window
 

@@ -7,9 +7,9 @@ from contextlib import closing
 
 import pytest
 
-from connectors.kafka.connection import Connection
+from connectors.kafka.client import Connection
 from connectors.kafka.errors import BrokerUnavailable
-from connectors.kafka.knock import Door
+from connectors.kafka.security import Connector
 from tests.connectors.kafka.reading import running, values
 from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.world import Broker
@@ -32,7 +32,7 @@ def test_an_address_that_leads_nowhere_is_told(
 ) -> None:
     """Brokers advertise it: what was given as bootstrap_servers is right, and that is not."""
     nowhere = free_port()
-    monkeypatch.setattr(Door, "brokers", lambda _: [("127.0.0.1", nowhere)])
+    monkeypatch.setattr(Connector, "brokers", lambda _: [("127.0.0.1", nowhere)])
     settings = settings_of(bootstrap_servers=broker.bootstrap, stall_timeout_s=1)
     connection = Connection(settings, "topic")
 

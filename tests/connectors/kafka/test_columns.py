@@ -12,8 +12,7 @@ from hypothesis import strategies as st
 from kafka.errors import CorruptRecordError
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 
-from connectors.kafka.columns import columns
-from connectors.kafka.rows import to_chunks
+from connectors.kafka.fetch import parse_columns, to_chunks
 
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 FAR = 2**62
@@ -44,7 +43,7 @@ def of_kafka_python(data: bytearray, start: int = 0, end: int = FAR) -> pyarrow.
 
 def of_ours(data: bytearray, start: int = 0, end: int = FAR) -> pyarrow.RecordBatch | None:
     """The columns, as rows."""
-    found = columns(DefaultRecordBatch(data), start, end)
+    found = parse_columns(DefaultRecordBatch(data), start, end)
     return None if found is None else next(to_chunks([found], "t", 3))
 
 
@@ -77,7 +76,7 @@ def test_only_the_range_is_taken(records: Any, gaps: list[int], bounds: Any, bas
     struct.pack_into(">q", data, BASE, base)
     start, end = (base + bound for bound in bounds)
     expected = [base + offset for offset in offsets if start <= base + offset < end]
-    found = columns(DefaultRecordBatch(data), start, end)
+    found = parse_columns(DefaultRecordBatch(data), start, end)
     assert found is not None
     assert found.offsets == expected
     assert len(found.keys) == len(found.values) == len(found.headers) == len(expected)
@@ -159,7 +158,7 @@ def test_what_is_not_odd_is_taken() -> None:
 def test_a_packet_of_another_length_is_left_to_kafka_python(cut: Any) -> None:
     """Which refuses it."""
     data = cut(packed([(SENT_MS, None, b"value", [])] * 20))
-    assert columns(DefaultRecordBatch(data), 0, FAR) is None
+    assert parse_columns(DefaultRecordBatch(data), 0, FAR) is None
     with pytest.raises(CorruptRecordError):
         list(DefaultRecordBatch(data))
 
@@ -168,11 +167,11 @@ def test_a_packet_without_records_has_none() -> None:
     """As compaction leaves one."""
     data = packed([(SENT_MS, None, b"", [])])[: DefaultRecordBatch.HEADER_STRUCT.size]
     struct.pack_into(">i", data, len(data) - 4, 0)
-    found = columns(DefaultRecordBatch(data), 0, FAR)
+    found = parse_columns(DefaultRecordBatch(data), 0, FAR)
     assert found is not None
     assert not found
 
 
 def test_what_kafka_python_no_longer_has_inside_is_not_needed() -> None:
     """Another version's packets come one by one."""
-    assert columns(object(), 0, FAR) is None
+    assert parse_columns(object(), 0, FAR) is None

@@ -12,11 +12,11 @@ import pytest
 
 from connectors import KafkaInput
 from connectors.kafka.errors import BadRecord
-from connectors.kafka.rows import SCHEMA
+from connectors.kafka.fetch import SCHEMA
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD
 from tests.connectors.kafka.reading import Row, ordered, running
 from tests.connectors.kafka.world import Broker
-from windowed.testing.input_run import InputRun
+from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:

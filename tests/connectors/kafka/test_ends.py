@@ -160,7 +160,7 @@ def test_a_large_range_is_read_in_pieces(
     broker: Broker, how: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Cut in the plan; each piece can be skipped, and a hole in a piece; the rest is read."""
-    monkeypatch.setattr("connectors.kafka.planning.RANGE_RECORDS_MAX", 10)
+    monkeypatch.setattr("connectors.kafka.offsets.RANGE_RECORDS_MAX", 10)
     topic = broker.create(2)
     sent = [numbered(45), numbered(15, start=100)]
     for partition in (0, 1):

@@ -11,14 +11,18 @@ from typing import Any
 import pytest
 from kafka import KafkaProducer
 
-from connectors.kafka import fetch as fetching
-from connectors.kafka import packets
-from connectors.kafka.columns import Columns, columns
-from connectors.kafka.connection import Connection
-from connectors.kafka.fetch import Range, Undecodable, fetch, open_consumer
-from connectors.kafka.options import for_consumers
-from connectors.kafka.packets import Packet
-from connectors.kafka.rows import to_chunks
+from connectors.kafka import fetch
+from connectors.kafka.client import Connection, consumer_options
+from connectors.kafka.fetch import (
+    Columns,
+    Packet,
+    Range,
+    Undecodable,
+    fetch_ranges,
+    open_consumer,
+    parse_columns,
+    to_chunks,
+)
 from tests.connectors.kafka.test_options import Latin
 from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.world import Broker, numbered
@@ -30,8 +34,8 @@ def opener(
 ) -> Callable[[], Any]:
     """Makes a consumer."""
     if request.param == "one by one":
-        monkeypatch.setattr(fetching, "unopened", lambda _: None)
-    options = for_consumers(settings_of(bootstrap_servers=broker.bootstrap))
+        monkeypatch.setattr(fetch, "keep_packets", lambda _: None)
+    options = consumer_options(settings_of(bootstrap_servers=broker.bootstrap))
     return lambda: closing(open_consumer(options))
 
 
@@ -41,14 +45,14 @@ def test_a_partition_that_was_read_in_part_goes_on_in_the_next_reading(
 ) -> None:
     """Its records may lie in the consumer already, behind those that were wanted, while another
     partition is read on. Which of the two comes first is the broker's choice."""
-    monkeypatch.setattr(fetching, "RECORDS_AT_ONCE", 3)
+    monkeypatch.setattr(fetch, "RECORDS_AT_ONCE", 3)
     topic = broker.create(2)
     for partition in (0, 1):
         broker.send(topic, *numbered(30), partition=partition)
 
     def offsets(*ranges: Range) -> dict[int, list[int]]:
         found: dict[int, list[int]] = {}
-        for at, records in fetch(consumer, ranges, 3.0):
+        for at, records in fetch_ranges(consumer, ranges, 3.0):
             [chunk] = to_chunks(records, topic, ranges[at][1])
             found.setdefault(ranges[at][1], []).extend(chunk.column("offset").to_pylist())
         return found
@@ -68,7 +72,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
     topic, unpacked = broker.create(3), list[int]()
     for partition in range(3):
         broker.send(topic, *numbered(200), partition=partition)
-    original = columns
+    original = parse_columns
 
     def counted_columns(*given: Any) -> Any:
         assert not gc.isenabled()
@@ -76,7 +80,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
         unpacked.append(len(found or ()))
         return found
 
-    monkeypatch.setattr(packets, "columns", counted_columns)
+    monkeypatch.setattr(fetch, "parse_columns", counted_columns)
     with opener() as consumer:
         poll = consumer.poll
 
@@ -91,7 +95,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
         ranges = [(topic, partition, 5, 15) for partition in range(3)]
         wanted = sum(
             chunk.num_rows
-            for _, records in fetch(consumer, ranges, 3.0)
+            for _, records in fetch_ranges(consumer, ranges, 3.0)
             for chunk in to_chunks(records, topic, 0)
         )
     assert wanted == sum(unpacked) == 30
@@ -106,8 +110,10 @@ def test_this_kafka_python_gives_packets(broker: Broker, where: str) -> None:
         broker.transact(topic, *numbered(count), commit=commit, linger_ms=500)
     settings = settings_of(bootstrap_servers=broker.bootstrap)
     made = Connection(settings, "t").consumer if where == "driver" else None
-    with closing(made or open_consumer(for_consumers(settings))) as consumer:
-        found = [one for _, some in fetch(consumer, [(topic, 0, 2, 78)], 3.0) for one in some]
+    with closing(made or open_consumer(consumer_options(settings))) as consumer:
+        found = [
+            one for _, some in fetch_ranges(consumer, [(topic, 0, 2, 78)], 3.0) for one in some
+        ]
     assert isinstance(found[0], Columns)
     assert found[0].offsets == list(range(2, 40))
     assert [one.offset for one in found[1:]] == list(range(72, 77))
@@ -129,12 +135,12 @@ def test_a_header_that_cannot_be_unpacked_is_told_with_its_place(
     broker.send(topic, b"fine")
     with opener() as consumer:
         with pytest.raises(Undecodable) as caught:
-            list(fetch(consumer, ranges, 3.0))
+            list(fetch_ranges(consumer, ranges, 3.0))
         assert caught.value.args[-1] == (topic, 1, before, before + 1)
     with opener() as consumer:
         some = [
             chunk
-            for _, found in fetch(consumer, [(topic, 1, 0, before)], 3.0)
+            for _, found in fetch_ranges(consumer, [(topic, 1, 0, before)], 3.0)
             for chunk in to_chunks(found, topic, 1)
         ]
     assert sum(chunk.num_rows for chunk in some) == before

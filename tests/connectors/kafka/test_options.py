@@ -8,7 +8,7 @@ import pytest
 
 from connectors import KafkaInput
 from connectors.kafka.errors import HeaderUnreadable
-from connectors.kafka.position import from_json
+from connectors.kafka.offsets import position_from_json
 from tests.connectors.kafka.reading import running, skipping, values
 from tests.connectors.kafka.world import Broker, numbered
 from windowlog.errors import BadArgument
@@ -54,7 +54,9 @@ def test_brokers_before_3_7_are_read(broker: Broker) -> None:
         running(broker, topic, client={"api_version": (2, 8)}) as old,
     ):
         assert values(old.drain()) == [b"one"]
-        assert from_json(old.plan().end).cluster == from_json(run.plan().end).cluster
+        assert (
+            position_from_json(old.plan().end).cluster == position_from_json(run.plan().end).cluster
+        )
 
 
 class Latin(str):

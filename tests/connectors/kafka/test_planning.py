@@ -10,13 +10,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from connectors.kafka.decoding import Decoding
-from connectors.kafka.look import Look, PartitionLook, TopicLook
-from connectors.kafka.parts import OffsetRange
-from connectors.kafka.planning import RANGE_RECORDS_MAX, cut, plan_ranges, shares
-from connectors.kafka.position import Position, TopicPosition, from_json, to_json
-from connectors.kafka.settings import Settings, checked
-from connectors.kafka.starting import first_position, milliseconds
+from connectors.kafka.offsets import (
+    RANGE_RECORDS_MAX,
+    Look,
+    OffsetRange,
+    PartitionLook,
+    Position,
+    TopicLook,
+    TopicPosition,
+    cut_range,
+    plan_ranges,
+    position_from_json,
+    position_to_json,
+    share_limit,
+)
+from connectors.kafka.settings import (
+    Decoding,
+    Settings,
+    checked_settings,
+    first_position,
+    milliseconds,
+)
 from windowlog.errors import BadArgument
 
 BIG = 10**9
@@ -38,7 +52,7 @@ def test_shares_are_whole_within_the_limit_and_fair() -> None:
     differ by one at most, a longer one never gets less, and with room none gets nothing."""
     for lags in product(range(5), repeat=4):
         for limit, turn in product(range(1, 18), range(4)):
-            taken = shares(lags, limit, turn=turn)
+            taken = share_limit(lags, limit, turn=turn)
             assert sum(taken) == min(limit, sum(lags))
             assert all(0 <= got <= lag for got, lag in zip(taken, lags, strict=True))
             waiting = sum(map(bool, lags))
@@ -51,7 +65,7 @@ def test_shares_are_whole_within_the_limit_and_fair() -> None:
 @given(st.lists(st.integers(0, 10**12), max_size=30), st.integers(1, 10**9), st.integers(0))
 def test_shares_are_in_proportion(lags: list[int], limit: int, turn: int) -> None:
     """Each within one of its part of the limit, beside the one that each gets first."""
-    taken = shares(lags, limit, turn=turn)
+    taken = share_limit(lags, limit, turn=turn)
     waiting = sum(map(bool, lags))
     assert sum(taken) == min(limit, sum(lags))
     if waiting < limit < sum(lags):
@@ -126,7 +140,7 @@ def test_a_topic_that_is_no_longer_read_keeps_its_place() -> None:
 @given(st.integers(0, 10**15), st.integers(0, 5_000_000))
 def test_a_large_range_is_cut_into_equal_pieces(start: int, length: int) -> None:
     """They meet, none is larger than the limit or much smaller than another."""
-    pieces = cut(OffsetRange("t", "A", 0, start, start + length))
+    pieces = cut_range(OffsetRange("t", "A", 0, start, start + length))
     assert sum(piece.length for piece in pieces) == length
     assert all(a.end == b.start for a, b in pairwise(pieces))
     sizes = [piece.length for piece in pieces]
@@ -137,7 +151,7 @@ def test_a_large_range_is_cut_into_equal_pieces(start: int, length: int) -> None
 def test_a_position_survives_the_log() -> None:
     """As JSON, with several topics."""
     position = Position("C", {**at(1, 2).topics, **at(BIG, name="u.v-w_x").topics})
-    assert from_json(to_json(position)) == position
+    assert position_from_json(position_to_json(position)) == position
 
 
 def test_stop_at_is_an_end_that_nothing_passes() -> None:
@@ -201,4 +215,4 @@ def settings_of(**more: Any) -> Settings:
         "client": None,
         "decoding": Decoding(),
     }
-    return checked(**(given | more))
+    return checked_settings(**(given | more))

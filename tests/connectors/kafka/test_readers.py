@@ -16,13 +16,11 @@ from hypothesis import strategies as st
 from pyspark import cloudpickle
 
 from connectors import KafkaInput
-from connectors.kafka import read as ways
-from connectors.kafka import reading as readers
-from connectors.kafka import source, spark_source
+from connectors.kafka import executors_source, read
+from connectors.kafka.client import consumer_options
 from connectors.kafka.errors import BadRecord
-from connectors.kafka.options import for_consumers
-from connectors.kafka.parts import OffsetRange
-from connectors.kafka.rows import SCHEMA, to_chunks
+from connectors.kafka.fetch import SCHEMA, to_chunks
+from connectors.kafka.offsets import OffsetRange
 from tests.connectors.kafka.reading import running, skipping, values
 from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.world import Broker, numbered
@@ -53,12 +51,12 @@ def pieces(draw: st.DrawFn) -> list[OffsetRange]:
 @given(pieces())
 def test_tasks_are_all_ranges_in_their_order(ranges: list[OffsetRange]) -> None:
     """In groups that are not larger than twice what a task should have, but for one range."""
-    groups = ways.grouped(ranges)
+    groups = read.group_for_tasks(ranges)
     assert [piece for group in groups for piece in group] == ranges
     for group in groups:
         length = sum(piece.length for piece in group)
         assert group
-        assert len(group) == 1 or length <= 2 * ways.TASK_RECORDS + max(p.length for p in group)
+        assert len(group) == 1 or length <= 2 * read.TASK_RECORDS + max(p.length for p in group)
 
 
 @given(pieces())
@@ -66,10 +64,10 @@ def test_ranges_that_meet_are_one_and_each_round_has_a_partition_once(
     ranges: list[OffsetRange],
 ) -> None:
     """No offset is lost or doubled by that."""
-    whole = ways.joined(ranges)
+    whole = read.join_ranges(ranges)
     assert offsets(whole) == offsets(ranges)
     assert all(a.end < b.start for a, b in pairwise(whole) if same(a, b))
-    rounds = ways.rounds(whole)
+    rounds = read.in_rounds(whole)
     assert sorted(number for numbers in rounds for number in numbers) == list(range(len(whole)))
     for numbers in rounds:
         partitions = [whole[number].partition for number in numbers]
@@ -117,7 +115,7 @@ def test_auto_reads_little_in_the_driver_and_much_in_tasks(
     broker: Broker, spark: SparkSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By Spark's own source, unless it is not there, or the client's options are not its own."""
-    monkeypatch.setattr(readers, "DRIVER_RECORDS_MAX", 3)
+    monkeypatch.setattr(read, "DRIVER_RECORDS_MAX", 3)
     topic = broker.create()
     broker.send(topic, *numbered(7))
     with running(broker, topic, spark=spark, max_records_per_window=3) as run:
@@ -126,10 +124,10 @@ def test_auto_reads_little_in_the_driver_and_much_in_tasks(
         frame = run.input.read(run.plan(), ())
         assert "KafkaRelation" in plan_of(frame) or "kafka" in plan_of(frame).lower()
         assert "windowed_kafka" not in plan_of(frame)
-        monkeypatch.setattr(spark_source, "is_there", lambda session: False)
+        monkeypatch.setattr(read, "has_kafka_source", lambda session: False)
         assert "windowed_kafka" in plan_of(run.input.read(run.plan(), ()))
         monkeypatch.undo()
-    monkeypatch.setattr(readers, "DRIVER_RECORDS_MAX", 3)
+    monkeypatch.setattr(read, "DRIVER_RECORDS_MAX", 3)
     unknown = {"max_in_flight_requests_per_connection": 5}
     with running(broker, topic, spark=spark, client=unknown) as run:
         frame = run.input.read(run.plan(), ())
@@ -153,18 +151,18 @@ def test_tasks_get_the_log_in_with_the_code_and_nobody_sees_it() -> None:
         "sasl_plain_username": "somebody",
         "sasl_plain_password": HIDDEN,
     }
-    options = for_consumers(settings_of(client=given_))
+    options = consumer_options(settings_of(client=given_))
     assert HIDDEN not in repr(options)
     assert options["sasl_plain_password"] == HIDDEN
-    one = source.source_with(options, 60.0)
+    one = executors_source.source_with(options, 60.0)
     assert HIDDEN not in f"{vars(one)!r} {one!r} {one.name()}"
     reader = one({"tasks": "[]"}).reader(None)
     sent: bytes = cloudpickle.dumps(reader)  # type: ignore[no-untyped-call]
     again = pickle.loads(sent)
     assert again._consumer["sasl_plain_password"] == HIDDEN
-    assert source.source_with(dict(options), 60.0) is one
-    other = for_consumers(settings_of(client=given_ | {"sasl_plain_password": "else"}))
-    assert source.source_with(other, 60.0) is not one
+    assert executors_source.source_with(dict(options), 60.0) is one
+    other = consumer_options(settings_of(client=given_ | {"sasl_plain_password": "else"}))
+    assert executors_source.source_with(other, 60.0) is not one
 
 
 def test_a_record_without_headers_beside_one_with_some_has_none() -> None:
@@ -194,8 +192,8 @@ def test_sparks_source_is_refused_where_it_is_not(
     for it."""
     topic = broker.create()
     broker.send(topic, b"one")
-    assert spark_source.is_there(spark)
-    monkeypatch.setattr(spark_source, "_FORMAT", "kafka_of_nowhere")
+    assert read.has_kafka_source(spark)
+    monkeypatch.setattr(read, "_FORMAT", "kafka_of_nowhere")
     with running(broker, topic, spark=spark, reader="spark") as run:
         plan = run.plan()
         with pytest.raises(BadArgument, match=f"spark-sql-kafka-0-10_2.13:{spark.version}[.]"):
@@ -224,8 +222,10 @@ def test_a_task_that_comes_no_further_fails(broker: Broker, spark: SparkSession)
     """What is planned beyond the end does not come: no row is made of what does."""
     topic = broker.create()
     broker.send(topic, *numbered(3))
-    consumer = for_consumers(settings_of(bootstrap_servers=broker.bootstrap))
-    frame = source.load(spark, [[(topic, 0, 0, 5)]], source.source_with(consumer, 1.0))
+    consumer = consumer_options(settings_of(bootstrap_servers=broker.bootstrap))
+    frame = executors_source.load(
+        spark, [[(topic, 0, 0, 5)]], executors_source.source_with(consumer, 1.0)
+    )
     with pytest.raises(Exception, match=rf"Stalled: \('{topic}', 0, 3, 5\)"):
         frame.collect()
 

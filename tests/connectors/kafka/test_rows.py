@@ -10,9 +10,8 @@ from typing import Any
 import pyarrow
 import pytest
 
-from connectors.kafka import rows
-from connectors.kafka.columns import HEADERS, Columns
-from connectors.kafka.rows import Unreadable, to_chunks
+from connectors.kafka import fetch
+from connectors.kafka.fetch import HEADERS, Columns, Unreadable, to_chunks
 from tests.connectors.kafka.test_columns import TIMES, of_kafka_python, of_ours, packed
 
 MIB = 2**20
@@ -46,7 +45,7 @@ def test_packets_that_are_more_than_a_column_takes_are_all_there() -> None:
 
 def test_records_one_by_one_are_all_there(monkeypatch: pytest.MonkeyPatch) -> None:
     """In chunks that are no larger than they may be, but for one that is so alone."""
-    monkeypatch.setattr(rows, "CHUNK_BYTES_MAX", 100)
+    monkeypatch.setattr(fetch, "CHUNK_BYTES_MAX", 100)
     found = list(to_chunks(records(30, 30, 30, 300, 10, 20), "t", 0))
     assert [chunk.column("offset").to_pylist() for chunk in found] == [[0, 1, 2], [3], [4, 5]]
 

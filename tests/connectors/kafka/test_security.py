@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.spark_source import check_fits, fits
+from connectors.kafka.read import can_use_spark, check_can_use_spark
 from tests.authority import Authority
 from tests.connectors.kafka.reading import Row, expected, ordered, running
 from tests.connectors.kafka.test_planning import settings_of
@@ -163,7 +163,7 @@ def test_a_key_that_java_does_not_read_is_said(
         plan = run.plan()
         with pytest.raises(BadArgument, match=f"{form}.*openssl pkcs8"):
             run.input.read(plan, ())
-    monkeypatch.setattr("connectors.kafka.reading.DRIVER_RECORDS_MAX", 3)
+    monkeypatch.setattr("connectors.kafka.read.DRIVER_RECORDS_MAX", 3)
     with running(broker, topic, **place, spark=spark) as run:
         frame = run.input.read(run.plan(), ())
         assert "windowed_kafka" in plan_of(frame)
@@ -184,11 +184,11 @@ def test_on_spark_connect_options_are_no_place_for_secrets(
     session: Any = Remote()
     for listener, fine in (("SECRET", False), ("MUTUAL", False), ("BOTH", False), ("TLS", True)):
         settings = settings_of(client=listeners.client(listener))
-        assert fits(session, settings) is fine
-        assert fits(spark, settings)
+        assert can_use_spark(session, settings) is fine
+        assert can_use_spark(spark, settings)
         if not fine:
             with pytest.raises(BadArgument, match="Spark Connect"):
-                check_fits(session, settings)
+                check_can_use_spark(session, settings)
 
 
 def test_ciphers_and_revocations_have_an_effect(

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.position import Position, TopicPosition, in_words
+from connectors.kafka.offsets import Position, TopicPosition, position_text
 from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.world import Broker, numbered
 from windowed import Pipeline
@@ -46,10 +46,10 @@ def test_show_sums_up_what_its_table_has_no_room_for(
 def test_many_topics_are_told_as_far_as_there_is_room() -> None:
     """And how many there are."""
     topics = {f"t{number:02}": TopicPosition("id", (1000,)) for number in range(30)}
-    told = in_words(Position("c", topics))
+    told = position_text(Position("c", topics))
     assert told.startswith("t00: 1 partition, at most 1,000 records before it; t01: ")
     assert told.endswith("; and 20 topics more")
-    assert in_words(Position("c", {})) == "no topic yet"
+    assert position_text(Position("c", {})) == "no topic yet"
 
 
 def _two(one: dict[str, Any], two: dict[str, Any]) -> Pipeline:

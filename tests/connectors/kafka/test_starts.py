@@ -20,7 +20,7 @@ from connectors.kafka.errors import (
     OffsetsTruncated,
     TransactionOpen,
 )
-from connectors.kafka.position import from_json
+from connectors.kafka.offsets import position_from_json
 from tests.connectors.kafka.reading import running, values
 from tests.connectors.kafka.world import Broker, begin, numbered, until
 from windowlog.errors import BadArgument
@@ -179,7 +179,7 @@ def test_new_topics_of_a_pattern_join_at_their_beginning(broker: Broker) -> None
         broker.send(f"{stem}-b", b"new", partition=1)
         broker.send(f"x{stem}-a", b"other")
         assert values(run.drain()) == [b"new"]
-        assert set(from_json(run.after).topics) == {f"{stem}-a", f"{stem}-b"}
+        assert set(position_from_json(run.after).topics) == {f"{stem}-a", f"{stem}-b"}
 
 
 def test_a_pattern_that_matches_nothing_waits_for_something(broker: Broker) -> None:
@@ -232,7 +232,7 @@ def test_where_reading_stops_moves_no_start(broker: Broker, start: str) -> None:
     more: dict[str, Any] = {"start": later if start == "moment" else start}
     with running(broker, topic, stop_at={topic: {0: 1}}, **more) as run:
         first = run.plan()
-        assert (first.parts, from_json(first.end).topics[topic].offsets) == ((), (5,))
+        assert (first.parts, position_from_json(first.end).topics[topic].offsets) == ((), (5,))
 
 
 def test_lag_is_what_could_be_read_now(broker: Broker) -> None:

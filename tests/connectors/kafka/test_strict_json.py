@@ -16,9 +16,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyspark import cloudpickle
 
-from connectors.kafka import strict_json, strict_values
+from connectors.kafka import json_values
+from connectors.kafka.json_values import JsonDecoder
 from connectors.kafka.schema import schema_of
-from connectors.kafka.strict_json import JsonDecoder
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, row
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
@@ -100,12 +100,12 @@ def test_a_decimal_is_the_same_number_or_none(
 
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
-    for module in (strict_values, strict_json):
+    for module in (json_values,):
         cloudpickle.register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     try:
         sent: bytes = cloudpickle.dumps(DECODER)  # type: ignore[no-untyped-call]
     finally:
-        for module in (strict_values, strict_json):
+        for module in (json_values,):
             cloudpickle.unregister_pickle_by_value(module)  # type: ignore[no-untyped-call]
     (tmp_path / "decoder").write_bytes(sent)
     code = (

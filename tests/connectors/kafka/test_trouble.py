@@ -28,7 +28,7 @@ from kafka.admin import (
 )
 
 from connectors import KafkaInput
-from connectors.kafka.connection import Connection
+from connectors.kafka.client import Connection
 from connectors.kafka.errors import (
     AccessDenied,
     BrokerUnavailable,
@@ -36,8 +36,8 @@ from connectors.kafka.errors import (
     OffsetsTruncated,
     ReadStalled,
 )
-from connectors.kafka.look import Look
-from connectors.kafka.rows import to_chunks
+from connectors.kafka.fetch import to_chunks
+from connectors.kafka.offsets import Look
 from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.reading import noise, running, values
 from tests.connectors.kafka.test_losses import caught
@@ -83,7 +83,7 @@ def test_it_is_said_how_often_and_how_long_was_tried(monkeypatch: pytest.MonkeyP
     """A read that fails after more than `stall_timeout_s` has had one try, and no 60 s of them."""
     now_s = [0.0]
     clock = SimpleNamespace(monotonic=lambda: now_s[0], sleep=lambda _: None)
-    monkeypatch.setattr("connectors.kafka.connection.time", clock)
+    monkeypatch.setattr("connectors.kafka.client.time", clock)
     connection = Connection(settings_of(stall_timeout_s=60), "topic")
 
     def failing_after(seconds: float) -> None:

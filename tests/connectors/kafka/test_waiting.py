@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from connectors.kafka.connection import Connection
+from connectors.kafka.client import Connection
 from connectors.kafka.errors import BrokerUnavailable
 from tests.connectors.kafka.test_planning import settings_of
 
@@ -18,7 +18,7 @@ def test_a_wait_for_brokers_is_told_once(
 ) -> None:
     """With what is waited for, how long at most, and why; and when it is over. Somebody who has
     mistyped a port looks at an empty screen for `stall_timeout_s` otherwise."""
-    monkeypatch.setattr("connectors.kafka.waiting.TOLD_S", 0.05)
+    monkeypatch.setattr("connectors.kafka.client.TOLD_S", 0.05)
     connection = Connection(settings_of(stall_timeout_s=1), "orders")
 
     def refused() -> None:
@@ -41,7 +41,7 @@ def test_a_question_that_hangs_is_told_and_a_long_read_is_not(
 ) -> None:
     """One try may take half a minute, where packets are dropped. A read may take as long because
     there is much to read, and is waited for only once it has failed."""
-    monkeypatch.setattr("connectors.kafka.waiting.TOLD_S", 0.05)
+    monkeypatch.setattr("connectors.kafka.client.TOLD_S", 0.05)
     connection = Connection(settings_of(stall_timeout_s=60), "orders")
     connection.call("a read", partial(time.sleep, 0.2))
     assert capsys.readouterr().err == ""

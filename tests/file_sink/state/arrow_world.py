@@ -18,7 +18,7 @@ from tests.file_sink.state.totals import WINDOWS, expected, held, rows_of
 from tests.file_sink.world import Moment, Told, WatchedTree
 from windowed import Pipeline, State
 from windowed.testing import ListSink, RowsInput
-from windowed.testing.list_sink import ListStore
+from windowed.testing.fakes import ListStore
 from windowlog import WindowLog
 from windowlog.contracts import Storage
 from windowlog.storage import MemoryStorage

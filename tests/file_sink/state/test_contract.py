@@ -14,8 +14,8 @@ from file_sink import FileState
 from tests.file_sink.hdfs_world import files_of
 from tests.windowlog.storage.hdfs_world import ask
 from windowed.testing import StateContract
-from windowed.testing.rows import parse_schema
-from windowlog.state_store import StateStore
+from windowed.testing.fakes import parse_schema
+from windowlog.contracts import StateStore
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

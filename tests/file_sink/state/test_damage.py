@@ -22,7 +22,7 @@ from tests.file_sink.state.totals import (
 from tests.file_sink.test_spark import Elsewhere
 from windowed import State
 from windowed.testing import ListSink
-from windowlog.state_store import StateContext
+from windowlog.contracts import StateContext
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

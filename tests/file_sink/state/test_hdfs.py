@@ -18,7 +18,7 @@ from tests.windowlog.storage.hdfs_world import ask
 from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed import Pipeline, windows
 from windowed.testing import RowsInput
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog import WindowLog
 from windowlog.errors import StorageFailed
 

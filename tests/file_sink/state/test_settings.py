@@ -14,8 +14,8 @@ from tests.file_sink.state.totals import WINDOWS, made
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
 from windowlog import WindowLog
+from windowlog.contracts import StateContext, StateStore
 from windowlog.errors import BadArgument
-from windowlog.state_store import StateContext, StateStore
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

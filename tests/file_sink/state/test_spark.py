@@ -21,7 +21,7 @@ from tests.file_sink.state.totals import (
 )
 from windowed import State, windows
 from windowed.testing import ListSink
-from windowed.testing.crash import Crash, Fuse, fused
+from windowed.testing.faults import Crash, Fuse, fused
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

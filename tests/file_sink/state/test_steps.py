@@ -14,7 +14,7 @@ import pytest
 from tests.file_sink.state.arrow_world import ArrowWorld, totals
 from tests.file_sink.state.totals import checkpoints, states
 from windowed import State
-from windowed.testing.crash import Crash, Fuse
+from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, StorageFailed
 
 STEPS_MIN = 100

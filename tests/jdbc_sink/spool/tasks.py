@@ -9,9 +9,9 @@ from typing import Any
 import pyarrow
 import pytest
 
-from jdbc_sink.spool import save as spark_job
-from jdbc_sink.spool.files import Spool, take
-from jdbc_sink.spool.source import SpoolWriter, options
+from jdbc_sink import staging
+from jdbc_sink.staging import Spool, take_files
+from jdbc_sink.staging_tasks import SpoolWriter, source_options
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
 MANIFEST = "counted.json"
@@ -35,17 +35,17 @@ def table(rows: list[tuple[str | None, int]]) -> pyarrow.Table:
 
 def writer(folder: Path, rows_per_file: int = 1000) -> SpoolWriter:
     """As Spark makes it for one job."""
-    return SpoolWriter(options(str(folder), MANIFEST, SCHEMA, rows_per_file))
+    return SpoolWriter(source_options(str(folder), MANIFEST, SCHEMA, rows_per_file))
 
 
 def save(frame: Frame, folder: Path, schema: pyarrow.Schema, rows_per_file: int) -> Spool:
-    """What jdbc_sink.spool.save does, with this process as its only executor."""
-    job = SpoolWriter(options(str(folder), MANIFEST, schema, rows_per_file))
+    """What jdbc_sink.staging does, with this process as its only executor."""
+    job = SpoolWriter(source_options(str(folder), MANIFEST, schema, rows_per_file))
     messages: list[Any] = [job.write(iter(table(rows).to_batches())) for rows in frame.tasks]
     job.commit(messages)
-    return take(folder, MANIFEST, schema)
+    return take_files(folder, MANIFEST, schema)
 
 
 def without_spark(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the sinks of a test take a Frame."""
-    monkeypatch.setattr(spark_job, "save", save)
+    monkeypatch.setattr(staging, "save_frame", save)

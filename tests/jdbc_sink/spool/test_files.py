@@ -10,8 +10,8 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from jdbc_sink.spool.files import Incomplete, Spool, SpoolFile, take
-from jdbc_sink.spool.source import SpoolWriter, options
+from jdbc_sink.staging import Incomplete, Spool, SpoolFile, take_files
+from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, Frame, save, table, writer
 
 
@@ -25,7 +25,7 @@ def test_a_second_attempt_that_nobody_counts_is_debris(tmp_path: Path) -> None:
     """Speculation, or a task that was lost: its file is there, whole, and not taken."""
     spool = save(Frame([[("a", 1)], [("b", 2)]]), tmp_path, SCHEMA, 1000)
     writer(tmp_path).write(iter(table([("a", 1)]).to_batches()))
-    assert take(tmp_path, MANIFEST, SCHEMA) == spool
+    assert take_files(tmp_path, MANIFEST, SCHEMA) == spool
     assert spool.read() == table([("a", 1), ("b", 2)])
     assert spool.num_rows == 2
 
@@ -49,7 +49,7 @@ def test_a_damaged_spool_is_refused(tmp_path: Path, damage: str) -> None:
     else:
         (tmp_path / MANIFEST).unlink()
     with pytest.raises(Incomplete):
-        take(tmp_path, MANIFEST, SCHEMA)
+        take_files(tmp_path, MANIFEST, SCHEMA)
 
 
 def test_parts_are_groups_of_whole_files(tmp_path: Path) -> None:
@@ -77,9 +77,9 @@ def test_a_spool_without_files_has_no_rows() -> None:
 def _spooled(folder: Path, *tables: pyarrow.Table) -> Spool:
     """A spool of one file for each table."""
     schema = tables[0].schema
-    job = SpoolWriter(options(str(folder), MANIFEST, schema, 1000))
+    job = SpoolWriter(source_options(str(folder), MANIFEST, schema, 1000))
     job.commit([job.write(iter(each.to_batches())) for each in tables])
-    return take(folder, MANIFEST, schema)
+    return take_files(folder, MANIFEST, schema)
 
 
 MOMENTS = {

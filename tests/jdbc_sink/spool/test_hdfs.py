@@ -15,10 +15,8 @@ import duckdb
 import pytest
 
 from jdbc_sink import JdbcSink
-from jdbc_sink.spool.files import Incomplete, take
-from jdbc_sink.spool.on_hdfs import HdfsSpool, HdfsSpools
-from jdbc_sink.spool.source import SpoolWriter, options
-from jdbc_sink.spool.stores import HdfsStore
+from jdbc_sink.staging import HdfsSpool, HdfsSpools, Incomplete, take_files
+from jdbc_sink.staging_tasks import HdfsStore, SpoolWriter, source_options
 from tests.file_sink.hdfs_world import files_of
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, table
 from tests.windowlog.storage.fake_name_node import nobody
@@ -26,7 +24,7 @@ from tests.windowlog.storage.hdfs_world import ask, names_of
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowlog import WindowLog
-from windowlog.access.webhdfs_url import parse_place
+from windowlog.access.hdfs_path import parse_place
 from windowlog.errors import BadArgument, StorageFailed
 
 if TYPE_CHECKING:
@@ -46,7 +44,7 @@ def spools(on_hdfs: str) -> Iterator[HdfsSpools]:
 def write(spool: HdfsSpool, rows: list[Any], rows_per_file: int = 2, **given: Any) -> None:
     """What Spark does with one task, and with one more whose rows nobody counts."""
     writer = SpoolWriter(
-        options(spool.folder, MANIFEST, SCHEMA, rows_per_file),
+        source_options(spool.folder, MANIFEST, SCHEMA, rows_per_file),
         store=lambda folder: HdfsStore(spool.login, folder),
     )
     lost = writer.write(iter(table([("lost", 1)]).to_batches()))
@@ -62,7 +60,7 @@ def test_exactly_the_counted_files_are_taken(
     write(spool, ROWS)
     assert len(files_of(on_hdfs)) == 4
     spool.fetch(tmp_path, MANIFEST)
-    found = take(tmp_path, MANIFEST, SCHEMA)
+    found = take_files(tmp_path, MANIFEST, SCHEMA)
     assert found.read().to_pylist() == table(ROWS).to_pylist()
     assert len(list(tmp_path.iterdir())) == 3
 

@@ -11,8 +11,7 @@ import duckdb
 import pytest
 
 from jdbc_sink import JdbcSink
-from jdbc_sink.spool.files import take
-from jdbc_sink.spool.save import MANIFEST, save
+from jdbc_sink.staging import MANIFEST, save_frame, take_files
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowlog import WindowLog
@@ -37,11 +36,11 @@ def test_tasks_write_what_the_driver_takes(spark: SparkSession, tmp_path: Path) 
         "make_dt_interval(0, 0, 0, id) AS duration",
     )
     expected = frame.toArrow()
-    spool = save(frame, tmp_path, expected.schema, 100)
+    spool = save_frame(frame, tmp_path, expected.schema, 100)
     assert spool.read().sort_by("id") == expected.sort_by("id")
     assert spool.nulls == {"word": 143}  # 0, 7 … 994
     assert max(file.rows for file in spool.files) == 100
-    assert take(tmp_path, MANIFEST, expected.schema) == spool
+    assert take_files(tmp_path, MANIFEST, expected.schema) == spool
 
 
 @pytest.mark.spark

@@ -15,7 +15,7 @@ import pytest
 from pyspark.sql import Row
 from pyspark.sql.types import LongType, StringType, StructType
 
-from jdbc_sink.spool.source import SpoolWriter, options
+from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, table, writer
 
 
@@ -46,7 +46,7 @@ def test_no_note_of_a_file_hides_nan_from_duckdb(tmp_path: Path) -> None:
     numbers = pyarrow.array([1.0, float("nan"), None])
     times = pyarrow.array([1, 2, 3], pyarrow.timestamp("us"))
     rows = pyarrow.table({"x": numbers, "at": times})
-    given = options(str(tmp_path), MANIFEST, rows.schema, 10)
+    given = source_options(str(tmp_path), MANIFEST, rows.schema, 10)
     (file,) = SpoolWriter(given).write(iter(rows.to_batches())).files
     path = tmp_path / file["name"]
     query = f"SELECT max(x), count(*) FILTER (x <> 1.0) FROM '{path}' WHERE x <> 1.0 OR x IS NULL"
@@ -84,7 +84,7 @@ def test_a_task_makes_no_folder(tmp_path: Path) -> None:
 def test_rows_are_written_as_arrow_is(tmp_path: Path) -> None:
     """Spark 4.0 hands over rows."""
     spark_schema = StructType().add("word", StringType()).add("n", LongType())
-    given = options(str(tmp_path), MANIFEST, SCHEMA, 1000)
+    given = source_options(str(tmp_path), MANIFEST, SCHEMA, 1000)
     rows = iter([Row(word="a", n=1), Row(word=None, n=2)])
     (file,) = SpoolWriter(given, spark_schema).write(rows).files
     assert file["rows"] == 2

@@ -18,17 +18,12 @@ from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
 from windowed import loop as loop_module
-from windowed.listener import Listener
+from windowed.lifecycle import Parts, opened_loop
 from windowed.loop import Loop
-from windowed.opening import opened
-from windowed.parts import Parts
+from windowed.progress import Listener
 from windowed.state import Made
-from windowed.testing.clock import START, ManualClock
-from windowed.testing.list_sink import ListSink
-from windowed.testing.storage_state import StorageState
-from windowlog import checkpoints as checkpoints_module
-from windowlog import header as header_module
-from windowlog import marks as marks_module
+from windowed.testing.fakes import START, ListSink, ManualClock, StorageState
+from windowlog import records as records_module
 from windowlog.contracts import Sink
 from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.log import WindowLog
@@ -75,7 +70,7 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
         parts = replace(parts, store=store, checkpoint_every=setting.checkpoint_every)
     listener = Told(perform) if setting.listens else Listener()
     made = setting.loop(parts, None, run_id, ManualClock(), listener)
-    with identified(run_id), opened(made) as loop:
+    with identified(run_id), opened_loop(made) as loop:
         bounds = loop.bounds()
         while window := loop.next(lambda: bounds):
             loop.work(window, partial(_outputs, loop, window))
@@ -146,7 +141,7 @@ def identified(run_id: str) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(uuid, "uuid4", lambda: f"log of {run_id}")
         token = lambda: SimpleNamespace(hex=f"{next(tokens):032x}")  # noqa: E731
-        patch.setattr(checkpoints_module, "uuid4", token)
+        patch.setattr(records_module, "uuid4", token)
         yield
 
 
@@ -155,7 +150,7 @@ def prepared(setting: Setting) -> Iterator[None]:
     """Purge after each window, no time, and what the setting patches."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(loop_module, "PURGE_EVERY", 1)
-        patch.setattr(marks_module, "datetime", _Stopped)
-        patch.setattr(header_module, "datetime", _Stopped)
+        patch.setattr(records_module, "datetime", _Stopped)
+        patch.setattr(records_module, "datetime", _Stopped)
         setting.patch(patch)
         yield

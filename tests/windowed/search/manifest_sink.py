@@ -20,10 +20,9 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowlog import codec, naming
+from windowlog import codec, records
 from windowlog.errors import Fenced, KitError, RecordExists, RecordNotFound
-from windowlog.exclusive import create_exclusively
-from windowlog.marks import Marks
+from windowlog.records import Marks, create_exclusively
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
@@ -75,7 +74,8 @@ class ManifestSink:
         # The mark first: what is listed after it has the newest manifest, which is never purged.
         mark = self.mark()
         believed = max(
-            (n for n in naming.attempts(self._manifests.list()) if n >= mark), default=None
+            (n for n in records.attempts_by_record(self._manifests.list()) if n >= mark),
+            default=None,
         )
         self._newest = None
         if believed is not None:
@@ -140,7 +140,7 @@ class ManifestSink:
         self._manifests.sync()
         self._files.sync()
         mark = published = self.mark()
-        for number in naming.attempts(self._manifests.list()):
+        for number in records.attempts_by_record(self._manifests.list()):
             if number >= mark and self._publish(number, window_id):
                 published = number
         if published > mark:
@@ -149,9 +149,9 @@ class ManifestSink:
     def purge(self, floor: int) -> None:
         """The mark first, then the manifests below it."""
         self.write_mark(floor)
-        for number in naming.attempts(self._manifests.list()):
+        for number in records.attempts_by_record(self._manifests.list()):
             if number < floor:
-                self._manifests.delete(naming.numbered(number), durable=False)
+                self._manifests.delete(records.record_name(number), durable=False)
 
     def mark(self) -> int:
         """The low-water mark, 0 before the first."""
@@ -197,7 +197,7 @@ class ManifestSink:
         previous = "" if newest is None else newest.digest
         body = _to_json(self._opened().sink, held, rows, previous)
         data = codec.encode("manifest", number, body)
-        name = naming.numbered(number)
+        name = records.record_name(number)
         if not create_exclusively(self._manifests, name, data):
             raise self._fenced(f"it has created manifest {name}")
         if self.mark() > number:
@@ -206,7 +206,7 @@ class ManifestSink:
 
     def _read(self, number: int) -> Manifest | None:
         """A manifest, durable; None if it is below the mark by now, and so published long ago."""
-        name = naming.numbered(number)
+        name = records.record_name(number)
         try:
             found = read_manifest(number, self._manifests.read(name))
             self._manifests.sync(name)
@@ -229,7 +229,7 @@ class ManifestSink:
 
 def read_manifest(number: int, data: bytes) -> Manifest:
     """What a manifest says."""
-    name = naming.numbered(number)
+    name = records.record_name(number)
     body: Any = codec.decode(data, kind="manifest", record_id=number, name=name)
     held = Held(
         body["log"],

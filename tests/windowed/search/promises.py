@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from tests.windowed.search.drivers import INPUT, PIPELINE, Setting, drive
 from tests.windowed.search.manifest_sink import read_manifest
 from tests.windowed.search.world import Action, World, act, damaged
-from windowed.testing.list_sink import ListSink
-from windowlog import codec, naming
+from windowed.testing.fakes import ListSink
+from windowlog import codec, records
 from windowlog.errors import Fenced, KitError, RecordTorn
 
 PLAIN_TAKE = 1
@@ -142,14 +142,14 @@ def _plan(world: World, sink: Shown) -> str | None:
     with."""
     if sink.held is None or sink.held == 0:
         return None
-    mark = max(naming.attempts(world.folder(f"log/{naming.MARKS}")), default=0)
+    mark = max(records.attempts_by_record(world.folder(f"log/{records.MARKS}")), default=0)
     if mark > sink.held:
         return f"it holds window {sink.held}, and the log's mark is {mark} (I5)"
-    folder = f"log/{naming.WINDOWS}"
-    attempts = naming.attempts(world.folder(folder)).get(sink.held)
+    folder = f"log/{records.WINDOWS}"
+    attempts = records.attempts_by_record(world.folder(folder)).get(sink.held)
     if not attempts:
         return f"plan {sink.held} is not there, and it holds that window (I1)"
-    name = naming.numbered(sink.held, attempts[-1])
+    name = records.record_name(sink.held, attempts[-1])
     record = world.records[folder, name]
     assert record.seen is not None, "it was listed"
     if codec.digest(record.seen) != sink.digest:
@@ -181,13 +181,13 @@ def _files(world: World, name: str) -> Shown:
     """What is published, and what manifests at or above the mark will publish."""
     files = world.folder(f"{name}/files")
     manifests = world.folder(f"{name}/manifests")
-    mark = max(naming.attempts(world.folder(f"{name}/marks")), default=0)
+    mark = max(records.attempts_by_record(world.folder(f"{name}/marks")), default=0)
     seen = sorted(file for file in files if "." not in file or file.endswith(".taken"))
     published = sorted({int(file.split(".")[0]) for file in seen})
     numbers = [number for file in seen for (number,) in json.loads(files[file])]
     held, lost = None, False
-    for number in (n for n in naming.attempts(manifests) if n >= mark):
-        held = read_manifest(number, manifests[naming.numbered(number)]).held
+    for number in (n for n in records.attempts_by_record(manifests) if n >= mark):
+        held = read_manifest(number, manifests[records.record_name(number)]).held
         if number > 0 and held.window_id not in published:
             staged = files.get(f"{held.window_id:012d}.{held.run_id}")
             lost = lost or staged is None

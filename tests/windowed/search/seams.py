@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import pyarrow
 
 from tests.windowed.search.world import Action
-from windowed.testing.list_sink import ListSink, ListStore
-from windowlog.naming import ADOPTIONS, PAIRINGS, SKIPS
+from windowed.testing.fakes import ListSink, ListStore
+from windowlog.records import ADOPTIONS, PAIRINGS, SKIPS
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from tests.windowed.search.drivers import ReadSink, Setting
 from tests.windowed.search.explore import Driver, Search
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.world import World
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 
 LEDGER = Setting(2, {"ledger": ListSink})
 FILES = Setting(2, {"files": ManifestSink})

@@ -12,7 +12,7 @@ import pytest
 from tests.windowed.search.drivers import ReadSink, Setting
 from tests.windowed.search.explore import Driver, Found, Search
 from tests.windowed.search.manifest_sink import ManifestSink
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 
 LEDGER = {"ledger": ListSink}
 FILES = {"files": ManifestSink}

@@ -14,7 +14,7 @@ import pytest
 from tests.windowed.search import weakened_state
 from tests.windowed.search.drivers import Setting
 from tests.windowed.search.explore import Driver, Found, Search
-from windowed.testing.list_sink import ListSink
+from windowed.testing.fakes import ListSink
 
 LEDGER = {"ledger": ListSink}
 TWO_LEDGERS = {"one": ListSink, "two": ListSink}

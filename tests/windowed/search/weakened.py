@@ -11,20 +11,18 @@ from tests.windowed.search.drivers import ReadSink
 from tests.windowed.search.manifest_sink import Manifest, ManifestSink
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
-from windowed import opening
+from windowed import lifecycle
 from windowed.facts import Facts
+from windowed.lifecycle import Parts
 from windowed.loop import Loop
-from windowed.parts import Parts
-from windowed.recovery import Decision, decide
-from windowed.refusals import refusal
-from windowed.testing.list_sink import ListSink
+from windowed.recovery import Decision, decide, refusal_error
+from windowed.testing.fakes import ListSink
 from windowlog import log as log_module
-from windowlog import naming
+from windowlog import records
 from windowlog.contracts import Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound
 from windowlog.log import WindowLog
-from windowlog.marks import Marks
-from windowlog.memory import LogMemory
+from windowlog.records import LogMemory, Marks
 from windowlog.window import Draft, Window
 from windowlog.wiring import Held
 
@@ -73,7 +71,7 @@ class PlansNotSynced(SeamStorage):
 
     def sync(self, name: str | None = None) -> None:
         """Not of plans."""
-        if not self._folder.endswith(naming.WINDOWS):
+        if not self._folder.endswith(records.WINDOWS):
             super().sync(name)
 
 
@@ -126,7 +124,7 @@ class TornSetAside(WindowLog):
         """With the name freed before."""
         last = self._last()
         if last.torn:
-            name = naming.numbered(draft.window_id)
+            name = records.record_name(draft.window_id)
             self._windows.rename(name, f"{name}.torn by {draft.run_id}")
             self._attempts[draft.window_id] = -1
         return super().append(draft)
@@ -184,9 +182,9 @@ class MarkLast(ManifestSink):
 
     def purge(self, floor: int) -> None:
         """In the wrong order."""
-        for number in naming.attempts(self._manifests.list()):
+        for number in records.attempts_by_record(self._manifests.list()):
             if number < floor:
-                self._manifests.delete(naming.numbered(number), durable=False)
+                self._manifests.delete(records.record_name(number), durable=False)
         self.write_mark(floor)
 
 
@@ -213,20 +211,20 @@ def rows_before_header(patch: pytest.MonkeyPatch) -> None:
         if new:
             parts.log.create()
 
-    patch.setattr(opening, "enrol", enrol)
+    patch.setattr(lifecycle, "create_ledgers", enrol)
 
 
 def read_once(patch: pytest.MonkeyPatch) -> None:
     """A refusal after one reading."""
 
     def decide_start(parts: Parts, run_id: str, spark: object = None) -> tuple[Facts, Decision]:
-        facts = opening.open_and_gather(parts, run_id)
+        facts = lifecycle.open_and_read(parts, run_id)
         decision = decide(facts)
         if decision.refused:
-            raise refusal(parts, facts, decision)
+            raise refusal_error(parts, facts, decision)
         return facts, decision
 
-    patch.setattr(opening, "decide_start", decide_start)
+    patch.setattr(lifecycle, "decide_start", decide_start)
 
 
 def any_header(patch: pytest.MonkeyPatch) -> None:
@@ -264,13 +262,13 @@ def own_mark_deleted(patch: pytest.MonkeyPatch) -> None:
     def advance(marks: Marks, floor: int) -> int:
         storage = marks._storage
         storage.sync()
-        older = list(naming.attempts(storage.list()))
+        older = list(records.attempts_by_record(storage.list()))
         if floor < max(older, default=floor):
             return max(older)
         with suppress(RecordExists):
             marks.create(floor)
         for mark in older:
-            storage.delete(naming.numbered(mark), durable=False)
+            storage.delete(records.record_name(mark), durable=False)
         return floor
 
     patch.setattr(Marks, "advance", advance)

@@ -9,12 +9,11 @@ from dataclasses import replace
 import pytest
 
 from windowed import loop as loop_module
-from windowed.facts import Facts
-from windowed.keeper import Keeper
-from windowed.parts import Parts
-from windowed.state_facts import Restart
-from windowed.testing import storage_state
-from windowlog.naming import staged_window
+from windowed.facts import Facts, Restart
+from windowed.lifecycle import Parts
+from windowed.state import Keeper
+from windowed.testing import fakes
+from windowlog.records import staged_window
 
 
 def only_the_newest(patch: pytest.MonkeyPatch) -> None:
@@ -44,7 +43,7 @@ def all_swept(patch: pytest.MonkeyPatch) -> None:
         spared = set(kept)
         return [n for n in names if staged_window(n) is not None and n not in spared]
 
-    patch.setattr(storage_state, "swept", swept)
+    patch.setattr(fakes, "removable_names", swept)
 
 
 def errors_as_they_are(patch: pytest.MonkeyPatch) -> None:

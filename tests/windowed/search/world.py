@@ -11,10 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from windowed.testing.list_sink import ListStore
-from windowlog.checkpoints import CHECKPOINTS
+from windowed.testing.fakes import ListStore
 from windowlog.errors import KitError, RecordExists, RecordNotFound
-from windowlog.naming import WINDOWS
+from windowlog.records import CHECKPOINTS, WINDOWS
 
 
 @dataclass(frozen=True, slots=True)

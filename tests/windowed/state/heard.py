@@ -9,15 +9,12 @@ import pyarrow
 
 from tests.windowed import made
 from tests.windowed.state.world import World, count
-from windowed.listener import Listener
 from windowed.pipeline import Pipeline
+from windowed.progress import Listener
 from windowed.state import State
-from windowed.testing.list_sink import ListStore
-from windowed.testing.rows import RowsInput
-from windowed.testing.storage_state import StorageState
-from windowlog.contracts import Frame, InputContext, Storage
+from windowed.testing.fakes import ListStore, RowsInput, StorageState
+from windowlog.contracts import Checkpoint, Frame, InputContext, Staged, StateContext, Storage
 from windowlog.log import WindowLog
-from windowlog.state_store import Checkpoint, Staged, StateContext
 from windowlog.values import Plan, Skip
 from windowlog.window import Window
 

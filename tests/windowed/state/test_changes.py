@@ -9,9 +9,8 @@ import pyarrow
 import pytest
 
 from tests.windowed.state.world import table
-from windowed.changes import TWICE, changed, types_of
 from windowed.errors import WrongOutputs
-from windowed.state import State
+from windowed.state import TWICE, State, change_rows, column_types
 
 BEFORE = (("a", 1), ("b", 2), ("c", 3))
 
@@ -152,7 +151,7 @@ def test_unchanged_says_so() -> None:
 
 def test_types_are_named_as_arrow_does() -> None:
     """The records of checkpoints hold them."""
-    assert types_of(table()) == {"word": "string", "n": "int64"}
+    assert column_types(table()) == {"word": "string", "n": "int64"}
 
 
 def test_a_change_keeps_the_types_of_the_state() -> None:
@@ -162,7 +161,7 @@ def test_a_change_keeps_the_types_of_the_state() -> None:
         metadata={"by": "somebody"},
     )
     put = table(("z", 9)).cast(schema)
-    after: Any = changed(table(("a", 1)), ("word",), put, None)
+    after: Any = change_rows(table(("a", 1)), ("word",), put, None)
     assert after.schema == table().schema
     assert _rows(after) == [("a", 1), ("z", 9)]
 
@@ -170,7 +169,7 @@ def test_a_change_keeps_the_types_of_the_state() -> None:
 def test_the_error_of_a_key_that_is_there_twice_is_known_by_its_text() -> None:
     """Spark's comes out of a job, wrapped: the keeper makes WrongOutputs of it (test_failures)."""
     with pytest.raises(ValueError) as raised:
-        changed(table(), ("word",), table(("a", 1), ("a", 1)), None)
+        change_rows(table(), ("word",), table(("a", 1), ("a", 1)), None)
     assert TWICE in str(raised.value)
     assert not isinstance(raised.value, WrongOutputs)
 
@@ -198,6 +197,6 @@ def test_keys_of_nested_types_and_of_nanoseconds(
         return pyarrow.table({"k": pyarrow.array([key], kind), "n": [number]})
 
     before = pyarrow.concat_tables([of(one, 1), of(other, 2)])
-    put: Any = changed(before, ["k"], of(same, 3), None)
-    deleted: Any = changed(before, ["k"], None, of(same, 0))
+    put: Any = change_rows(before, ["k"], of(same, 3), None)
+    deleted: Any = change_rows(before, ["k"], None, of(same, 0))
     assert (put["n"].to_pylist(), deleted["n"].to_pylist()) == ([2, 3], [2])

@@ -7,13 +7,13 @@ from typing import Any
 import pyarrow
 import pytest
 
-import windowed.loop as loop_module
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, count, words
-from windowed.listener import Listener
+from windowed import loop as loop_module
+from windowed.progress import Listener
+from windowed.run import windows
 from windowed.state import State
-from windowed.testing.crash import Crash
-from windowed.trigger import windows
+from windowed.testing.faults import Crash
 from windowlog.window import Window
 
 

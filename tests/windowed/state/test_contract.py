@@ -10,9 +10,8 @@ from typing import Any
 import pytest
 
 from windowed.testing import ForgetfulStorage, StateContract, StorageState
-from windowed.testing.state_story import SCHEMA
-from windowlog.contracts import Storage
-from windowlog.state_store import StateStore
+from windowed.testing.state_contract import SCHEMA
+from windowlog.contracts import StateStore, Storage
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-import windowed.loop as loop_module
 from tests.windowed.state.world import World
+from windowed import loop as loop_module
 from windowed.pipeline import Pipeline
-from windowed.testing.crash import crash_everywhere
-from windowed.testing.rows import CRASH
+from windowed.testing.fakes import CRASH
+from windowed.testing.faults import crash_everywhere
 
 
 @pytest.mark.parametrize("every", [1, 2, 3])

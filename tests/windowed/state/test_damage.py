@@ -10,9 +10,9 @@ import pytest
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, words
 from windowed.errors import LogCorrupted, StateLost
-from windowed.trigger import windows
-from windowlog import naming
+from windowed.run import windows
 from windowlog.log import WindowLog
+from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage
 from windowlog.wiring import Adoption, InputIdentity
 
@@ -228,7 +228,7 @@ def _empty(world: World, window_id: int) -> None:
 
 
 def _damage_plan(world: World, window_id: int) -> None:
-    place, name = world.log.within("windows"), naming.numbered(window_id)
+    place, name = world.log.within("windows"), record_name(window_id)
     data = bytearray(place.read(name))
     data[len(data) // 2] ^= 1
     place.delete(name)

@@ -8,12 +8,10 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, count
-from windowed.listener import Listener
-from windowed.progress import Tally
+from windowed.progress import Listener, Summary, Tally
+from windowed.run import forever
 from windowed.state import State
-from windowed.summary import Summary
-from windowed.testing.clock import ManualClock
-from windowed.trigger import forever
+from windowed.testing.fakes import ManualClock
 from windowlog.errors import CommitUnknown, NotHeld, SourceChanged
 from windowlog.window import Window
 

@@ -9,11 +9,10 @@ from typing import Any
 
 import pytest
 
-import windowed.loop as loop_module
 from tests.windowed.state.world import World
-from windowed.testing.faulty import Fault, every_fault
-from windowed.testing.forgetful import ForgetfulStorage, History, oldest
-from windowed.testing.storage_state import StorageState
+from windowed import loop as loop_module
+from windowed.testing.fakes import StorageState
+from windowed.testing.faults import Fault, ForgetfulStorage, History, every_fault, oldest
 from windowlog.log import WindowLog
 
 # Between them all that there is: rows, none, unchanged, a delete, and back to empty.

@@ -19,13 +19,10 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from tests.windowed.state.world import SCHEMA, World, by_hand
 from windowed import loop as loop_module
 from windowed.errors import PlansPurged, Refused, StateLost
-from windowed.testing.crash import Crash, Fuse, fused
-from windowed.testing.faulty import Fault
-from windowed.testing.forgetful import ForgetfulStorage
-from windowed.testing.list_sink import ListStore
-from windowed.testing.storage_state import StorageState
-from windowlog import naming
+from windowed.testing.fakes import ListStore, StorageState
+from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Fuse, fused
 from windowlog.log import WindowLog
+from windowlog.records import attempts_by_record
 
 SINKS = ("one", "two")
 EVERY = st.integers(1, 4)
@@ -147,8 +144,8 @@ class Life(RuleBasedStateMachine):
 
     def _plans(self) -> tuple[int, int]:
         """The oldest plan that counts, and the newest; (1, 0) before the first."""
-        mark = max(naming.attempts(self.disks[1].within("marks").list()), default=1)
-        plans = naming.attempts(self.disks[1].within("windows").list())
+        mark = max(attempts_by_record(self.disks[1].within("marks").list()), default=1)
+        plans = attempts_by_record(self.disks[1].within("windows").list())
         return mark, max(plans, default=0)
 
     def _usable(self, lowest: int) -> list[tuple[int, int]]:

@@ -9,7 +9,7 @@ import pytest
 from tests.windowed.state.world import World, by_hand, count, table, words
 from windowed.errors import OutOfTurn, WrongOutputs
 from windowed.state import State
-from windowed.testing.crash import Crash
+from windowed.testing.faults import Crash
 from windowlog.errors import BadArgument
 
 

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-import windowed.loop as loop_module
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, words
+from windowed import loop as loop_module
 from windowed.errors import PlansPurged, StateLost
-from windowed.testing.crash import Crash
-from windowed.trigger import windows
+from windowed.run import windows
+from windowed.testing.faults import Crash
 
 TEXTS = ("a b", "b", "!a c", "c a", "b b", "!c", "a c", "d")
 

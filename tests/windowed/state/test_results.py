@@ -12,8 +12,8 @@ from tests.windowed.state.world import SCHEMA, World, count, table
 from windowed.errors import WrongOutputs
 from windowed.state import State
 from windowed.testing import StorageState
+from windowlog.contracts import Checkpoint, StateContext
 from windowlog.errors import BadArgument
-from windowlog.state_store import Checkpoint, StateContext
 
 LONG = pyarrow.int64()
 

@@ -9,14 +9,13 @@ from typing import Any, cast
 import pytest
 
 from tests.windowed.state.world import SCHEMA, World, by_hand, count, table
-from windowed.keeper import Keeper
-from windowed.testing.storage_state import StorageState
-from windowed.trigger import windows
-from windowlog import naming
-from windowlog.contracts import Storage
+from windowed.run import windows
+from windowed.state import Keeper
+from windowed.testing.fakes import StorageState
+from windowlog.contracts import StateContext, Storage
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
-from windowlog.state_store import StateContext
+from windowlog.records import parse_record_name, record_name
 
 TEXTS = ("a b", "b", "!a c", "c a", "b b", "!c", "a c", "d")
 
@@ -165,7 +164,7 @@ class _Vanishing:
     def create(self, name: str, data: bytes) -> None:
         """And delete."""
         self._inner.create(name, data)
-        if naming.parse(name) is not None:
+        if parse_record_name(name) is not None:
             self._inner.delete(name)
 
 
@@ -190,7 +189,7 @@ class _Interposed:
 
     def create(self, name: str, data: bytes) -> None:
         """After the other one."""
-        if naming.parse(name) is not None:
+        if parse_record_name(name) is not None:
             self._action(self._inner, name)
         self._inner.create(name, data)
 
@@ -201,7 +200,7 @@ def test_two_drivers_that_save_one_window_at_the_same_moment() -> None:
     stolen: list[str] = []
 
     def steal(inner: Storage, name: str) -> None:
-        if name == naming.numbered(2) and not stolen:
+        if name == record_name(2) and not stolen:
             stolen.append(name)
             inner.create(name, b"another driver's")
 

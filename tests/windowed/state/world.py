@@ -16,13 +16,11 @@ import pytest
 
 from windowed.pipeline import Pipeline
 from windowed.state import NextState, State
-from windowed.testing.crash import Crash
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import RowsInput
-from windowed.testing.storage_state import StorageState
-from windowlog import naming
+from windowed.testing.fakes import ListSink, ListStore, RowsInput, StorageState
+from windowed.testing.faults import Crash
 from windowlog.contracts import Sink, Storage
 from windowlog.log import WindowLog
+from windowlog.records import parse_record_name, record_name
 from windowlog.storage.memory import MemoryStorage
 from windowlog.window import Window
 
@@ -133,8 +131,8 @@ class World:
     def records(self) -> dict[tuple[int, int], bytes]:
         """The checkpoints' records by window and attempt."""
         place = self.storage.within(self.log_id).within("checkpoints")
-        found = [key for name in place.list() if (key := naming.parse(name)) is not None]
-        return {key: place.read(naming.numbered(*key)) for key in sorted(found)}
+        found = [key for name in place.list() if (key := parse_record_name(name)) is not None]
+        return {key: place.read(record_name(*key)) for key in sorted(found)}
 
     def staged(self) -> list[str]:
         """The names of all rows of states, saved or not."""
@@ -170,7 +168,7 @@ class World:
     def damage(self, window_id: int, attempt: int = 0, *, what: str = "record") -> None:
         """Change a bit of a checkpoint's record or rows, or lose its rows."""
         place = self.storage.within(self.log_id).within("checkpoints")
-        name = naming.numbered(window_id, attempt)
+        name = record_name(window_id, attempt)
         if what != "record":
             log_id, states, name = self.folder(window_id, attempt).split("/")
             place = self.storage.within(log_id).within(states)

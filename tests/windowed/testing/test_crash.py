@@ -34,7 +34,7 @@ def seconds(monkeypatch: pytest.MonkeyPatch) -> None:
     """A clock on which each look takes two seconds."""
     ticks = itertools.count(0.0, 2.0)
     clock = SimpleNamespace(monotonic=lambda: next(ticks))
-    monkeypatch.setattr("windowed.testing.crash.time", clock)
+    monkeypatch.setattr("windowed.testing.faults.time", clock)
 
 
 @pytest.mark.usefixtures("seconds")

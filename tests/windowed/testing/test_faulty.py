@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from windowed.testing.crash import Crash
-from windowed.testing.faulty import Fault, Moment, every_fault
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Moment, every_fault
 from windowlog.contracts import Storage
 from windowlog.errors import RecordNotFound, StorageFailed
 from windowlog.storage import MemoryStorage

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from windowed.testing.forgetful import ForgetfulStorage, History
+from windowed.testing.faults import ForgetfulStorage, History
 from windowlog.errors import RecordExists, RecordNotFound
 
 

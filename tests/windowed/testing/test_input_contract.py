@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from windowed.testing import InputContract, RowsInput, input_run
-from windowed.testing.input_run import InputRun
+from windowed.testing import InputContract, RowsInput, input_contract
+from windowed.testing.input_contract import InputRun
 from windowlog.values import Bounds, Json, Plan
 
 
@@ -58,7 +58,7 @@ def test_an_input_that_never_comes_to_an_end_fails(
     kind: type[RowsInput], test: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The contract looped for ever. Now it says what the input does, and where it stands."""
-    monkeypatch.setattr(input_run, "WINDOWS_MAX", 60)
+    monkeypatch.setattr(input_contract, "WINDOWS_MAX", 60)
     contract = _Endless(kind)
     run = InputRun(lambda: contract.make(tmp_path)).start()
     words = r"still after 60 windows.* must be empty.* position"
@@ -71,7 +71,7 @@ def test_an_input_that_comes_to_an_end_does_not(
     count: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As long as it needs fewer windows than the limit."""
-    monkeypatch.setattr(input_run, "WINDOWS_MAX", 60)
+    monkeypatch.setattr(input_contract, "WINDOWS_MAX", 60)
     contract = _Endless(RowsInput)
     run = InputRun(lambda: contract.make(tmp_path)).start()
     contract.add(tmp_path, count)

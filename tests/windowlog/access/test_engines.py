@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from sqlalchemy.pool import NullPool
 
-from windowlog.access.engines import make_engine, map_url, redacted
+from windowlog.access.urls import make_engine, map_url, redacted
 from windowlog.errors import BadArgument
 
 # Not a password of anything: what must not be seen.

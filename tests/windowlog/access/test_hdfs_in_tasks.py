@@ -8,7 +8,7 @@ from urllib.parse import quote
 import pytest
 
 from windowlog.access.hdfs_in_tasks import login_of, task_client
-from windowlog.access.webhdfs_url import parse_place
+from windowlog.access.hdfs_path import parse_place
 
 MADE_UP = secrets.token_hex(8)
 GIVEN = f"{MADE_UP}+1"

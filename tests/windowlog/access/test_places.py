@@ -14,7 +14,7 @@ from tests.windowed.made import rows
 from windowed import Pipeline
 from windowed.testing import ListSink
 from windowlog import WindowLog
-from windowlog.access.places import shown
+from windowlog.access.urls import shown_place
 from windowlog.errors import BadArgument
 
 HIDDEN = "hunter2"
@@ -113,4 +113,4 @@ def test_the_log_of_a_pipeline_is_called_log() -> None:
 
 def test_what_is_no_text_is_shown_as_it_is() -> None:
     """Nothing is hidden in it."""
-    assert shown(7) == 7
+    assert shown_place(7) == 7

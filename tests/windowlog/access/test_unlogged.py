@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from windowlog.access.unlogged import unlogged
+from windowlog.access.spark import without_jvm_logs
 
 LOGGER = logging.getLogger("py4j.clientserver")
 
@@ -20,7 +20,7 @@ def test_calls_of_this_thread_are_left_out_and_those_of_others_are_not(
     other = threading.Thread(target=LOGGER.debug, args=("another's",))
 
     def say() -> None:
-        with unlogged():
+        with without_jvm_logs():
             LOGGER.debug("mine")
             other.start()
             other.join()
@@ -35,8 +35,8 @@ def test_calls_of_this_thread_are_left_out_and_those_of_others_are_not(
 def test_one_within_another_ends_for_itself(caplog: pytest.LogCaptureFixture) -> None:
     """The outer one goes on."""
     caplog.set_level(logging.DEBUG, "py4j")
-    with unlogged():
-        with unlogged():
+    with without_jvm_logs():
+        with without_jvm_logs():
             LOGGER.debug("inner")
         LOGGER.debug("outer")
     assert not caplog.records

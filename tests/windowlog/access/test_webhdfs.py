@@ -21,9 +21,16 @@ import requests
 
 from tests.machine import absent
 from tests.windowlog.storage.fake_name_node import FakeNameNode
-from windowlog.access.webhdfs import PAUSE_S_MAX, WebHdfs, _addresses
-from windowlog.access.webhdfs_answers import Refusal, Unanswered, Unavailable, outcome
-from windowlog.access.webhdfs_url import parse_place
+from windowlog.access.hdfs_path import parse_place
+from windowlog.access.webhdfs import (
+    PAUSE_S_MAX,
+    Refusal,
+    Unanswered,
+    Unavailable,
+    WebHdfs,
+    _addresses,
+    outcome_of_response,
+)
 from windowlog.errors import StorageFailed, StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
@@ -237,7 +244,7 @@ def test_what_an_answer_means(status: int, body: bytes, kind: object) -> None:
     """A no, nothing done yet, or nobody knows."""
     response = requests.Response()
     response.status_code, response._content = status, body
-    found = outcome(response, "nn:9870")
+    found = outcome_of_response(response, "nn:9870")
     assert getattr(found, "kind", type(found) if found else None) == kind
 
 

@@ -11,9 +11,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from tests.windowlog.storage.served import Served
-from windowlog.access.webhdfs import WebHdfs
-from windowlog.access.webhdfs_answers import Refusal
-from windowlog.access.webhdfs_url import parse_place
+from windowlog.access.hdfs_path import parse_place
+from windowlog.access.webhdfs import Refusal, WebHdfs
 from windowlog.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 

@@ -8,11 +8,9 @@ import sys
 import pytest
 
 from tests.windowlog.storage.fake_name_node import FakeNameNode
-from windowlog.access.telling import tell
-from windowlog.access.webhdfs import WebHdfs
-from windowlog.access.webhdfs_answers import Unavailable
-from windowlog.access.webhdfs_url import parse_place
-from windowlog.errors import StorageUnsuitable
+from windowlog.access.hdfs_path import parse_place
+from windowlog.access.webhdfs import Unavailable, WebHdfs
+from windowlog.errors import StorageUnsuitable, tell
 from windowlog.storage import HdfsStorage
 
 

@@ -8,8 +8,7 @@ import ssl
 import pytest
 import requests
 
-from windowlog.access.webhdfs_answers import Refusal, Unanswered, outcome
-from windowlog.access.webhdfs_tls import tls_reason
+from windowlog.access.webhdfs import Refusal, Unanswered, outcome_of_response, tls_reason
 
 
 @pytest.mark.parametrize(
@@ -45,10 +44,10 @@ def test_a_server_that_falls_over_a_token_refuses_it(kind: str) -> None:
         f'{{"RemoteException": {{"exception": "{kind}", "message": null}}}}'.encode()
     )
     response.url = "https://nn/webhdfs/v1/?op=LISTSTATUS"
-    defect = outcome(response, "nn")
+    defect = outcome_of_response(response, "nn")
     assert isinstance(defect, Unanswered)
     assert str(defect) == f"nn: {kind}, no reason given"
     response.url += "&delegation=hunter2"
-    refusal = outcome(response, "nn")
+    refusal = outcome_of_response(response, "nn")
     assert isinstance(refusal, Refusal)
     assert (refusal.kind, "hunter2" in str(refusal)) == ("InvalidToken", False)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from windowlog.access.webhdfs_url import HdfsPlace, parse_place
+from windowlog.access.hdfs_path import HdfsPlace, parse_place
 from windowlog.errors import BadArgument
 from windowlog.storage import HdfsStorage, open_storage
 

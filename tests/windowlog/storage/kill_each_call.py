@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.windowlog.storage.story import STORY, Promises, go_on, tell
 from tests.windowlog.storage.watched_os import WatchedOs
-from windowlog.storage import LocalStorage, disk, local
+from windowlog.storage import LocalStorage, local
 
 
 def main(folder: Path) -> int:
@@ -35,7 +35,7 @@ def tell_in_child(base: Path, last: int) -> tuple[int, bool]:
     child = os.fork()
     if child == 0:
         fake = WatchedOs(base, lambda number, call, path: kill_at(last, number))
-        vars(local)["os"] = vars(disk)["os"] = fake
+        vars(local)["os"] = vars(local)["os"] = fake
         tell(LocalStorage(base / "log"), Promises(), lambda: send(writer))
         os._exit(0)
     os.close(writer)

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from windowed.testing.faulty import Fault, FaultyStorage
-from windowed.testing.forgetful import ForgetfulStorage
+from windowed.testing.faults import Fault, FaultyStorage, ForgetfulStorage
 from windowed.testing.storage_contract import StorageContract
 from windowlog.contracts import Storage
 from windowlog.storage import LocalStorage, MemoryStorage

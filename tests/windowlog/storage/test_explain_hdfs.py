@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from windowlog.access.webhdfs_answers import Refusal, Unanswered, Unavailable
+from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable
 from windowlog.errors import KitError, StorageFailed, StorageUnsuitable
-from windowlog.storage.explain_hdfs import explained
+from windowlog.storage.hdfs import explain_hdfs_error
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ from windowlog.storage.explain_hdfs import explained
 )
 def test_an_outcome_is_explained(outcome: Exception, kind: type[KitError], remedy: str) -> None:
     """Whether waiting helps, and what does; with where and what was being done."""
-    error = explained(outcome, "webhdfs://nn/x", "creating 1.json")
+    error = explain_hdfs_error(outcome, "webhdfs://nn/x", "creating 1.json")
     assert type(error) is kind
     assert remedy in str(error)
     assert "webhdfs://nn/x" in str(error)

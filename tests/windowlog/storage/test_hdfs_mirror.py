@@ -10,8 +10,7 @@ import pytest
 from tests.windowlog.storage.hdfs_world import names_of, reached_by
 from tests.windowlog.storage.lossy_proxy import LossyProxy, verbs
 from windowed import Pipeline
-from windowed.testing.list_sink import ListSink, ListStore
-from windowed.testing.rows import RowsInput
+from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowed.testing.storage_contract import StorageContract
 from windowlog.contracts import Storage
 from windowlog.errors import MirrorAway, MirrorBack, StorageFailed

@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from windowlog.storage import LocalStorage, disk, local
+from windowlog.storage import LocalStorage, local
 
 # Short writes: a kernel may write less than it was asked to.
 WRITE_BYTES_MAX = 7
@@ -157,7 +157,7 @@ def watched(base: Path) -> Iterator[WatchedOs]:
     with pytest.MonkeyPatch.context() as patch:
         fake = WatchedOs(base)
         patch.setattr(local, "os", fake)
-        patch.setattr(disk, "os", fake)
+        patch.setattr(local, "os", fake)
         yield fake
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from windowed.testing.services import HdfsService, ServiceFailed
-from windowed.testing.services.hdfs_settings import settings, write
+from windowed.testing.services.hdfs import settings, write
 
 
 def test_it_tells_where_it_is(hdfs: HdfsService) -> None:

@@ -9,16 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from windowed.testing.services import ServiceUnavailable, java
+from windowed.testing.services import ServiceUnavailable, daemon
 
 
 @pytest.fixture(autouse=True)
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """An empty cache; nothing is remembered of Java, now and by those who come after."""
     monkeypatch.setenv("WINDOWED_SERVICES_CACHE", str(tmp_path / "cache"))
-    java.find_java.cache_clear()
+    daemon.find_java.cache_clear()
     yield tmp_path / "cache"
-    java.find_java.cache_clear()
+    daemon.find_java.cache_clear()
 
 
 def program(path: Path, text: str) -> Path:
@@ -33,13 +33,13 @@ def test_the_cache_is_below_the_user_s_unless_it_is_named(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """$WINDOWED_SERVICES_CACHE, then $XDG_CACHE_HOME, then ~/.cache."""
-    assert java.cache_folder() == tmp_path / "cache"
+    assert daemon.cache_folder() == tmp_path / "cache"
     monkeypatch.delenv("WINDOWED_SERVICES_CACHE")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "xdg"))
-    assert java.cache_folder() == tmp_path / "xdg" / "windowed-connectors" / "services"
+    assert daemon.cache_folder() == tmp_path / "xdg" / "windowed-connectors" / "services"
     monkeypatch.delenv("XDG_CACHE_HOME")
     monkeypatch.setenv("HOME", str(tmp_path))
-    assert java.cache_folder() == tmp_path / ".cache" / "windowed-connectors" / "services"
+    assert daemon.cache_folder() == tmp_path / ".cache" / "windowed-connectors" / "services"
 
 
 def test_a_machine_without_java_is_told_so(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -47,13 +47,13 @@ def test_a_machine_without_java_is_told_so(monkeypatch: pytest.MonkeyPatch, tmp_
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("JAVA_HOME", raising=False)
     with pytest.raises(ServiceUnavailable, match=r"HDFS cannot be.*no java on the path"):
-        java.find_java("HDFS")
+        daemon.find_java("HDFS")
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "jdk"))
     with pytest.raises(ServiceUnavailable, match=r"JAVA_HOME=\S+jdk has none"):
-        java.find_java("HDFS")
+        daemon.find_java("HDFS")
     program(tmp_path / "jdk" / "bin" / "java", """echo 'openjdk version "11.0.2"' >&2""")
     with pytest.raises(ServiceUnavailable, match=r'needs Java 17 or newer; .* version "11'):
-        java.find_java("HDFS")
+        daemon.find_java("HDFS")
 
 
 def test_jars_that_cannot_be_had_are_said_with_ivy_s_words(
@@ -64,7 +64,7 @@ def test_jars_that_cannot_be_had_are_said_with_ivy_s_words(
     program(tmp_path / "jdk" / "bin" / "java", f"{version}\necho unresolved dependency; exit 1")
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "jdk"))
     with pytest.raises(ServiceUnavailable, match=r"unresolved dependency.*\$WINDOWED_SERVICES_IVY"):
-        java.fetch_jars("HDFS", "org.example", "thing", "1.0")
+        daemon.fetch_jars("HDFS", "org.example", "thing", "1.0")
     assert list(cache.iterdir()) == []
 
 
@@ -84,7 +84,7 @@ mkdir -p "$(dirname "$2")"; cp {fetched} "$(dirname "$2")/thing-1.0.jar" """
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "jdk"))
     monkeypatch.setenv("WINDOWED_SERVICES_IVY_SETTINGS", "/our/settings.xml")
     for _ in range(2):
-        folder = java.fetch_jars("HDFS", "org.example", "thing", "1.0")
+        folder = daemon.fetch_jars("HDFS", "org.example", "thing", "1.0")
     (call,) = (tmp_path / "calls").read_text().splitlines()
     assert "-settings /our/settings.xml -dependency org.example thing 1.0" in call
     with zipfile.ZipFile(folder / "thing-1.0.jar") as jar:
@@ -100,4 +100,4 @@ def test_a_cache_that_cannot_be_written_is_named(
     (tmp_path / "file").write_text("")
     monkeypatch.setenv("WINDOWED_SERVICES_CACHE", str(tmp_path / "file"))
     with pytest.raises(ServiceUnavailable, match=r"file cannot be written \("):
-        java.fetch_jars("HDFS", "org.example", "thing", "1.0")
+        daemon.fetch_jars("HDFS", "org.example", "thing", "1.0")

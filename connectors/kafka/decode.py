@@ -1,0 +1,479 @@
+"""Keys and values decoded, by pyarrow or by Spark, and records that cannot be."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import pyarrow
+import pyarrow.compute as arrow
+
+from connectors.kafka import json_values
+from connectors.kafka.errors import (
+    BadRecord,
+    CodecMissing,
+    HeaderUnreadable,
+    RecordsDamaged,
+    TooManySetAside,
+)
+from connectors.kafka.fetch import SCHEMA
+from connectors.kafka.json_values import JsonDecoder
+from connectors.kafka.offsets import OffsetRange
+from connectors.kafka.schema import arrow_type, spark_type
+from connectors.kafka.settings import BYTES, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
+from connectors.tasks import as_dataframe
+from windowlog.errors import KitError, pipeline_command
+
+if TYPE_CHECKING:
+    from pyspark.sql import Column, DataFrame, SparkSession
+    from pyspark.sql.types import StructType
+
+    from windowlog.contracts import Frame
+
+
+# ----------------------------------------------------------------------------
+# Records that cannot be decoded, where that stops the window: the error, also as it is found again
+# in what Spark says.
+
+# Enough to see whether they are of one kind.
+SHOWN = 3
+_FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
+
+_OF_SPARKS_SOURCE = (
+    r"Record at topic ([\w.-]+) partition (\d+) offset (\d+)"
+    r" (has timestamp value -?\d+ that overflows)"
+)
+# Of Kafka's client for Java, which says where a packet begins.
+_DAMAGED_FOR_SPARK = (
+    r"Record(?: \w+)? for partition ([\w.-]+)-(\d+) at offset (\d+) is invalid, cause: Record is"
+)
+_NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
+
+
+def error_marks(name: str) -> tuple[str, str]:
+    """What stands before and behind TOPIC:PARTITION@OFFSET REASON in an error of a task."""
+    return f"<undecodable record of input {name}: ", ">"
+
+
+def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRecord:
+    """The error for the first of them."""
+    row = rejects.slice(0, 1).to_pylist()[0]
+    return _bad_record(
+        name, row["topic"], row["partition"], row["offset"], row["reason"], window_id
+    )
+
+
+def _found_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
+    """The error that a task's error was about; None if it was about something else."""
+    start, end = error_marks(name)
+    match = re.search(f"{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
+    if match is None:
+        return None
+    return _bad_record(name, match[1], int(match[2]), int(match[3]), match[4], window_id)
+
+
+def _unreadable_in(
+    error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
+) -> BadRecord | None:
+    """The error for a record that is no row, found in `fetch.Unreadable` or in a task's error about
+    it: that does not say whose input's it was, so the topic must do."""
+    match = re.search(f"<unreadable record: {_FOUND}>", str(error), re.ASCII)
+    if match is None:
+        match = re.search(_OF_SPARKS_SOURCE, str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    place = match[1], int(match[2]), int(match[3])
+    return _bad_record(name, *place, match[4], window_id, may_be_kept=False)
+
+
+def explain_read_error(
+    error: BaseException,
+    name: str,
+    window_id: str,
+    is_read: Callable[[str], bool],
+    pieces: Sequence[OffsetRange],
+) -> KitError | None:
+    """Whichever of these a task has failed for that read these ranges."""
+    return (
+        _found_in(error, name, window_id)
+        or _unreadable_in(error, name, window_id, is_read)
+        or _undecodable_in(error, name, window_id, is_read)
+        or _damaged_in(error, name, window_id, is_read, pieces)
+        or _packed_in(error, name, window_id)
+    )
+
+
+def _damaged_in(
+    error: BaseException,
+    name: str,
+    window_id: str,
+    is_read: Callable[[str], bool],
+    pieces: Sequence[OffsetRange],
+) -> RecordsDamaged | None:
+    """The error for `fetch.Damaged`, or for what Kafka's client for Java says. That begins where
+    the packet does, which may be before what is read, and has no end: the range's own is taken."""
+    match = re.search(r"<damaged records: ([\w.-]+):(\d+)@(\d+)-\d+>", str(error), re.ASCII)
+    match = match or re.search(_DAMAGED_FOR_SPARK, str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    topic, partition, position = match[1], int(match[2]), int(match[3])
+    ranges = [one for one in pieces if (one.topic, one.partition) == (topic, partition)]
+    behind = [one for one in ranges if one.end > position]
+    if not behind:
+        return None
+    position, end = max(position, behind[0].start), behind[0].end
+    part = f"{topic}:{partition}@{position}-{end}"
+    return RecordsDamaged(
+        input=name,
+        topic=topic,
+        partition=partition,
+        position=position,
+        end=end,
+        window_id=window_id,
+        choices=[
+            ("let a replica that is whole lead this partition, if there is one", ""),
+            (
+                "give up what is left of this part of the window; an earlier end may do",
+                pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY"),
+            ),
+        ],
+    )
+
+
+def _packed_in(error: BaseException, name: str, window_id: str) -> CodecMissing | None:
+    match = re.search(_NO_CODEC, f"{type(error).__name__}: {error}", re.ASCII)
+    return match and CodecMissing(input=name, codec=match[1], window_id=window_id)
+
+
+def _undecodable_in(
+    error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
+) -> HeaderUnreadable | None:
+    """The same for records that kafka-python cannot unpack, found in `fetch.Undecodable` or in a
+    task's error about it."""
+    match = re.search(r"<undecodable records: ([\w.-]+):(\d+)@(\d+)-(\d+)>", str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    topic, partition, position, end = match.groups()
+    part = f"{topic}:{partition}@{position}-{end}"
+    skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
+    return HeaderUnreadable(
+        input=name,
+        topic=topic,
+        partition=int(partition),
+        position=int(position),
+        end=int(end),
+        window_id=window_id,
+        choices=[
+            ("let Spark's own source read it, which takes such names: reader='spark'", ""),
+            ("give up what is left of this partition in this window; an earlier end may do", skip),
+        ],
+    )
+
+
+def too_many_rejects(
+    count: int, first: Sequence[Mapping[str, Any]], most: int, name: str, window_id: str
+) -> TooManySetAside:
+    """The error for more of them than may be set aside. `first` are rows of rejects."""
+    shown = [f"{r['topic']}:{r['partition']}@{r['offset']} {r['reason']}" for r in first]
+    return TooManySetAside(
+        input=name,
+        count=count,
+        window_id=window_id,
+        max_rejects=most,
+        first="; ".join(shown),
+        choices=[
+            ("correct value=, key= or schema=, if they are what is wrong", ""),
+            (f"raise max_rejects= to {count} or more, if so many are to be expected", ""),
+        ],
+    )
+
+
+def _bad_record(
+    name: str,
+    topic: str,
+    partition: int,
+    offset: int,
+    reason: str,
+    window_id: str,
+    *,
+    may_be_kept: bool = True,
+) -> BadRecord:
+    part = f"{topic}:{partition}@{offset}-{offset + 1}"
+    skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
+    correct = "correct value=, key= or schema=, if they are what is wrong"
+    keep = f"keep such records: on_bad_record='set_aside' makes them a frame, {name}_rejects"
+    return BadRecord(
+        input=name,
+        topic=topic,
+        partition=partition,
+        offset=offset,
+        reason=reason,
+        window_id=window_id,
+        choices=[
+            *([(correct, ""), (keep, "")] if may_be_kept else []),
+            ("give up this one", skip),
+        ],
+    )
+
+
+# ----------------------------------------------------------------------------
+# Records that the driver has read, decoded, and beside them those that could not be.
+
+_Column: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
+
+
+def decode_table(table: pyarrow.Table, decoding: Decoding) -> tuple[pyarrow.Table, pyarrow.Table]:
+    """The rows, and the rejects. As Arrow chunk by chunk: Python's own values take much room."""
+    decoders = {name: _decoder(name, decoding) for name in ("key", "value")}
+    found = [_split(chunk, decoders, decoding.rows) for chunk in table.to_batches()]
+    return _joined([good for good, _ in found], decoding.rows), _joined(
+        [bad for _, bad in found], REJECTS
+    )
+
+
+def _joined(chunks: list[pyarrow.RecordBatch], schema: pyarrow.Schema) -> pyarrow.Table:
+    # A table without any chunk is one that Spark does not take.
+    return pyarrow.Table.from_batches(chunks, schema) if chunks else schema.empty_table()
+
+
+def _decoder(name: str, decoding: Decoding) -> Callable[[pyarrow.Array], _Column]:
+    how = decoding.key if name == "key" else decoding.value
+    if how == JSON:
+        assert decoding.schema is not None, "checked on construction"
+        decoder, kind = JsonDecoder(decoding.schema, pairs=True), arrow_type(decoding.schema)
+        return lambda column: _structs(column, decoder, kind)
+    return _texts if how == UTF8 else lambda column: (column, [None] * len(column))
+
+
+def _structs(column: pyarrow.Array, decoder: JsonDecoder, kind: pyarrow.DataType) -> _Column:
+    found = [decoder(data) for data in column.to_pylist()]
+    return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
+
+
+def _texts(column: pyarrow.Array) -> _Column:
+    try:
+        return column.cast(pyarrow.string()), [None] * len(column)
+    except pyarrow.ArrowInvalid:
+        found = [_text(data) for data in column.to_pylist()]
+        return pyarrow.array([one for one, _ in found], pyarrow.string()), [why for _, why in found]
+
+
+def _text(data: bytes | None) -> tuple[str | None, str | None]:
+    try:
+        return None if data is None else data.decode(), None
+    except UnicodeDecodeError:
+        return None, NOT_UTF8
+
+
+def _split(
+    chunk: pyarrow.RecordBatch,
+    decoders: dict[str, Callable[[pyarrow.Array], _Column]],
+    schema: pyarrow.Schema,
+) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]:
+    keys, whys = decoders["key"](chunk.column("key"))
+    values, more = decoders["value"](chunk.column("value"))
+    reasons = [
+        f"key{key}" if key else f"value{value}" if value else None
+        for key, value in zip(whys, more, strict=True)
+    ]
+    decoded = {"key": keys, "value": values}
+    arrays = [decoded.get(name, chunk.column(name)) for name in schema.names]
+    good = pyarrow.array([reason is None for reason in reasons], pyarrow.bool_())
+    rows = pyarrow.RecordBatch.from_arrays(arrays, schema=schema).filter(good)
+    as_they_were = dict(zip(chunk.schema.names, chunk.columns, strict=True))
+    as_they_were["reason"] = pyarrow.array(reasons, pyarrow.string())
+    arrays = [as_they_were[name] for name in REJECTS.names]
+    whole = pyarrow.RecordBatch.from_arrays(arrays, schema=REJECTS)
+    return rows, whole.filter(arrow.invert(good))
+
+
+# ----------------------------------------------------------------------------
+# Records that tasks read, decoded, and beside them those that could not be.
+
+_JSON, _REASON = "_json", "_reason"
+
+
+def decode_frame(frame: DataFrame, decoding: Decoding) -> DataFrame:
+    """All columns, what JSON gave, and the reason where there is one. Both `good_rows` and
+    `rejected_rows` are made of it."""
+    from pyspark.sql import functions as f
+
+    whys = [_not_utf8(one) for one in ("key", "value") if getattr(decoding, one) == UTF8]
+    if decoding.value == JSON:
+        frame = frame.select("*", _from_json(decoding).alias(_JSON))
+        whys.append(f.concat(f.lit("value"), f.col(f"{_JSON}.why")))
+    return frame.select("*", f.coalesce(*whys, f.lit(None)).alias(_REASON))
+
+
+def good_rows(marked: DataFrame, decoding: Decoding, name: str) -> DataFrame:
+    """What could be decoded. Where nothing is set aside, a record that could not is an error of
+    Spark's with `error_marks` in its text. `name` is the input's."""
+    from pyspark.sql import functions as f
+
+    good = marked.where(f.col(_REASON).isNull() if decoding.sets_aside else _refusing(name))
+    return good.select(*(_decoded(one, decoding) for one in SCHEMA.names))
+
+
+def decoded_schema(decoding: Decoding) -> StructType | None:
+    """Those of `good_rows` for what the driver has read, where they do not follow from Arrow's
+    types: a moment without a zone would be taken for one in the session's."""
+    if decoding.schema is None:
+        return None
+    from pyspark.sql import types as t
+
+    header = t.StructType().add("key", t.StringType()).add("value", t.BinaryType())
+    kinds: dict[str, t.DataType] = {
+        "key": t.StringType() if decoding.key == UTF8 else t.BinaryType(),
+        "value": spark_type(decoding.schema),
+        "topic": t.StringType(),
+        "partition": t.IntegerType(),
+        "offset": t.LongType(),
+        "timestamp": t.TimestampType(),
+        "timestampType": t.IntegerType(),
+        "headers": t.ArrayType(header),
+    }
+    return t.StructType([t.StructField(name, kinds[name]) for name in SCHEMA.names])
+
+
+def rejected_rows(marked: DataFrame) -> DataFrame:
+    """What could not."""
+    from pyspark.sql import functions as f
+
+    bad = marked.where(f.col(_REASON).isNotNull())
+    return bad.select(
+        *(f.col(_REASON).alias(one) if one == "reason" else f.col(one) for one in REJECTS.names)
+    )
+
+
+def count_rejects(marked: DataFrame) -> int:
+    """How many could not: a job of its own, over what Spark has kept."""
+    from pyspark.sql import functions as f
+
+    [row] = marked.agg(f.count(_REASON).alias("count")).collect()
+    return int(row["count"])
+
+
+def first_rejects(marked: DataFrame, most: int) -> list[dict[str, Any]]:
+    """The first of these by place: topic, partition, offset and reason."""
+    place = ["topic", "partition", "offset"]
+    found = rejected_rows(marked).select(*place, "reason").orderBy(*place).limit(most)
+    return [row.asDict() for row in found.collect()]
+
+
+def _not_utf8(name: str) -> Column:
+    from pyspark.sql import functions as f
+
+    valid = f.is_valid_utf8(f.col(name).cast("string"))
+    return f.when(~valid, f.lit(f"{name}{NOT_UTF8}"))
+
+
+def _from_json(decoding: Decoding) -> Column:
+    from pyspark.cloudpickle import register_pickle_by_value
+    from pyspark.sql import functions as f
+    from pyspark.sql.types import StringType, StructField, StructType
+
+    assert decoding.schema is not None, "checked on construction"
+    for module in (json_values,):
+        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
+    decoder = JsonDecoder(decoding.schema, pairs=False)
+    kind = StructType(
+        [StructField("value", spark_type(decoding.schema)), StructField("why", StringType())]
+    )
+    # Not Arrow, which would want pandas. Nondeterministic as Spark understands it: done once for
+    # each row, and for each row, whatever the transform leaves out.
+    return f.udf(lambda data: decoder(data), kind, useArrow=False).asNondeterministic()("value")
+
+
+def _refusing(name: str) -> Column:
+    """True, or an error for the row. For every row: a condition that Spark takes for deterministic
+    would come after the transform's own, which may leave out the bad ones or not."""
+    from pyspark.sql import functions as f
+
+    reason = f.col(_REASON)
+    start, end = error_marks(name)
+    place = f.concat("topic", f.lit(":"), "partition", f.lit("@"), "offset", f.lit(" "), reason)
+    refused = f.raise_error(f.concat(f.lit(start), place, f.lit(end)))
+    always = f.monotonically_increasing_id() >= 0
+    return always & f.when(reason.isNull(), True).otherwise(refused)
+
+
+def _decoded(name: str, decoding: Decoding) -> Column:
+    from pyspark.sql import functions as f
+
+    how = {"key": decoding.key, "value": decoding.value}.get(name, BYTES)
+    if how == JSON:
+        return f.col(f"{_JSON}.value").alias(name)
+    return f.col(name).cast("string").alias(name) if how == UTF8 else f.col(name)
+
+
+# ----------------------------------------------------------------------------
+# The rows of one reading, and what is set aside of them, whoever has read them.
+
+
+class Decoded:
+    """Decodes one reading after the other. What tasks read is kept by Spark from its first use on,
+    where rows are set aside: both frames are then of one reading of the topic."""
+
+    def __init__(self, decoding: Decoding) -> None:
+        self._decoding = decoding
+        self._kept: DataFrame | None = None
+        self._count = 0
+
+    def frames(
+        self, read: Frame, spark: SparkSession | None, name: str, window_id: str
+    ) -> tuple[Frame, Frame]:
+        """The rows, and the rejects. BadRecord where these stop a window and are in the driver,
+        TooManySetAside where they are too many there."""
+        self.let_go()
+        self._count = 0
+        if isinstance(read, pyarrow.Table):
+            rows, rejects = self._tables(read, name, window_id)
+            if spark is None:
+                return rows, rejects
+            columns = decoded_schema(self._decoding)
+            # Where nothing is set aside nobody asks for the rejects, and a frame costs 15 ms.
+            aside = as_dataframe(spark, rejects) if self._decoding.sets_aside else rejects
+            return as_dataframe(spark, rows, columns), aside
+        if not self._decoding.active:
+            return read, REJECTS.empty_table()
+        marked = decode_frame(read, self._decoding)
+        if self._decoding.sets_aside:
+            self._kept = marked.persist()
+        rows = good_rows(marked, self._decoding, name)
+        return rows, rejected_rows(marked)
+
+    def _tables(
+        self, read: pyarrow.Table, name: str, window_id: str
+    ) -> tuple[pyarrow.Table, pyarrow.Table]:
+        if not self._decoding.active:
+            return read, REJECTS.empty_table()
+        rows, rejects = decode_table(read, self._decoding)
+        if rejects.num_rows and not self._decoding.sets_aside:
+            raise first_bad_record(rejects, name, window_id)
+        self._count = rejects.num_rows
+        if self._count > self._decoding.max_rejects:
+            first = rejects.slice(0, SHOWN).to_pylist()
+            raise too_many_rejects(self._count, first, self._decoding.max_rejects, name, window_id)
+        return rows, rejects
+
+    def counted(self, name: str, window_id: str) -> int:
+        """How many records of the last reading are set aside. Of what tasks have read Spark knows
+        it once that was used; TooManySetAside then."""
+        if self._kept is not None:
+            self._count = count_rejects(self._kept)
+            if self._count > self._decoding.max_rejects:
+                first = first_rejects(self._kept, SHOWN)
+                raise too_many_rejects(
+                    self._count, first, self._decoding.max_rejects, name, window_id
+                )
+        return self._count
+
+    def let_go(self) -> None:
+        """Spark keeps nothing any longer. The frames may still be used: they are then read anew."""
+        kept, self._kept = self._kept, None
+        # A session that was stopped keeps nothing, and says so.
+        with suppress(Exception):
+            if kept is not None:
+                kept.unpersist()

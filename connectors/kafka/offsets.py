@@ -1,0 +1,734 @@
+"""Positions and ranges of offsets: planned, started, reset, and compared with what brokers still
+have.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from itertools import pairwise
+from typing import Any, NoReturn, TypeAlias
+
+from connectors.kafka.errors import (
+    ClusterChanged,
+    OffsetsLost,
+    OffsetsTruncated,
+    TopicMissing,
+    TopicRecreated,
+)
+from windowlog.errors import BadArgument, Choice, KitError, SourceChanged, pipeline_command
+from windowlog.values import Json, Part, Seek
+
+# ----------------------------------------------------------------------------
+# What the brokers tell at one moment: topics, partitions, offsets. Frozen values.
+
+# Topic -> partition -> offset.
+Offsets: TypeAlias = Mapping[str, Mapping[int, int]]
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionLook:
+    """A partition's offsets: `earliest` is the first that is left, `stable` that of the first open
+    transaction, or `latest`, which is behind the last record. `cap`: where reading stops for good.
+    """
+
+    earliest: int
+    stable: int
+    latest: int
+    cap: int | None = None
+
+    @property
+    def readable(self) -> int:
+        """Up to where it is read now."""
+        return self.stable if self.cap is None else min(self.stable, self.cap)
+
+    @property
+    def held_back(self) -> bool:
+        """Whether a transaction is open below its end."""
+        return self.stable < self.latest
+
+
+@dataclass(frozen=True, slots=True)
+class OpenTransaction:
+    """A transaction that is open: its first offset in a partition, and the time of the last record
+    that its producer has sent there, in milliseconds."""
+
+    topic: str
+    partition: int
+    first: int
+    last_ms: int
+
+    def told(self, name: str) -> str:
+        """In words, for input `name`."""
+        since = datetime.fromtimestamp(self.last_ms / 1000, UTC).isoformat("T", "seconds")
+        return (
+            f"input {name}: topic {self.topic}, partition {self.partition}: a transaction is open"
+            f" since offset {self.first}, its last record is of {since}. What lies behind it is"
+            " read once it is committed or aborted."
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class TopicLook:
+    """A topic: its id, which no other topic ever has, and its partitions by number."""
+
+    id: str
+    partitions: tuple[PartitionLook, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """A cluster's topics, as far as they are read."""
+
+    cluster: str
+    topics: Mapping[str, TopicLook]
+
+    def partitions(self) -> Iterator[tuple[str, int, PartitionLook]]:
+        """All partitions, with topic and number, in order."""
+        for name, topic in sorted(self.topics.items()):
+            for number, partition in enumerate(topic.partitions):
+                yield name, number, partition
+
+    def until(self, caps: Offsets) -> Look:
+        """The same, with each partition that `caps` names read up to there at most."""
+        topics = {
+            name: replace(topic, partitions=_capped(topic.partitions, caps.get(name, {})))
+            for name, topic in self.topics.items()
+        }
+        return replace(self, topics=topics)
+
+
+def _capped(
+    partitions: tuple[PartitionLook, ...], caps: Mapping[int, int]
+) -> tuple[PartitionLook, ...]:
+    return tuple(
+        replace(partition, cap=caps.get(number)) for number, partition in enumerate(partitions)
+    )
+
+
+# ----------------------------------------------------------------------------
+# Where reading stands, as JSON: the next offset of every partition that was seen. Frozen values.
+#
+# The cluster's id and each topic's id stand beside it: an address and a name may lead to others
+# tomorrow.
+
+# What a line or two of a table have room for.
+_PLACES_SHOWN, _TOPICS_SHOWN = 4, 10
+
+
+@dataclass(frozen=True, slots=True)
+class TopicPosition:
+    """The next offset of each partition of one topic, by the partition's number."""
+
+    id: str
+    offsets: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """The next offsets of all topics that were seen, those too that are no longer read."""
+
+    cluster: str
+    topics: Mapping[str, TopicPosition]
+
+
+def position_to_json(position: Position) -> Json:
+    """The position as a plan's `end`."""
+    topics: dict[str, Json] = {
+        name: {"id": topic.id, "offsets": list(topic.offsets)}
+        for name, topic in sorted(position.topics.items())
+    }
+    return {"cluster": position.cluster, "topics": topics}
+
+
+def position_text(position: Position) -> str:
+    """The position for a person: each offset, or what is before it by topic."""
+    places = [
+        f"{name}:{number}@{offset}"
+        for name, topic in sorted(position.topics.items())
+        for number, offset in enumerate(topic.offsets)
+    ]
+    if len(places) <= _PLACES_SHOWN:
+        return ", ".join(places) or "no topic yet"
+    topics = sorted(position.topics.items())
+    told = [
+        f"{name}: {len(topic.offsets)} partition{'s' if len(topic.offsets) > 1 else ''},"
+        f" at most {sum(topic.offsets):,} records before it"
+        for name, topic in topics[:_TOPICS_SHOWN]
+    ]
+    more = len(topics) - len(told)
+    return "; ".join(told) + (f"; and {more} topics more" if more else "")
+
+
+def position_from_json(end: Any) -> Position:
+    """The position that `position_to_json` wrote."""
+    topics = {
+        name: TopicPosition(topic["id"], tuple(topic["offsets"]))
+        for name, topic in end["topics"].items()
+    }
+    return Position(end["cluster"], topics)
+
+
+# ----------------------------------------------------------------------------
+# A part of a plan: one range of offsets of one partition. The only place that knows a part's field
+# names, and how a person names a part, a piece of one, or all parts of a topic.
+
+# orders | orders:3@1000 | orders:3@1000-1500. Kafka's topics have no colon.
+_NAME = re.compile(
+    r"(?P<topic>[\w.-]+)(?::(?P<partition>\d+)@(?P<start>\d+)(?:-(?P<end>\d+))?)?", re.ASCII
+)
+
+
+@dataclass(frozen=True, slots=True)
+class OffsetRange:
+    """Offsets [start, end) of one partition. Not every one has a record: markers of transactions,
+    aborted records and compaction leave gaps."""
+
+    topic: str
+    topic_id: str
+    partition: int
+    start: int
+    end: int
+
+    @property
+    def id(self) -> str:
+        """The part's name: TOPIC:PARTITION@START."""
+        return f"{self.topic}:{self.partition}@{self.start}"
+
+    @property
+    def length(self) -> int:
+        """Its offsets, and so the most records it can have."""
+        return self.end - self.start
+
+
+def to_part(piece: OffsetRange) -> Part:
+    """The range as a part of a plan."""
+    return Part(
+        piece.id,
+        {
+            "topic": piece.topic,
+            "topic_id": piece.topic_id,
+            "partition": piece.partition,
+            "start": piece.start,
+            "end": piece.end,
+        },
+    )
+
+
+def ranges_of(parts: Iterable[Part]) -> list[OffsetRange]:
+    """The ranges of a plan, in its order."""
+    return [_from_detail(part.detail) for part in parts]
+
+
+def _from_detail(detail: Any) -> OffsetRange:
+    return OffsetRange(
+        detail["topic"], detail["topic_id"], detail["partition"], detail["start"], detail["end"]
+    )
+
+
+def without_named(pieces: Iterable[OffsetRange], names: Iterable[str]) -> list[OffsetRange]:
+    """The ranges less what the names name: a part by its id, TOPIC:PARTITION@START-END, or a TOPIC
+    as a whole. What is left of a range keeps its place."""
+    left = list(pieces)
+    for name in names:
+        left = [rest for piece in left for rest in _less(piece, name)]
+    return left
+
+
+def count_named(pieces: Iterable[OffsetRange], name: str) -> int:
+    """How many offsets of the ranges a name names; 0 if it names none of them."""
+    pieces = list(pieces)
+    return _total(pieces) - _total(without_named(pieces, [name]))
+
+
+def _total(pieces: Iterable[OffsetRange]) -> int:
+    return sum(piece.length for piece in pieces)
+
+
+def _less(piece: OffsetRange, name: str) -> Iterator[OffsetRange]:
+    match = _NAME.fullmatch(name)
+    if name == piece.id or (match is not None and name == piece.topic):
+        return
+    if match is None or match["end"] is None or not _same_partition(piece, match):
+        yield piece
+        return
+    low = int(match["start"])
+    high = max(low, int(match["end"]))
+    for start, end in ((piece.start, min(low, piece.end)), (max(high, piece.start), piece.end)):
+        if start < end:
+            yield replace(piece, start=start, end=end)
+
+
+def _same_partition(piece: OffsetRange, match: re.Match[str]) -> bool:
+    return (piece.topic, piece.partition) == (match["topic"], int(match["partition"]))
+
+
+# ----------------------------------------------------------------------------
+# What the next window reads: pure functions from a position and a look to ranges of offsets.
+
+# A larger range is cut, so that tasks can share it: a second's work for kafka-python on a core.
+RANGE_RECORDS_MAX = 100_000
+
+
+def plan_ranges(position: Position, look: Look, limit: int) -> tuple[list[OffsetRange], Position]:
+    """The next ranges, of `limit` offsets together at most, and the position behind them.
+
+    Each partition goes up to what is readable by the look. One that is new begins at its beginning:
+    in a topic that was seen before at offset 0, in a new one at its earliest. A partition that ends
+    before its position has nothing new."""
+    known = with_new_partitions(position, look)
+    places = [
+        (name, number, known.topics[name].offsets[number], partition)
+        for name, number, partition in look.partitions()
+    ]
+    lags = [max(0, partition.readable - offset) for _, _, offset, partition in places]
+    taken = share_limit(lags, limit, turn=sum(offset for _, _, offset, _ in places))
+    ends = {name: list(topic.offsets) for name, topic in known.topics.items()}
+    found: list[OffsetRange] = []
+    for (name, number, offset, _), count in zip(places, taken, strict=True):
+        ends[name][number] = offset + count
+        found += cut_range(OffsetRange(name, known.topics[name].id, number, offset, offset + count))
+    if not found:
+        return [], position
+    topics = {name: TopicPosition(known.topics[name].id, tuple(ends[name])) for name in ends}
+    return found, Position(look.cluster, topics)
+
+
+def with_new_partitions(position: Position, look: Look) -> Position:
+    """The position with the look's new topics and partitions in it, each at its beginning."""
+    topics = dict(position.topics)
+    for name, topic in look.topics.items():
+        old = topics.get(name)
+        topics[name] = earliest_offsets(topic) if old is None else _grown(old, topic.partitions)
+    return Position(look.cluster, topics)
+
+
+def earliest_offsets(topic: TopicLook) -> TopicPosition:
+    """A topic's earliest offsets."""
+    return TopicPosition(topic.id, tuple(partition.earliest for partition in topic.partitions))
+
+
+def _grown(old: TopicPosition, partitions: Sequence[PartitionLook]) -> TopicPosition:
+    # It has come into being since: all that was ever in it is ours to read.
+    new = len(partitions) - len(old.offsets)
+    return TopicPosition(old.id, (*old.offsets, *(0 for _ in range(new))))
+
+
+def share_limit(lags: Sequence[int], limit: int, *, turn: int) -> list[int]:
+    """How much of each lag is taken, `limit` together or all of it.
+
+    One of each first, so that no partition waits for ever behind longer ones; the rest in
+    proportion to what is left, so that all catch up at the same time. Where there are more
+    partitions than records, they take turns: `turn` grows by what is taken."""
+    if sum(lags) <= limit:
+        return list(lags)
+    waiting = [number for number, lag in enumerate(lags) if lag]
+    taken = [0] * len(lags)
+    if len(waiting) >= limit:
+        first = turn % len(waiting)
+        for number in (waiting[first:] + waiting[:first])[:limit]:
+            taken[number] = 1
+        return taken
+    left, total = limit - len(waiting), sum(lags) - len(waiting)
+    for number in waiting:
+        taken[number] = 1 + (lags[number] - 1) * left // total
+    # What rounding down has left over: one each for those that lost most by it.
+    over = limit - sum(taken)
+    lost = sorted(waiting, key=lambda number: (-((lags[number] - 1) * left % total), number))
+    for number in lost[:over]:
+        taken[number] += 1
+    return taken
+
+
+def cut_range(piece: OffsetRange) -> list[OffsetRange]:
+    """The range in equal pieces of at most RANGE_RECORDS_MAX offsets; none if it is empty."""
+    count = -(-piece.length // RANGE_RECORDS_MAX)
+    places = [piece.start + piece.length * n // count for n in range(count)] + [piece.end]
+    return [
+        OffsetRange(piece.topic, piece.topic_id, piece.partition, start, end)
+        for start, end in pairwise(places)
+    ]
+
+
+# ----------------------------------------------------------------------------
+# Where `reset --to` leads, in these words: "beginning", "end", TOPIC@beginning, TOPIC@end,
+# TOPIC@gone, TOPIC:PARTITION@OFFSET, TOPIC:PARTITION@beginning and TOPIC:PARTITION@end; of those
+# that name a topic also several at once, with commas between. Pure.
+
+_PLACE = re.compile(r"(?:(?P<topic>[\w.-]+)(?::(?P<number>\d+))?@)?(?P<word>\w+)", re.ASCII)
+
+
+def seek_position(to: str, position: Position, look: Look) -> Seek:
+    """The position that `to` names, and its cost. BadArgument if there is none."""
+    places = [place.strip() for place in to.split(",")]
+    if len(places) == 1:
+        return _sought(to, position, look)
+    _check_apart(to, places, look)
+    costs: list[tuple[int | None, int | None]] = []
+    for place in places:
+        seek = _sought(place, position, look)
+        position = position_from_json(seek.end)
+        costs.append((seek.again, seek.passed_over))
+    again, passed_over = (_sum(one) for one in zip(*costs, strict=True))
+    return Seek(position_to_json(position), again, passed_over)
+
+
+def _check_apart(to: str, places: Sequence[str], look: Look) -> None:
+    """Each place once: of two for one partition, nobody knows which is meant."""
+    found = [_PLACE.fullmatch(place) for place in places]
+    named = [(one["topic"], one["number"]) for one in found if one is not None]
+    whole = [topic for topic, number in named if number is None]
+    topics = [topic for topic, _ in named]
+    twice = len(set(named)) < len(named) or any(topics.count(topic) > 1 for topic in whole)
+    if None in found or None in topics or twice:
+        _nowhere(to, look)
+
+
+def _sum(counts: Iterable[int | None]) -> int | None:
+    """None where one is not known."""
+    known = list(counts)
+    return None if None in known else sum(one for one in known if one is not None)
+
+
+def _sought(to: str, position: Position, look: Look) -> Seek:
+    match = _PLACE.fullmatch(to)
+    if match is None:
+        _nowhere(to, look)
+    topic, number, word = match["topic"], match["number"], match["word"]
+    if word == "gone" and number is None and topic in position.topics.keys() - look.topics.keys():
+        left = {name: at for name, at in position.topics.items() if name != topic}
+        return Seek(position_to_json(Position(position.cluster, left)), 0, None)
+    same = position.cluster == look.cluster
+    old = with_new_partitions(position, look) if same else Position(look.cluster, {})
+    chosen = [topic] if topic is not None else list(look.topics)
+    topics = dict(old.topics)
+    for name in chosen:
+        if name not in look.topics:
+            _nowhere(to, look)
+        topics[name] = _moved(to, name, number, word, topics.get(name), look)
+    new = Position(look.cluster, topics)
+    again, passed_over = _costs(position, new, look, chosen)
+    return Seek(position_to_json(new), again, passed_over)
+
+
+def _moved(
+    to: str, name: str, number: str | None, word: str, old: TopicPosition | None, look: Look
+) -> TopicPosition:
+    """One topic's position, moved in all partitions or in one."""
+    topic = look.topics[name]
+    partitions = topic.partitions
+    if number is None:
+        if word not in ("beginning", "end"):
+            _nowhere(to, look)
+        return TopicPosition(topic.id, tuple(_at(word, partition) for partition in partitions))
+    if int(number) >= len(partitions):
+        _nowhere(to, look)
+    now = partitions[int(number)]
+    if word not in ("beginning", "end") and not (
+        word.isdecimal() and now.earliest <= int(word) <= now.latest
+    ):
+        _nowhere(to, look)
+    known = old if old is not None and old.id == topic.id else earliest_offsets(topic)
+    offsets = list(known.offsets)
+    offsets[int(number)] = int(word) if word.isdecimal() else _at(word, now)
+    return TopicPosition(topic.id, tuple(offsets))
+
+
+def _at(word: str, partition: PartitionLook) -> int:
+    return partition.earliest if word == "beginning" else partition.stable
+
+
+def _costs(
+    old: Position, new: Position, look: Look, names: Iterable[str]
+) -> tuple[int | None, int | None]:
+    """How many records are read again, and how many are never read: at most, as offsets count them;
+    None where a topic was another one."""
+    again = passed_over = 0
+    for name in names:
+        before = old.topics.get(name)
+        if before is not None and before.id != new.topics[name].id:
+            return 0, None
+        known = before.offsets if before is not None else ()
+        for number, at in enumerate(new.topics[name].offsets):
+            earliest = look.topics[name].partitions[number].earliest
+            stood = known[number] if number < len(known) else earliest
+            again += max(0, stood - at)
+            passed_over += max(0, at - stood)
+    return again, passed_over
+
+
+def _nowhere(to: str, look: Look) -> NoReturn:
+    there: Mapping[str, str] = {
+        f"{name}:{number}": f"{partition.earliest} to {partition.latest}"
+        for name, number, partition in look.partitions()
+    }
+    known = ", ".join(f"{place} has {offsets}" for place, offsets in there.items())
+    allowed = (
+        "beginning, end, TOPIC@beginning, TOPIC@end, TOPIC:PARTITION@OFFSET, or TOPIC@gone for a"
+        " topic that was deleted; several with commas, each partition once;"
+        f" {known or 'there is no topic'}"
+    )
+    raise BadArgument(argument="to", value=to, allowed=allowed)
+
+
+# ----------------------------------------------------------------------------
+# What is gone: a position, or a logged plan, compared with a look. Pure functions that give an
+# error, which names the numbers and the commands, or None.
+
+
+def lost_before_starting(
+    position: Position, look: Look, read: Sequence[str], name: str, servers: str
+) -> KitError | None:
+    """What of a first position the look does not have: nothing can be reset yet."""
+    error = lost_before_planning(position, look, read, name, servers)
+    if isinstance(error, OffsetsLost | OffsetsTruncated):
+        choices = [("give other offsets, or another moment or word, in start=", "")]
+        return type(error)(**error.values, choices=choices)
+    return error
+
+
+def lost_before_planning(
+    position: Position, look: Look, read: Sequence[str], name: str, servers: str
+) -> KitError | None:
+    """What of the position the look no longer has. `read` are the topics that are wanted by name,
+    or that were read by pattern."""
+    if position.topics and position.cluster != look.cluster:
+        return _other_cluster(position, look, name, servers)
+    known = with_new_partitions(position, look)
+    found: list[_Lost] = []
+    for topic in sorted(read):
+        old, new = position.topics.get(topic), look.topics.get(topic)
+        other = _missing(topic, old, name, servers) if new is None else None
+        if new is not None and old is not None and old.id != new.id:
+            other = _recreated(topic, known.topics[topic], new, name)
+        if other is not None and not found:
+            return other
+        if other is None and new is not None and old is not None:
+            found += _lost_of_topic(topic, known.topics[topic], new)
+    return _lost(found, name) if found else None
+
+
+def lost_before_reading(
+    pieces: Sequence[OffsetRange], look: Look, name: str, window_id: str
+) -> SourceChanged | None:
+    """What of a logged plan the look no longer has, with the command that gives up just that."""
+    ids = {topic: now.id for topic, now in look.topics.items()}
+    found = _of_other_topics(pieces, ids)
+    for piece in pieces:
+        if ids.get(piece.topic) == piece.topic_id:
+            partitions = look.topics[piece.topic].partitions
+            if piece.partition >= len(partitions):
+                there = f"{len(partitions)} partitions"
+                found.append(_Gone(piece, there, piece.id, piece.length))
+            else:
+                found += _gone(piece, partitions[piece.partition])
+    return _changed(found, name, window_id) if found else None
+
+
+def other_topic(
+    pieces: Sequence[OffsetRange], ids: Mapping[str, str], name: str, window_id: str
+) -> SourceChanged | None:
+    """The ranges whose topic is not, or no longer, the one that was planned."""
+    found = _of_other_topics(pieces, ids)
+    return _changed(found, name, window_id) if found else None
+
+
+@dataclass(frozen=True, slots=True)
+class _Gone:
+    """Of a logged range: what was found, what a skip calls what is gone, and how much that is."""
+
+    piece: OffsetRange
+    found: str
+    part: str
+    lost: int
+
+    @property
+    def expected(self) -> str:
+        """What was planned."""
+        piece = self.piece
+        return (
+            f"offsets {piece.start} to {piece.end} of topic {piece.topic} (id {piece.topic_id}),"
+            f" partition {piece.partition}"
+        )
+
+
+def _of_other_topics(pieces: Sequence[OffsetRange], ids: Mapping[str, str]) -> list[_Gone]:
+    """One for each topic, with all that was planned of it."""
+    found: dict[str, _Gone] = {}
+    for piece in pieces:
+        if ids.get(piece.topic) != piece.topic_id:
+            there = "no such topic"
+            if piece.topic in ids:
+                there = f"a topic of that name with id {ids[piece.topic]}"
+            first = found.get(piece.topic, _Gone(piece, there, piece.topic, 0))
+            found[piece.topic] = replace(first, lost=first.lost + piece.length)
+    return list(found.values())
+
+
+def _gone(piece: OffsetRange, now: PartitionLook) -> list[_Gone]:
+    left = max(piece.start, min(now.earliest, piece.end)), min(piece.end, now.latest)
+    lost = piece.length - max(0, left[1] - left[0])
+    if not lost:
+        return []
+    low, high = (piece.start, left[0]) if left[0] > piece.start else (left[1], piece.end)
+    part = piece.id if lost == piece.length else f"{piece.topic}:{piece.partition}@{low}-{high}"
+    found = f"earliest {now.earliest}, latest {now.latest}"
+    return [_Gone(piece, found, part, high - low if lost < piece.length else lost)]
+
+
+def _changed(found: Sequence[_Gone], name: str, window_id: str) -> SourceChanged:
+    first, others = found[0], found[1:]
+    more = "; ".join(
+        f"{one.piece.id} to {one.piece.end}, {one.found}, {records_text(one.lost)}"
+        for one in others
+    )
+    total = records_text(sum(one.lost for one in found))
+    parts = [one.part for one in found]
+    shown = f"{parts[0]} and {len(others)} more" if others else parts[0]
+    return SourceChanged(
+        input=name,
+        part=f"part {first.piece.id}",
+        window_id=window_id,
+        expected=first.expected,
+        found=f"{first.found}: {records_text(first.lost)} are gone",
+        remedy=f"So it is with {len(others)} more: {more}. In all {total}." if others else "",
+        choices=[(f"give up {shown}", _skip(name, window_id, parts))],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Lost:
+    """A partition that has no longer the offset where reading goes on."""
+
+    topic: str
+    partition: int
+    wanted: int
+    now: PartitionLook
+
+    @property
+    def place(self) -> str:
+        """What commands call it."""
+        return f"{self.topic}:{self.partition}"
+
+    @property
+    def removed(self) -> bool:
+        """From its beginning; else from its end."""
+        return self.wanted < self.now.earliest
+
+    @property
+    def count(self) -> int:
+        """How many offsets are gone."""
+        return self.now.earliest - self.wanted if self.removed else self.wanted - self.now.latest
+
+    def __str__(self) -> str:
+        left = f"earliest {self.now.earliest}, latest {self.now.latest}"
+        return f"{self.place} wanted {self.wanted}, {left}, {records_text(self.count)}"
+
+
+def _lost_of_topic(topic: str, old: TopicPosition, new: TopicLook) -> list[_Lost]:
+    # Fewer partitions under the same id are an old answer of a broker that will catch up.
+    return [
+        _Lost(topic, number, offset, now)
+        for number, (offset, now) in enumerate(zip(old.offsets, new.partitions, strict=False))
+        if not now.earliest <= offset <= now.latest
+    ]
+
+
+def _lost(found: Sequence[_Lost], name: str) -> KitError:
+    """One error for all partitions that have lost in the same way as the first."""
+    first = found[0]
+    same = [one for one in found if one.removed == first.removed]
+    others = same[1:]
+    more = ""
+    if others:
+        total = records_text(sum(one.count for one in same))
+        told = "; ".join(map(str, others))
+        more = f" So it is with {len(others)} more: {told}. In all {total}."
+    values = {"input": name, "topic": first.topic, "partition": first.partition}
+    values |= {"wanted": first.wanted, "earliest": first.now.earliest, "latest": first.now.latest}
+    values |= {"lost": records_text(first.count), "more": more}
+
+    def reset(word: Callable[[_Lost], object]) -> str:
+        return _reset(name, ",".join(f"{one.place}@{word(one)}" for one in same))
+
+    them = "the partition" if not others else "these partitions"
+    if first.removed:
+        choices = [
+            ("go on at the earliest that is left", reset(lambda one: one.now.earliest)),
+            (
+                "start over: all that is left of all topics is read, what was held already too",
+                _reset(name, "beginning"),
+            ),
+        ]
+        return OffsetsLost(**values, choices=choices)
+    choices = [
+        (
+            "go on at its end: what gets the lost offsets now is read",
+            reset(lambda one: one.now.latest),
+        ),
+        (f"read {them} again", reset(lambda _: "beginning")),
+    ]
+    return OffsetsTruncated(**values, choices=choices)
+
+
+def _recreated(topic: str, old: TopicPosition, new: TopicLook, name: str) -> KitError:
+    partitions = ", ".join(
+        f"{topic}:{number} from {now.earliest} to {now.latest}"
+        for number, now in enumerate(new.partitions)
+    )
+    stood = ", ".join(f"{topic}:{number} behind {at}" for number, at in enumerate(old.offsets))
+    return TopicRecreated(
+        input=name,
+        topic=topic,
+        found=new.id,
+        wanted=old.id,
+        lost=f"all that came in {stood}, how many records cannot be known",
+        partitions=partitions,
+        choices=[
+            ("read the new topic from its beginning", _reset(name, f"{topic}@beginning")),
+            ("pass over what is in it now", _reset(name, f"{topic}@end")),
+        ],
+    )
+
+
+def _missing(topic: str, old: TopicPosition | None, name: str, servers: str) -> KitError:
+    known, choices = "", [("create it, correct its name, or take it out of topics=", "")]
+    if old is not None:
+        stood = ", ".join(f"{topic}:{number} up to {at}" for number, at in enumerate(old.offsets))
+        known = f". It was read: {stood}; what came later is lost"
+        choices = [
+            ("bring it back", ""),
+            (
+                "forget it, and begin anew if one of its name comes (until then not in topics=)",
+                _reset(name, f"{topic}@gone"),
+            ),
+        ]
+    return TopicMissing(input=name, topic=topic, servers=servers, known=known, choices=choices)
+
+
+def _other_cluster(position: Position, look: Look, name: str, servers: str) -> KitError:
+    choices: list[Choice] = [
+        ("name the brokers of the old cluster in bootstrap_servers=", ""),
+        ("read all topics of this one from their beginning", _reset(name, "beginning")),
+        ("pass over what is in them now", _reset(name, "end")),
+    ]
+    wanted, found = position.cluster, look.cluster
+    return ClusterChanged(input=name, servers=servers, found=found, wanted=wanted, choices=choices)
+
+
+def records_text(count: int) -> str:
+    """So many offsets, as what they can hold."""
+    return f"at most {count} record{'' if count == 1 else 's'}"
+
+
+def _reset(name: str, place: str) -> str:
+    """The command that lets input `name` go on at `place`, in this input's words."""
+    return pipeline_command("reset", name, "--to", place)
+
+
+def _skip(name: str, window_id: str, parts: Sequence[str]) -> str:
+    """The command that gives up these parts of a logged window."""
+    named = [word for part in parts for word in ("--part", part)]
+    return pipeline_command("skip", window_id, name, *named, "--reason", "WHY")

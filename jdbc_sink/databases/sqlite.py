@@ -1,0 +1,780 @@
+"""SQLite: one file, many processes, one writer; values of five kinds."""
+
+from __future__ import annotations
+
+import os
+import re
+import sqlite3
+import weakref
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from decimal import Context, Decimal, InvalidOperation, Rounded
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+import pyarrow
+import pyarrow.compute as compute
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from jdbc_sink.databases.common import (
+    Column,
+    TableName,
+    broken_text,
+    findings_by_column,
+    first_beyond,
+    is_bytes,
+    is_name,
+    is_text,
+    leaves,
+    maps,
+    opaque_type,
+    per_second,
+    process_name,
+    quote,
+    repeated_key,
+    shown_value,
+    sqlite_values,
+)
+from jdbc_sink.modes import Guard
+from windowlog.access.urls import engine_for_file
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, Engine
+
+    from jdbc_sink.staging import Rows
+
+
+# ----------------------------------------------------------------------------
+# What SQLite lacks for decimals, given to each connection as functions of ours: decimals are text,
+# which neither adds nor compares as numbers do.
+
+COLLATION = "windowed_decimal"
+DECIMAL_PLUS = "windowed_decimal_plus"
+DECIMAL_TOTAL = "windowed_decimal_total"
+
+# As wide as DECIMAL(38, x): a sum that needs more digits is none, not a rounded one.
+_EXACT = Context(prec=38, traps=[InvalidOperation, Rounded])
+
+
+def overflow_sql(truth: str) -> str:
+    """SQL that fails with "integer overflow". `truth` is SQL that is true, and speaks of a column:
+    constants may be computed where they are not reached.
+
+    A function of ours that raises fails with no reason given, or a wrong one."""
+    return f"abs({-(2**63 - 1)} - ({truth}))"
+
+
+def install_functions(driver: Any) -> None:
+    """Make the functions known to a sqlite3 connection."""
+    driver.create_collation(COLLATION, _compare)
+    driver.create_function(DECIMAL_PLUS, 2, _decimal_plus, deterministic=True)
+    driver.create_aggregate(DECIMAL_TOTAL, 1, _DecimalTotal)
+
+
+def _compare(one: str, other: str) -> int:
+    left, right = Decimal(one), Decimal(other)
+    return (left > right) - (left < right)
+
+
+def _decimal_plus(one: str, other: str) -> str | None:
+    """The sum; NULL if it has no room."""
+    try:
+        return format(_EXACT.add(Decimal(one), Decimal(other)), "f")
+    except (InvalidOperation, Rounded):
+        return None
+
+
+class _DecimalTotal:
+    """An aggregate. NULL if there was no value, or the sum has no room."""
+
+    def __init__(self) -> None:
+        self._total: str | None = None
+        self._fits = True
+
+    def step(self, value: str | None) -> None:
+        """One more."""
+        if value is not None and self._fits:
+            self._total = value if self._total is None else _decimal_plus(self._total, value)
+            self._fits = self._total is not None
+
+    def finalize(self) -> str | None:
+        """The sum."""
+        return self._total
+
+
+# ----------------------------------------------------------------------------
+# What of a SQLite connection's settings and files forgets commits, or parts of them.
+
+# Journal -> what is wrong with it.
+_FORGETFUL_JOURNALS = {"off": "cannot roll back", "memory": "is corrupted by a crash"}
+_SYNCHRONOUS = ("off", "normal", "full", "extra")
+
+
+def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
+    """(reason, remedy) if tables in these schemas, lower case, are not safe with a sqlite3
+    connection. sqlite3's own error if they cannot be written."""
+    if getattr(driver, "autocommit", None) is True:
+        reason = "with its setting autocommit=True a commit does nothing"
+        return reason, "Leave that setting away: rows and ledger must be one transaction."
+    if _pragma(driver, "query_only"):
+        return "its setting query_only forbids to write", "Take it away: a sink writes."
+    files = {row[1].lower(): row[2] for row in driver.execute("PRAGMA database_list")}
+    there = sorted(schema for schema in schemas if schema in files)
+    for schema in there:
+        flaw = _flaw_of_file(driver, schema, files[schema])
+        if flaw is not None:
+            return flaw
+    _try_to_write(driver, there)
+    journals = {_pragma(driver, f'"{schema}".journal_mode') for schema in there}
+    if len(there) > 1 and ("wal" in journals or not files["main"]):
+        reason = f"a crash may commit one of its files {' and '.join(there)} without the others"
+        return reason, "Put tables and ledger into one file, or use journal_mode=delete in each."
+    return None
+
+
+def _flaw_of_file(driver: Any, schema: str, file: str) -> tuple[str, str] | None:
+    if not file:
+        if schema == "main":
+            return None  # which lives as long as the sink
+        reason = f"its schema {schema} is gone with the connection"
+        return reason, "Put tables and ledger into a file."
+    journal = str(_pragma(driver, f'"{schema}".journal_mode')).lower()
+    synchronous = int(_pragma(driver, f'"{schema}".synchronous'))
+    if journal in _FORGETFUL_JOURNALS:
+        reason = f"with its setting journal_mode={journal} it {_FORGETFUL_JOURNALS[journal]}"
+        return reason, "Use journal_mode delete, truncate, persist or wal."
+    if synchronous == 0 or (synchronous == 1 and journal == "wal"):
+        setting = _SYNCHRONOUS[synchronous]
+        reason = f"its setting synchronous={setting} forgets commits in a power cut"
+        return reason, "Set it to full."
+    return None
+
+
+def _try_to_write(driver: Any, schemas: list[str]) -> None:
+    """sqlite3's own error if it cannot be: BEGIN IMMEDIATE alone succeeds on a read-only file."""
+    if driver.in_transaction:
+        driver.execute("ROLLBACK")
+    driver.execute("BEGIN IMMEDIATE")
+    try:
+        for schema in schemas:
+            version = _pragma(driver, f'"{schema}".user_version')
+            driver.execute(f'PRAGMA "{schema}".user_version = {version}')
+    finally:
+        driver.execute("ROLLBACK")
+
+
+def _pragma(driver: Any, name: str) -> Any:
+    return driver.execute(f"PRAGMA {name}").fetchone()[0]
+
+
+# ----------------------------------------------------------------------------
+# Engines for SQLite: from a URL, or the user's own.
+
+
+def engine_for(given: Any, *, by_url: bool) -> tuple[Engine, bool]:
+    """The engine to use, and whether its database must outlive our connections: what is in memory
+    is gone with the last one. BadArgument for an engine whose database is in memory."""
+    if not is_memory(given):
+        named = by_url and not str(given.url.database).startswith("file:")
+        return (engine_for_file(given, str(given.url.database)) if named else given), False
+    if by_url:
+        return _shared(), True
+    # Its database belongs to one connection of its pool, which a failed window would close.
+    allowed = "a file, or the URL sqlite:///:memory:, which keeps its database as long as the sink"
+    raise BadArgument(argument="engine", value="a SQLite database in memory", allowed=allowed)
+
+
+def is_memory(engine: Engine) -> bool:
+    """Is the database in memory?"""
+    name = engine.url.database or ":memory:"
+    return name in (":memory:", "file::memory:") or "memory" in engine.url.query.get("mode", "")
+
+
+def _shared() -> Engine:
+    import sqlite3
+
+    import sqlalchemy
+    from sqlalchemy.pool import NullPool
+
+    name = f"file:windowed-{uuid4().hex}?mode=memory&cache=shared"
+
+    def connect() -> Any:
+        return sqlite3.connect(name, uri=True, check_same_thread=False)
+
+    engine = sqlalchemy.create_engine("sqlite://", creator=connect, poolclass=NullPool)
+    # The database lives as long as one connection: this one, as long as the engine.
+    weakref.finalize(engine, connect().close)
+    return engine
+
+
+# ----------------------------------------------------------------------------
+# Where a SQLite database is, who holds it, and how a transaction that writes begins.
+
+# What SQLite says -> what helps. The first that is found counts.
+_REMEDIES = (
+    ("unable to open database file", "Make the folder, or correct the path or its permissions."),
+    ("readonly database", "Give this user the right to write the file and its folder."),
+    ("file is not a database", "Name another file, or move this one away: it is no database."),
+    (
+        "malformed",
+        "It is damaged: restore it, or recover what is readable with `sqlite3 .recover`.",
+    ),
+    ("disk is full", "Free some space; nothing is written twice."),
+    ("disk I/O error", "Look at the disk and its space; nothing is written twice."),
+)
+_OTHERWISE = "Check the URL, and that this user may read and write the file and its folder."
+_BUSY = ("database is locked", "database table is locked", "database schema is locked")
+# Sums that overflow, in SQLite itself and in functions.py.
+_REFUSED = ("integer overflow", "user-defined function raised", "user-defined aggregate")
+
+
+class SqlitePlace:
+    """jdbc_sink.databases.Place for SQLite."""
+
+    def missing(self, engine: Engine) -> bool:
+        """True for a database file that is not there yet: to look into it would create it."""
+        name = engine.url.database or ""
+        if name.startswith("file:"):
+            return False
+        return Path(name).parent.is_dir() and not Path(name).exists()
+
+    def create(self, path: Path) -> None:
+        """Nothing: an empty file is an empty database, so SQLite's own way is whole."""
+
+    def holder(self, engine: Engine, reason: str) -> str | None:
+        """Who holds the database that could not be used for this reason; None if that is not
+        why."""
+        if not any(busy in reason for busy in _BUSY):
+            return None
+        return _lock_holder(engine.url.database or "") or "another connection"
+
+    def remedy(self, reason: str) -> str:
+        """What to do about a database that cannot be used for this reason."""
+        found = (advice for sign, advice in _REMEDIES if sign in reason)
+        return next(found, _OTHERWISE)
+
+    def flaw(
+        self, connection: Connection, schemas: frozenset[str | None]
+    ) -> tuple[str, str] | None:
+        """Settings with which a commit may be forgotten."""
+        driver: Any = connection.connection.driver_connection
+        # The caller waits, and can be interrupted then.
+        driver.execute("PRAGMA busy_timeout = 0")
+        found = flaw_of(driver, frozenset((schema or "main").lower() for schema in schemas))
+        install_functions(driver)
+        connection.rollback()
+        return found
+
+    def begin(self, connection: Connection, lock_wait_s: float) -> None:
+        """BEGIN IMMEDIATE: the lock that writes need is taken, or found taken, at the beginning.
+
+        Python's driver begins a transaction at the first INSERT or UPDATE, with a lock for
+        reading; one that begins with CREATE TABLE is none, and is not rolled back."""
+        driver: Any = connection.connection.driver_connection
+        if driver.in_transaction:
+            # The engine's own BEGIN, which locks nothing. Nothing was done in it yet.
+            driver.execute("ROLLBACK")
+        driver.execute("PRAGMA busy_timeout = 0")
+        driver.execute("BEGIN IMMEDIATE")
+        # COMMIT has to wait for readers, unless the journal is wal.
+        driver.execute(f"PRAGMA busy_timeout = {int(lock_wait_s * 1000)}")
+
+    @contextmanager
+    def enclose(self, connection: Connection) -> Iterator[None]:
+        """Around people's own work inside the open transaction. Ended if that ended it, or was kept
+        from it, on whatever way: SQLite asks before it prepares a statement."""
+        driver: Any = connection.connection.driver_connection
+        guard = Guard(connection, ends=lambda _: False, lasts=lambda: _in_transaction(driver))
+
+        def permit(action: int, *_: Any) -> int:
+            if action == sqlite3.SQLITE_TRANSACTION:
+                guard.tried = True
+            elif driver.in_transaction:
+                return sqlite3.SQLITE_OK
+            return sqlite3.SQLITE_DENY
+
+        driver.set_authorizer(permit)
+        try:
+            with guard.around():
+                yield
+        finally:
+            with suppress(sqlite3.ProgrammingError):  # closed
+                driver.set_authorizer(None)
+
+    def refuses_values(self, error: sql.exc.DBAPIError) -> bool:
+        """Does this error say that it does not take the values, and not that it is unwell?"""
+        if isinstance(error, sql.exc.IntegrityError | sql.exc.DataError):
+            return True
+        return any(sign in str(error.orig) for sign in _REFUSED)
+
+    def settle(self, connection: Connection) -> None:
+        """Nothing: its cache is small."""
+
+    def closed(self, engine: Engine) -> None:
+        """Nothing: SQLite clears away itself."""
+
+    def lost_race(self, error: Exception) -> bool:
+        """Does this error of an UPDATE say that another transaction changed the row?"""
+        return False
+
+
+def _in_transaction(driver: Any) -> bool:
+    try:
+        return bool(driver.in_transaction)
+    except sqlite3.ProgrammingError:
+        return False  # closed
+
+
+def _lock_holder(name: str) -> str | None:
+    """The process that holds a lock on the file, from the system's list of locks."""
+    try:
+        locks = Path("/proc/locks").read_text().splitlines()
+    except OSError:
+        return None
+    # With journal_mode=wal the lock is on the file beside it.
+    inodes = {_inode(name), _inode(f"{name}-shm")}
+    for lock in locks:
+        words = lock.split()
+        # "1: POSIX ADVISORY WRITE 4711 fe:01:123456 1073741824 1073741824"
+        place = next((word for word in words if word.count(":") == 2), "")
+        if place.rpartition(":")[2] in inodes and "WRITE" in words:
+            pid = int(words[words.index("WRITE") + 1])
+            if pid != os.getpid():
+                return process_name(pid)
+    return None
+
+
+def _inode(name: str) -> str:
+    try:
+        return str(os.stat(name).st_ino)
+    except OSError:
+        return "none"
+
+
+# ----------------------------------------------------------------------------
+# What SQLite says of a table. Names are compared as SQLite does: without regard to ASCII case.
+
+# What PRAGMA table_xinfo says in `hidden` of generated columns, virtual and stored.
+_GENERATED = (2, 3)
+
+
+class SqliteCatalog:
+    """jdbc_sink.databases.Catalog for SQLite. A schema is an attached database."""
+
+    shared = True
+
+    def home(self, connection: Connection) -> str:
+        """The schema of tables that are named without one."""
+        return "main"
+
+    def has_schema(self, connection: Connection, table: TableName) -> bool:
+        """Is the database attached?"""
+        rows = connection.exec_driver_sql("PRAGMA database_list").all()
+        wanted = (table.schema or self.home(connection)).lower()
+        return wanted in {row[1].lower() for row in rows}
+
+    def is_table(self, connection: Connection, table: TableName) -> bool:
+        """Is there a table of this name?"""
+        return self._kind(connection, table) == "table"
+
+    def is_view(self, connection: Connection, table: TableName) -> bool:
+        """Is there a view of this name?"""
+        return self._kind(connection, table) == "view"
+
+    def _kind(self, connection: Connection, table: TableName) -> str | None:
+        if not self.has_schema(connection, table):
+            return None
+        schema = quote(connection, table.schema or self.home(connection))
+        query = f"SELECT type FROM {schema}.sqlite_master WHERE lower(name) = lower(?)"
+        rows = connection.exec_driver_sql(query, (table.name,)).all()
+        return next((row[0] for row in rows if row[0] in ("table", "view")), None)
+
+    def definition(self, connection: Connection, table: TableName) -> str:
+        """What made it and its indexes."""
+        schema = quote(connection, table.schema or self.home(connection))
+        query = f"SELECT name, sql FROM {schema}.sqlite_master WHERE lower(tbl_name) = lower(?)"
+        rows = connection.exec_driver_sql(query, (table.name,)).all()
+        return "; ".join(sorted(f"{name}: {text}" for name, text in rows))
+
+    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
+        """Its columns, by lower-case name. Empty if there is no such table."""
+        rows = _table_pragma(connection, table, "table_xinfo")
+        number = self._row_number(connection, table, rows)
+        return {
+            row["name"].lower(): Column(
+                name=row["name"],
+                type=row["type"].upper(),
+                optional=row["name"] == number or _optional(row),
+                generated=row["hidden"] in _GENERATED,
+                numbered=row["name"] == number,
+            )
+            for row in rows
+        }
+
+    def _row_number(self, connection: Connection, table: TableName, rows: list[Any]) -> str | None:
+        """INTEGER PRIMARY KEY is the row's own number, which SQLite gives where it is NULL."""
+        primary = [row for row in rows if row["pk"]]
+        if len(primary) != 1 or primary[0]["type"].upper() != "INTEGER":
+            return None
+        # A primary key that is not the row's number has an index: WITHOUT ROWID, or DESC.
+        indexes = _table_pragma(connection, table, "index_list")
+        return None if any(index["origin"] == "pk" for index in indexes) else primary[0]["name"]
+
+    def has_key(self, connection: Connection, table: TableName, columns: Sequence[str]) -> bool:
+        """Is there a primary key, unique constraint or unique index on exactly these columns?"""
+        rows = _table_pragma(connection, table, "table_xinfo")
+        keys = [{row["name"].lower() for row in rows if row["pk"]}]
+        for index in _table_pragma(connection, table, "index_list"):
+            if index["unique"] and not index["partial"]:
+                keys.append({name for name, _ in _index(connection, table, index)})
+        return {column.lower() for column in columns} in keys
+
+    def blurred(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Those of these key columns whose collation makes texts equal that differ."""
+        blurs = {
+            name
+            for index in _table_pragma(connection, table, "index_list")
+            if index["unique"]
+            for name, collation in _index(connection, table, index)
+            if collation.upper() != "BINARY"
+        }
+        return [column for column in columns if column.lower() in blurs]
+
+
+def _optional(row: Any) -> bool:
+    has_value = row["dflt_value"] is not None or row["hidden"] in _GENERATED
+    return not row["notnull"] or has_value
+
+
+def _table_pragma(connection: Connection, table: TableName, pragma: str) -> list[Any]:
+    schema = quote(connection, table.schema or "main")
+    name = quote(connection, table.name)
+    return list(connection.exec_driver_sql(f"PRAGMA {schema}.{pragma}({name})").mappings())
+
+
+def _index(connection: Connection, table: TableName, index: Any) -> list[tuple[str, str]]:
+    """(lower-case column, collation) of an index's key. An expression is a column without name."""
+    named = TableName(index["name"], table.schema)
+    return [
+        ((row["name"] or "").lower(), row["coll"])
+        for row in _table_pragma(connection, named, "index_xinfo")
+        if row["key"]
+    ]
+
+
+# ----------------------------------------------------------------------------
+# SQLite's column types: a declared type is a word, of which its affinity decides what becomes of a
+# value.
+
+# Affinity that a declared type has by what is in its name, in SQLite's own order.
+_AFFINITIES = (
+    ("INT", "INTEGER"),
+    ("CHAR", "TEXT"),
+    ("CLOB", "TEXT"),
+    ("TEXT", "TEXT"),
+    ("BLOB", "BLOB"),
+    ("REAL", "REAL"),
+    ("FLOA", "REAL"),
+    ("DOUB", "REAL"),
+)
+# What a value is stored as -> affinities that leave it as it is. Text that is no number is left
+# alone by NUMERIC, too.
+_KEEPS = {
+    "INTEGER": ("INTEGER", "NUMERIC", "BLOB"),
+    "REAL": ("REAL", "BLOB"),
+    "TEXT": ("TEXT", "BLOB"),
+    "BLOB": ("BLOB",),
+    "WORDS": ("TEXT", "NUMERIC", "BLOB"),
+}
+# Our words for values that have a meaning of their own -> what they are stored as.
+_OURS = {
+    "BOOLEAN": "INTEGER",
+    "DATE": "WORDS",
+    "DATETIME": "WORDS",
+    "TIMESTAMP_UTC_TEXT": "WORDS",
+    "INTERVAL_MICROSECONDS": "INTEGER",
+    "JSON": "WORDS",
+}
+_DECIMAL = re.compile(r"DECIMAL_TEXT\((\d+),(-?\d+)\)")
+_NANOSECONDS = "nanoseconds would be cut to microseconds, cast it"
+_NO_FORM = "it has no form here"
+
+
+class SqliteTypes:
+    """jdbc_sink.databases.Types for SQLite.
+
+    Decimals are text in a type whose name says so, as SQLite would make floats of them; dates and
+    timestamps are ISO text, with `+00:00` for an instant; durations are numbers of microseconds;
+    arrays, maps and structs are JSON text."""
+
+    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+        """As SQLite stores the Arrow columns; and those that it cannot."""
+        kinds: dict[str, str] = {}
+        findings: list[str] = []
+        for field in schema:
+            why = _unstorable(field.type)
+            if why:
+                findings.append(
+                    f"column {field.name} is {opaque_type(field.type) or field.type}: {why}"
+                )
+            else:
+                kinds[field.name] = _declared(field.type)
+        return kinds, findings
+
+    def fits(self, source: str, target: str) -> bool:
+        """Can a column of type `target` hold every value of `source` unchanged?"""
+        if source == target:
+            return True
+        ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
+        if theirs is not None:
+            same_form = ours is not None and ours[2] == theirs[2]
+            return same_form and _digits(source) <= _digits(target)
+        if target in _OURS:
+            return False
+        return affinity(target) in _KEEPS[_stored(source)]
+
+    def has_order(self, kind: str) -> bool:
+        """Do values of this type compare as they do in Spark? JSON compares as text."""
+        return kind != "JSON"
+
+    def sum_type(self, summand: str) -> str | None:
+        """The type of a new column that takes sums. None for what cannot be added."""
+        decimal = _DECIMAL.fullmatch(summand)
+        if decimal is not None:
+            return f"DECIMAL_TEXT(38,{decimal[2]})"
+        return summand if summand in ("INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
+
+    def total(self, column: str, kind: str) -> str:
+        """SQL for the sum of a (quoted) column in one group. It fails where it overflows, and where
+        inf meets -inf."""
+        if _DECIMAL.fullmatch(kind):
+            total = f"{DECIMAL_TOTAL}({column})"
+        elif kind == "REAL":
+            total = f"sum({column})"
+        else:
+            return f"sum({column})"
+        there = f"count({column}) > 0"
+        return f"CASE WHEN {there} THEN coalesce({total}, {overflow_sql(there)}) END"
+
+    def plus(self, old: str, new: str, kind: str) -> str:
+        """SQL for the sum of two values, neither NULL. It fails where it overflows, and where inf
+        meets -inf."""
+        failure = overflow_sql(f"{old} IS NOT NULL")
+        if _DECIMAL.fullmatch(kind):
+            return f"coalesce({DECIMAL_PLUS}({old}, {new}), {failure})"
+        if kind == "REAL":
+            return f"coalesce({old} + {new}, {failure})"
+        # A sum of integers that has no room becomes a float, silently.
+        total = f"{old} + {new}"
+        fits = f"typeof({total}) = 'integer'"
+        return f"CASE WHEN {fits} THEN {total} ELSE {failure} END"
+
+    def ordered(self, column: str, kind: str) -> str:
+        """SQL for a column in a form that compares as its values do."""
+        if _DECIMAL.fullmatch(kind):
+            return f"{column} COLLATE {COLLATION}"
+        # A collation of the table's column would count across windows, and not inside of them.
+        return f"{column} COLLATE BINARY" if kind == "TEXT" else column
+
+
+def affinity(declared: str) -> str:
+    """What SQLite makes of values in a column of this declared type."""
+    if not declared:
+        return "BLOB"
+    return next((found for word, found in _AFFINITIES if word in declared), "NUMERIC")
+
+
+def _declared(kind: pyarrow.DataType) -> str:
+    if arrow.is_dictionary(kind):
+        return _declared(kind.value_type)
+    if arrow.is_decimal(kind):
+        return f"DECIMAL_TEXT({kind.precision},{kind.scale})"
+    if arrow.is_timestamp(kind):
+        return "DATETIME" if kind.tz is None else "TIMESTAMP_UTC_TEXT"
+    simple = (
+        (arrow.is_boolean, "BOOLEAN"),
+        (arrow.is_integer, "INTEGER"),
+        (arrow.is_floating, "REAL"),
+        (is_text, "TEXT"),
+        (is_bytes, "BLOB"),
+        (arrow.is_date, "DATE"),
+        (arrow.is_duration, "INTERVAL_MICROSECONDS"),
+        (_is_parted, "JSON"),
+    )
+    return next((name for test, name in simple if test(kind)), "")
+
+
+def _is_parted(kind: pyarrow.DataType) -> bool:
+    lists = (
+        arrow.is_list,
+        arrow.is_large_list,
+        arrow.is_fixed_size_list,
+        arrow.is_list_view,
+        arrow.is_large_list_view,
+    )
+    return bool(arrow.is_struct(kind) or arrow.is_map(kind)) or any(test(kind) for test in lists)
+
+
+def _unstorable(kind: pyarrow.DataType) -> str:
+    """Why there is no column for this type; empty if there is."""
+    if opaque_type(kind):
+        return f"SQLite has no {opaque_type(kind)}, cast it"
+    if arrow.is_null(kind):
+        return "it has no type of its own, cast it"
+    if not _declared(kind):
+        return _NO_FORM
+    if (arrow.is_timestamp(kind) or arrow.is_duration(kind)) and kind.unit == "ns":
+        return _NANOSECONDS
+    if arrow.is_date64(kind):
+        return "parts of a day would be cut, cast it"
+    if arrow.is_dictionary(kind):
+        return _unstorable(kind.value_type)
+    fields = [kind.field(number) for number in range(kind.num_fields)]
+    names = [field.name for field in fields]
+    if len(set(names)) < len(names):
+        return "two of its fields have one name"
+    return next(filter(None, (_unstorable(field.type) for field in fields)), "")
+
+
+def _stored(declared: str) -> str:
+    if _DECIMAL.fullmatch(declared):
+        return "TEXT"
+    return _OURS.get(declared) or affinity(declared)
+
+
+def _digits(decimal: str) -> int:
+    return int(decimal.partition("(")[2].partition(",")[0])
+
+
+# ----------------------------------------------------------------------------
+# Values that SQLite would change, cannot take, or that its JSON has no form for. Pure.
+
+_INTEGER_MAX = 2**63 - 1
+# 0000-01-01 and 9999-12-31, where SQLite's own functions end; and the seconds between them.
+_DAYS = (-719_528, 2_932_896)
+_SECONDS = (_DAYS[0] * 86_400, (_DAYS[1] + 1) * 86_400)
+_MICROSECONDS_PER_SECOND = 10**6
+
+
+def finding(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
+    """(value, reason) of a value that SQLite would change or not take; None if there is none."""
+    for array, nested in leaves(column):
+        found = _float(array, nested=nested) or _integer(array, nested=nested) or _time(array)
+        found = found or broken_text(array)
+        if found:
+            return found
+    for each in maps(column):
+        value = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
+        if value is not None:
+            return value, "a map with this key twice would lose one of its values"
+    return None
+
+
+def _float(array: pyarrow.Array, *, nested: bool) -> tuple[str, str] | None:
+    if not arrow.is_floating(array.type):
+        return None
+    if arrow.is_float16(array.type):
+        array = array.cast(pyarrow.float32())  # which has the kernels
+    if compute.any(compute.is_nan(array)).as_py():
+        reason = "JSON has no such value" if nested else "SQLite would store NULL"
+        return "NaN", reason
+    if nested:
+        endless = array.filter(compute.is_inf(array))
+        return (shown_value(endless[0].as_py()), "JSON has no such value") if len(endless) else None
+    zeros = array.filter(compute.equal(array, 0))
+    if compute.any(compute.less(compute.divide(1.0, zeros), 0)).as_py():
+        return "-0.0", "SQLite would store 0.0"
+    return None
+
+
+def _integer(array: pyarrow.Array, *, nested: bool) -> tuple[str, str] | None:
+    if nested or not arrow.is_uint64(array.type):
+        return None
+    large = array.filter(compute.greater(array, pyarrow.scalar(_INTEGER_MAX, pyarrow.uint64())))
+    return (str(large[0]), "an INTEGER of SQLite ends at 2^63 - 1") if len(large) else None
+
+
+def _time(array: pyarrow.Array) -> tuple[str, str] | None:
+    kind = array.type
+    if arrow.is_date32(kind):
+        value = first_beyond(array, *_DAYS)
+    elif arrow.is_timestamp(kind):
+        units = per_second(kind)
+        value = first_beyond(array, _SECONDS[0] * units, _SECONDS[1] * units - 1)
+    elif arrow.is_duration(kind):
+        most = _INTEGER_MAX // (_MICROSECONDS_PER_SECOND // per_second(kind))
+        value = first_beyond(array, -most - 1, most)
+        return None if value is None else (value, "it does not fit into 64 bits of microseconds")
+    else:
+        return None
+    return None if value is None else (value, "it is outside of the years 0 to 9999 of SQLite")
+
+
+# ----------------------------------------------------------------------------
+# Rows for SQLite: Python values, by executemany.
+
+# In the connection's own temporary schema, which no user's table shares.
+RELATION = "windowed_rows_of_this_window"
+# Python objects are about 60 bytes each: some megabytes at a time.
+_ROWS_AT_ONCE = 10_000
+
+
+class SqliteLoad:
+    """jdbc_sink.databases.Load for SQLite."""
+
+    def findings(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
+        """What SQLite or its JSON has no form for, one for each column."""
+        return findings_by_column(rows, rows.schema.names, finding)
+
+    @contextmanager
+    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+        """A temporary table, filled."""
+        kinds, _ = SqliteTypes().column_types(rows.schema)
+        columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
+        name = f"temp.{RELATION}"
+        connection.exec_driver_sql(f"CREATE TEMP TABLE {RELATION} ({columns})")
+        self.append(connection, rows, name)
+        try:
+            yield name
+        finally:
+            # Gone anyway if the transaction failed.
+            connection.exec_driver_sql(f"DROP TABLE IF EXISTS {name}")
+
+    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+        """executemany, some rows at a time."""
+        names = ", ".join(quote(connection, name) for name in rows.schema.names)
+        marks = ", ".join("?" * len(rows.schema))
+        statement = f"INSERT INTO {table} ({names}) VALUES ({marks})"
+        for part in rows.to_batches(max_chunksize=_ROWS_AT_ONCE):
+            columns = [sqlite_values(part.column(number)) for number in range(part.num_columns)]
+            rows_of_part = list(zip(*columns, strict=True))
+            if rows_of_part:
+                connection.exec_driver_sql(statement, rows_of_part)
+
+
+# ----------------------------------------------------------------------------
+# SQLite: one file, many processes, one writer; values of five kinds.
+
+
+class Sqlite:
+    """jdbc_sink.databases.Database for SQLite."""
+
+    name = "SQLite"
+
+    def __init__(self) -> None:
+        self.place = SqlitePlace()
+        self.catalog = SqliteCatalog()
+        self.types = SqliteTypes()
+        self.load = SqliteLoad()
+
+    def engine(self, given: Any, *, by_url: bool = False) -> tuple[Engine, bool]:
+        """See jdbc_sink.databases.Database."""
+        return engine_for(given, by_url=by_url)
+
+    def refuse_open_transaction(self, own: Any, sink: str) -> None:
+        """A connection of the user's own is not taken."""

@@ -1,0 +1,510 @@
+"""Inputs, sinks, states and a clock that a test controls, for unit tests of pipelines."""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+import pyarrow
+
+from windowed.state import column_types
+from windowed.testing.faults import Crash
+from windowlog.contracts import Checkpoint, Staged
+from windowlog.errors import BadArgument, Fenced, RecordNotFound
+from windowlog.records import (
+    STATES,
+    CheckpointRecords,
+    Saved,
+    SavedFile,
+    folder_name,
+    removable_names,
+)
+from windowlog.storage.memory import MemoryStorage
+from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
+from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
+
+if TYPE_CHECKING:
+    from windowlog.contracts import Frame, InputContext, SinkContext, StateContext, Storage
+    from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# A clock by hand: time passes when a test says so, and when somebody waits.
+
+START = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
+
+
+class ManualClock:
+    """windowed.lifecycle.Clock without waiting: `wait` moves the clock at once.
+
+    `on_wait(clock)` is called at each wait: the place for new data to arrive, or for `stop.set()`.
+    """
+
+    def __init__(
+        self, start: datetime = START, on_wait: Callable[[ManualClock], None] | None = None
+    ) -> None:
+        self._start = start
+        self._passed_s = 0.0
+        self._on_wait = on_wait
+        self.waits: list[float] = []
+
+    def now(self) -> datetime:
+        """The start plus all that has passed."""
+        return self._start + timedelta(seconds=self._passed_s)
+
+    def monotonic_s(self) -> float:
+        """Seconds since the start."""
+        return self._passed_s
+
+    def advance(self, seconds: float) -> None:
+        """Let time pass."""
+        self._passed_s += seconds
+
+    def wait(self, seconds: float, stop: threading.Event) -> None:
+        """Let that time pass at once, and remember it in `waits`."""
+        self.waits.append(seconds)
+        self.advance(seconds)
+        if self._on_wait is not None:
+            self._on_wait(self)
+
+
+# ----------------------------------------------------------------------------
+# RowsInput: rows that a test writes down, window by window, with crashes among them.
+
+
+class _CrashType:
+    def __repr__(self) -> str:
+        return "CRASH"
+
+
+CRASH: Final = _CrashType()
+"""Among a RowsInput's windows: the driver dies before the next one is planned, once."""
+
+_TYPES: dict[str, pyarrow.DataType] = {
+    "binary": pyarrow.binary(),
+    "boolean": pyarrow.bool_(),
+    "date": pyarrow.date32(),
+    "double": pyarrow.float64(),
+    "float": pyarrow.float32(),
+    "int": pyarrow.int32(),
+    "bigint": pyarrow.int64(),
+    "long": pyarrow.int64(),
+    "string": pyarrow.string(),
+    "timestamp": pyarrow.timestamp("us", tz="UTC"),
+}
+
+
+class RowsInput:
+    """An input of rows in memory. Guarantee: replays exactly, as long as the object lives.
+
+    `windows` holds for each window a list of rows (tuples in the schema's order, or dicts), or
+    CRASH. `schema` is a pyarrow.Schema or text like "word string, count bigint". More windows may
+    be appended to `windows` between runs.
+    """
+
+    remembers = False
+
+    def __init__(self, windows: list[Any], *, schema: pyarrow.Schema | str) -> None:
+        self.windows = windows
+        self.schema = schema if isinstance(schema, pyarrow.Schema) else parse_schema(schema)
+        self._context: InputContext | None = None
+        self._told: int | None = None
+
+    def identity(self) -> InputIdentity:
+        """The columns: rows in memory have no other place."""
+        return InputIdentity("rows", ", ".join(self.schema.names))
+
+    def open(self, context: InputContext) -> None:
+        """Remember the session."""
+        self._context = context
+        self._told = None
+
+    def bounds(self) -> Bounds:
+        """How many windows are written down."""
+        return Bounds(len(self.windows))
+
+    def waiting(self, bounds: Bounds) -> list[str]:
+        """Nothing ever waits."""
+        return []
+
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """The next window's rows. Raises Crash where CRASH is written, and takes it away: a driver
+        dies once."""
+        at = after if isinstance(after, int) else 0
+        assert isinstance(bounds.detail, int), "bounds come from bounds()"
+        if at >= bounds.detail or at >= len(self.windows):
+            return Plan((), at, records=0)
+        if self.windows[at] is CRASH:
+            del self.windows[at]
+            raise Crash(f"CRASH was written before window {at + 1}")
+        return Plan((Part(f"rows[{at}]", {"at": at}),), at + 1, records=len(self.windows[at]))
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """The rows, as a DataFrame if there is a session."""
+        name = self._context.name if self._context is not None else None
+        skipped = {skip.part for skip in skips if skip.input == name}
+        rows: list[Any] = []
+        for part in plan.parts:
+            at = part.detail["at"]
+            assert isinstance(at, int), "plans come from plan()"
+            rows += [] if part.id in skipped else self.windows[at]
+        table = self._table(rows)
+        spark = self._context.spark if self._context is not None else None
+        return table if spark is None else spark.createDataFrame(table)
+
+    def _table(self, rows: Sequence[Any]) -> pyarrow.Table:
+        names = self.schema.names
+        columns: dict[str, list[Any]] = {name: [] for name in names}
+        for row in rows:
+            values = self._named(row)
+            for name in names:
+                columns[name].append(values[name])
+        arrays = [self._column(name, columns[name]) for name in names]
+        return pyarrow.table(arrays, schema=self.schema)
+
+    def _named(self, row: Any) -> Mapping[str, Any]:
+        names = self.schema.names
+        if isinstance(row, Mapping) and set(names) <= set(row):
+            return row
+        if isinstance(row, tuple | list) and len(row) == len(names):
+            return dict(zip(names, row, strict=True))
+        allowed = (
+            f"a list of windows, each a list of rows, each ({', '.join(names)}) or a dict of these"
+        )
+        raise BadArgument(argument="windows", value=row, allowed=allowed)
+
+    def _column(self, name: str, values: list[Any]) -> pyarrow.Array:
+        kind = self.schema.field(name).type
+        try:
+            return pyarrow.array(values, kind)
+        except (pyarrow.ArrowException, OverflowError) as error:
+            allowed = f"{kind} in column {name} ({error})"
+            raise BadArgument(argument="windows", value=values, allowed=allowed) from error
+
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Rows in memory do not change."""
+
+    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
+        """Remember the newest."""
+        for window_id, _ in windows:
+            self._told = max(window_id, self._told or 0)
+
+    def folded(self) -> int | None:
+        """The newest window it was told."""
+        return self._told
+
+    def seek(self, to: str, after: Json) -> Seek:
+        """ "beginning", "end", or the number of windows to pass over."""
+        ends = {"beginning": 0, "end": len(self.windows)}
+        if to not in ends and not to.isdecimal():
+            allowed = '"beginning", "end" or a number of windows'
+            raise BadArgument(argument="to", value=to, allowed=allowed)
+        at, end = after if isinstance(after, int) else 0, ends.get(to, 0)
+        if to.isdecimal():
+            end = min(int(to), len(self.windows))
+        between = [w for w in self.windows[min(at, end) : max(at, end)] if w is not CRASH]
+        records = sum(len(window) for window in between)
+        return Seek(end, again=records if end < at else 0, passed_over=records if end > at else 0)
+
+    def close(self) -> None:
+        """Nothing to release."""
+        self._context = None
+
+
+def parse_schema(text: str) -> pyarrow.Schema:
+    """ "word string, count bigint" as an Arrow schema. BadArgument for a type that is not one of
+    the simple ones."""
+    fields = []
+    for column in text.split(","):
+        words = column.split()
+        if len(words) != 2 or words[1].lower() not in _TYPES:
+            names = ", ".join(sorted(_TYPES))
+            allowed = f"NAME TYPE, …, with types of {names}; a pyarrow.Schema for all others"
+            raise BadArgument(argument="schema", value=text, allowed=allowed)
+        fields.append(pyarrow.field(words[0], _TYPES[words[1].lower()]))
+    return pyarrow.schema(fields)
+
+
+# ----------------------------------------------------------------------------
+# ListSink: a sink that remembers, in memory; for pipelines' unit tests, and the shortest example of
+# the contract.
+
+
+@dataclass
+class ListStore:
+    """What lasts when a driver dies: rows by window, and the memory of each (pipeline, sink)."""
+
+    windows: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
+    memory: dict[tuple[str, str], Held] = field(default_factory=dict)
+
+
+class ListSink:
+    """Keeps rows in a list. Guarantee: exactly once, as long as its store lives.
+
+    Two drivers of one pipeline are two ListSinks with one `store`.
+    """
+
+    def __init__(self, store: ListStore | None = None) -> None:
+        self.store = store if store is not None else ListStore()
+        self._context: SinkContext | None = None
+        self._staged: tuple[int, list[dict[str, Any]]] | None = None
+
+    @property
+    def rows(self) -> list[dict[str, Any]]:
+        """All rows held, window by window, each a dict."""
+        return [
+            row for window_id in sorted(self.store.windows) for row in self.store.windows[window_id]
+        ]
+
+    def identity(self) -> SinkIdentity:
+        """A list in memory."""
+        return SinkIdentity("memory", "append")
+
+    def open(self, context: SinkContext) -> None:
+        """Forget what an earlier driver staged."""
+        self._context = context
+        self._staged = None
+
+    def held(self) -> Held | None:
+        """The store's memory."""
+        return self.store.memory.get(self._key())
+
+    def target(self) -> TargetState:
+        """Always there; other sinks are those that hold windows of the same log in this store."""
+        pipeline, name = self._key()
+        log_id = self._open().log_id
+        others = sorted(
+            (sink, held.window_id)
+            for (of, sink), held in self.store.memory.items()
+            if of == pipeline and sink != name and held.log_id == log_id
+        )
+        names, windows = zip(*others, strict=True) if others else ((), ())
+        return TargetState(exists=True, other_sinks=names, other_windows=windows)
+
+    def adopt(self, before: Held | None, after: Held) -> None:
+        """Compare, and set."""
+        if self.held() != before:
+            raise self._fenced(f"the sink's memory is {self.held()}, not {before}")
+        self.store.memory[self._key()] = after
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """A list takes any row."""
+
+    def stage(self, window: Window, frame: Frame) -> None:
+        """Fetch the rows."""
+        table = frame if isinstance(frame, pyarrow.Table) else frame.toArrow()
+        self._staged = window.id, table.to_pylist()
+
+    def hold(self, window: Window) -> None:
+        """Rows and memory in one step, only from the window before, of the same log and sink."""
+        assert self._staged is not None, "stage() comes first"
+        assert self._staged[0] == window.id, "one window in flight"
+        held = self.held()
+        expected = (window.log_id, window.id - 1, window.previous, self.identity())
+        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
+            raise self._fenced(f"the sink's memory is {held}, not window {window.id - 1}")
+        # Extended, not replaced: a window held twice must show.
+        self.store.windows.setdefault(window.id, []).extend(self._staged[1])
+        self.store.memory[self._key()] = replace(
+            held,
+            window_id=window.id,
+            digest=window.digest,
+            run_id=self._open().run_id,
+            positions=window.positions,
+            skips=len(window.skips),
+        )
+        self._staged = None
+
+    def abandon(self, window: Window) -> None:
+        """Forget what was staged."""
+        self._staged = None
+
+    def committed(self, window_id: int) -> None:
+        """Rows are visible already."""
+
+    def close(self) -> None:
+        """Nothing to release."""
+        self._staged = None
+
+    def _open(self) -> SinkContext:
+        assert self._context is not None, "open() comes first"
+        return self._context
+
+    def _key(self) -> tuple[str, str]:
+        context = self._open()
+        return context.pipeline, context.sink
+
+    def _fenced(self, evidence: str) -> Fenced:
+        return Fenced(pipeline=self._open().pipeline, evidence=evidence)
+
+
+# ----------------------------------------------------------------------------
+# StorageState: a state of Arrow tables in any Storage, in memory by default; for pipelines' unit
+# tests without Spark, and the shortest example of the contract.
+
+
+class StorageState:
+    """Keeps each state as one record of Arrow's stream format. Two drivers of one pipeline are two
+    of these with one `storage`. `schema` is a pyarrow.Schema or text like "word string, n long"."""
+
+    def __init__(
+        self,
+        schema: pyarrow.Schema | str,
+        *,
+        key: Sequence[str] = (),
+        storage: Storage | None = None,
+    ) -> None:
+        self.schema = schema if isinstance(schema, pyarrow.Schema) else parse_schema(schema)
+        self.key = (key,) if isinstance(key, str) else tuple(key)
+        names = self.schema.names
+        if len(set(self.key)) < len(self.key) or not set(self.key) <= set(names):
+            allowed = f"columns of the state, each once: {', '.join(names)}"
+            raise BadArgument(argument="key", value=self.key, allowed=allowed)
+        self.storage: Storage = storage if storage is not None else MemoryStorage()
+        self._context: StateContext | None = None
+
+    def describe(self) -> str:
+        """Where the storage is."""
+        return self.storage.describe()
+
+    def open(self, context: StateContext) -> None:
+        """Nothing is remembered."""
+        self._context = context
+
+    def checkpoints(self) -> tuple[Checkpoint, ...]:
+        """Each with its rows looked at."""
+        found = []
+        for saved in self._records().all():
+            problem = saved.checkpoint.problem or self._problem(saved)
+            found.append(replace(saved.checkpoint, problem=problem))
+        return tuple(found)
+
+    def _problem(self, saved: Saved) -> str:
+        if saved.columns != self._columns():
+            return f"has other columns: {dict(saved.columns)}"
+        if wrong := saved.other_key(self.key):
+            return wrong
+        for file in saved.files:
+            try:
+                data = self._read(saved.checkpoint.folder)
+            except RecordNotFound:
+                return "lacks its rows"
+            if hashlib.sha256(data).hexdigest() != file.fingerprint:
+                return "has damaged rows"
+        return ""
+
+    def present(self) -> set[tuple[int, int]]:
+        """By their names."""
+        return self._records().present()
+
+    def load(self, checkpoint: Checkpoint | None) -> Staged:
+        """A table."""
+        if checkpoint is None or not checkpoint.folder:
+            return Staged("", self.schema.empty_table())
+        return Staged(checkpoint.folder, _table(self._read(checkpoint.folder)))
+
+    def stage(self, window_id: int, frame: Frame) -> Staged:
+        """One record; what is read later is what was written."""
+        assert isinstance(frame, pyarrow.Table), "without Spark"
+        if not frame.num_rows:
+            return Staged("", self.schema.empty_table())
+        context = self._opened()
+        folder = folder_name(context.log_id, window_id, context.run_id)
+        sink = pyarrow.BufferOutputStream()
+        with pyarrow.ipc.new_stream(sink, frame.schema) as writer:
+            writer.write_table(frame)
+        storage, name = self._place(folder)
+        storage.create(name, sink.getvalue().to_pybytes())
+        return Staged(folder, _table(self._read(folder)))
+
+    def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
+        """The record, after the rows."""
+        context = self._opened()
+        files: tuple[SavedFile, ...] = ()
+        rows = 0
+        if staged.folder:
+            data = self._durable(staged.folder)
+            rows = _table(data).num_rows
+            files = (SavedFile("", len(data), rows, hashlib.sha256(data).hexdigest()),)
+        checkpoint = Checkpoint(window_id, 0, digest, staged.folder, rows)
+        saved = Saved(
+            checkpoint,
+            context.pipeline,
+            context.log_id,
+            context.run_id,
+            self._columns(),
+            files,
+            self.key,
+        )
+        return self._records().create(saved).checkpoint
+
+    def _durable(self, folder: str) -> bytes:
+        storage, name = self._place(folder)
+        try:
+            storage.sync(name)
+            return storage.read(name)
+        except RecordNotFound as gone:
+            evidence = f"{name}, which was staged, is gone from {storage.describe()}"
+            raise Fenced(pipeline=self._opened().pipeline, evidence=evidence) from gone
+
+    def drop(self, staged: Staged) -> None:
+        """Its record goes."""
+        if staged.folder:
+            storage, name = self._place(staged.folder)
+            storage.delete(name, durable=False)
+
+    def let_go(self, floor: int) -> None:
+        """As the contract says."""
+        self._records().let_go(floor)
+        kept = [saved.checkpoint.folder.rpartition("/")[2] for saved in self._records().all()]
+        log_id = self._opened().log_id
+        states = self.storage.within(log_id).within(STATES)
+        for name in removable_names(states.list(), kept, floor):
+            states.delete(name, durable=False)
+
+    def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
+        """A record of the other log that names the same rows."""
+        context = self._opened()
+        saved = self._records().find(checkpoint)
+        handed = replace(checkpoint, window_id=window_id, digest=digest, attempt=0)
+        CheckpointRecords(self.storage, context.pipeline, log_id).create(
+            replace(saved, checkpoint=handed, log_id=log_id, run_id=context.run_id)
+        )
+
+    def folders(self) -> Sequence[str]:
+        """None of any file system."""
+        return ()
+
+    def close(self) -> None:
+        """The storage's."""
+        self._context = None
+        self.storage.close()
+
+    def _opened(self) -> StateContext:
+        assert self._context is not None, "open() comes first"
+        return self._context
+
+    def _records(self) -> CheckpointRecords:
+        context = self._opened()
+        return CheckpointRecords(self.storage, context.pipeline, context.log_id)
+
+    def _place(self, folder: str) -> tuple[Storage, str]:
+        """Where a state's record is, and its name there."""
+        log_id, states, name = folder.split("/")
+        return self.storage.within(log_id).within(states), name
+
+    def _read(self, folder: str) -> bytes:
+        storage, name = self._place(folder)
+        return storage.read(name)
+
+    def _columns(self) -> dict[str, str]:
+        return column_types(self.schema.empty_table())
+
+
+def _table(data: bytes) -> pyarrow.Table:
+    with pyarrow.ipc.open_stream(data) as reader:
+        return reader.read_all()

@@ -1,0 +1,314 @@
+"""Arguments of a Pipeline and of a run, checked: names, types, and places that must not overlap."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import combinations
+from typing import TYPE_CHECKING, Any
+
+from windowed.errors import RunsOnImport
+from windowed.frames import frame_names, rejects_of, sets_aside
+from windowed.progress import Listener
+from windowed.run import Trigger, Until
+from windowlog import records
+from windowlog.access.hdfs_path import contains_folder, folders_overlap
+from windowlog.contracts import STATE, Input, Sink, StateStore
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from windowlog.log import WindowLog
+
+
+# ----------------------------------------------------------------------------
+# What a Pipeline may be made of. Each check names argument, value and what is allowed.
+
+# Long enough for any name a person reads; short enough for a ledger's key on every database (MySQL:
+# 767 bytes).
+NAME_LENGTH_MAX = 200
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+RESERVED = ("window", STATE)
+
+
+def check_name(name: Any) -> None:
+    """A pipeline's name: text that is a ledger's key and part of messages."""
+    if not isinstance(name, str) or not name.strip() or len(name) > NAME_LENGTH_MAX:
+        allowed = f"text of 1 to {NAME_LENGTH_MAX} characters"
+        raise BadArgument(argument="name", value=name, allowed=allowed)
+    if name != name.strip() or not name.isprintable():
+        allowed = "printable text without spaces around it"
+        raise BadArgument(argument="name", value=name, allowed=allowed)
+
+
+def check_keep(keep: Any) -> None:
+    """A number of windows."""
+    if isinstance(keep, bool) or not isinstance(keep, int) or keep < 0:
+        raise BadArgument(argument="keep", value=keep, allowed="a number of windows from 0")
+
+
+def check_state(state: Any, every: Any) -> None:
+    """Where the state is kept, and a number of windows."""
+    if state is not None and (isinstance(state, type) or not isinstance(state, StateStore)):
+        allowed = "something like file_sink.FileState(…), or None"
+        raise BadArgument(argument="the type of state", value=type(state).__name__, allowed=allowed)
+    if every is None:
+        return
+    if state is None:
+        allowed = "leave it out: there is no state= to make checkpoints of"
+        raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
+    if isinstance(every, bool) or not isinstance(every, int) or every < 1:
+        allowed = "a number of windows from 1"
+        raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
+
+
+def check_inputs(inputs: Any) -> None:
+    """At least one input; names are keyword arguments of the transform, and folders of the log."""
+    _check_named("inputs", inputs, Input, "connectors.FileInput(…)")
+    for name in inputs:
+        if name in RESERVED:
+            allowed = f"another name: a transform's argument {name!r} means something else"
+            raise BadArgument(argument="inputs", value=name, allowed=allowed)
+        if sets_aside(inputs[name]) and rejects_of(name) in inputs:
+            allowed = f"another name: what input {name!r} sets aside is called so"
+            raise BadArgument(argument="inputs", value=rejects_of(name), allowed=allowed)
+    for name, other in combinations(inputs, 2):
+        clashes = getattr(inputs[other], "clashes", None)
+        if clashes is not None and (allowed := clashes(inputs[name])) is not None:
+            raise BadArgument(argument="inputs", value=other, allowed=allowed)
+
+
+def check_sinks(sinks: Any) -> None:
+    """At least one sink."""
+    _check_named("sinks", sinks, Sink, "jdbc_sink.JdbcSink(…) or file_sink.FileSink(…)")
+
+
+def _check_named(argument: str, members: Any, contract: type, example: str) -> None:
+    if not isinstance(members, Mapping) or not members:
+        allowed = f"a dict with at least one entry, name -> {example}"
+        raise BadArgument(argument=argument, value=members, allowed=allowed)
+    folded: dict[str, str] = {}
+    seen: dict[int, str] = {}
+    for name, member in members.items():
+        if not isinstance(name, str) or not _NAME.fullmatch(name) or len(name) > NAME_LENGTH_MAX:
+            allowed = "names of ASCII letters, digits and _, not beginning with a digit"
+            raise BadArgument(argument=argument, value=name, allowed=allowed)
+        # A class has the methods too, and is not made yet.
+        if isinstance(member, type) or not isinstance(member, contract):
+            allowed = f"something like {example}"
+            what, kind = f"the type of {argument}[{name!r}]", type(member).__name__
+            raise BadArgument(argument=what, value=kind, allowed=allowed)
+        if name.lower() in folded:
+            # They would share a folder on a file system, and a key in a database, that ignores
+            # case.
+            allowed = f"names that differ in more than case from {folded[name.lower()]!r}"
+            raise BadArgument(argument=argument, value=name, allowed=allowed)
+        if id(member) in seen:
+            allowed = f"an object of its own: {seen[id(member)]!r} uses the same one"
+            raise BadArgument(argument=argument, value=name, allowed=allowed)
+        folded[name.lower()] = name
+        seen[id(member)] = name
+
+
+def check_transform(
+    transform: Any, inputs: Mapping[str, Input], *, state: bool = False
+) -> tuple[str, ...]:
+    """A function of the inputs, and of what they set aside, by keyword; what else it wants of
+    `window` and `state`. With state it must want that, else it may not."""
+    if not callable(transform):
+        allowed = f"a function of {', '.join(inputs)}"
+        raise BadArgument(argument="transform", value=transform, allowed=allowed)
+    signature = _signature(transform)
+    wants = tuple(n for n in RESERVED if signature is not None and n in signature.parameters)
+    if state and STATE not in wants:
+        value = getattr(transform, "__name__", "transform")
+        allowed = "with state= it must have an argument named state"
+        raise BadArgument(argument="transform", value=value, allowed=allowed)
+    if STATE in wants and not state:
+        value = getattr(transform, "__name__", "transform")
+        allowed = "its argument state needs a Pipeline(…, state=file_sink.FileState(…))"
+        raise BadArgument(argument="transform", value=value, allowed=allowed)
+    if signature is None:
+        return ()
+    arguments = dict.fromkeys([*frame_names(inputs), *wants])
+    try:
+        signature.bind(**arguments)
+    except TypeError as error:
+        value = f"{getattr(transform, '__name__', 'transform')}{signature}"
+        allowed = f"it must take {_named(inputs)} as keyword arguments ({error}){_aside(inputs)}"
+        raise BadArgument(argument="transform", value=value, allowed=allowed) from error
+    return wants
+
+
+def _named(inputs: Mapping[str, Input]) -> str:
+    names = frame_names(inputs)
+    return f"the input{'s' if len(names) > 1 else ''} {', '.join(names)}"
+
+
+def _aside(inputs: Mapping[str, Input]) -> str:
+    """Why there are frames that nobody has named; they may not be lost by a slip."""
+    names = [rejects_of(name) for name, source in inputs.items() if sets_aside(source)]
+    said = f"; {', '.join(names)}: what is set aside, for a sink, or on purpose for none"
+    return said if names else ""
+
+
+def _signature(transform: Callable[..., object]) -> inspect.Signature | None:
+    try:
+        return inspect.signature(transform)
+    except (TypeError, ValueError):
+        return None  # some built-in callables do not say; the first window will
+
+
+# ----------------------------------------------------------------------------
+# No two members of a pipeline write, or read and write, in one place. Each check names argument,
+# value and what is allowed.
+
+
+def check_places(
+    inputs: Mapping[str, Input],
+    log: WindowLog,
+    sinks: Mapping[str, Sink],
+    state: StateStore | None = None,
+) -> None:
+    """No input reads what this pipeline writes: each window would give the next one something to
+    read, for ever. And no sink's readers find the log or an input in its folder."""
+    for argument, folder in _log_folders(log):
+        plan = os.path.join(folder, records.WINDOWS, records.record_name(1))
+        _refuse_read(argument, folder, [plan], inputs)
+        for name, sink in sinks.items():
+            _refuse_shared(argument, folder, name, _folders(sink))
+    for name, sink in sinks.items():
+        files: Sequence[str] = getattr(sink, "files", list)()
+        folders = _folders(sink)
+        _refuse_read(f"sinks[{name!r}]", folders[0] if folders else ", ".join(files), files, inputs)
+        for input_name, source in inputs.items():
+            _refuse_above(f"sinks[{name!r}]", folders, input_name, _folders(source))
+    if state is not None:
+        _check_state(state.folders(), inputs, log, sinks)
+
+
+def _check_state(
+    folders: Sequence[str],
+    inputs: Mapping[str, Input],
+    log: WindowLog,
+    sinks: Mapping[str, Sink],
+) -> None:
+    others = [(f"the {argument}", [folder]) for argument, folder in _log_folders(log)]
+    others += [(f"sink {name!r}", list(_folders(sink))) for name, sink in sinks.items()]
+    others += [(f"input {name!r}", list(_folders(one))) for name, one in inputs.items()]
+    for folder in folders:
+        for who, theirs in others:
+            for one in theirs:
+                if folders_overlap(folder, one):
+                    allowed = (
+                        f"a folder that shares nothing with {who}, which has {one}: beside it,"
+                        " neither in it nor above it"
+                    )
+                    raise BadArgument(argument="state", value=folder, allowed=allowed)
+
+
+def _log_folders(log: WindowLog) -> Iterator[tuple[str, str]]:
+    mirror = getattr(log.storage, "mirror", None)
+    for argument, storage in (("log", log.storage), ("mirror", mirror)):
+        folder = getattr(storage, "folder", None)
+        if folder is not None:
+            yield argument, folder
+
+
+def _folders(member: object) -> Sequence[str]:
+    folders: Sequence[str] = getattr(member, "folders", list)()
+    return folders
+
+
+def _refuse_read(
+    argument: str, value: str, files: Sequence[str], inputs: Mapping[str, Input]
+) -> None:
+    for name, source in inputs.items():
+        reads = getattr(source, "reads", None)
+        if reads is not None and any(map(reads, files)):
+            where = "".join(f" ({folder})" for folder in _folders(source))
+            allowed = (
+                f"a place that input {name!r} does not read, or the pipeline would feed itself:"
+                f" outside of its folder{where}, or below a name that begins with _ or ."
+            )
+            raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+def _refuse_shared(argument: str, folder: str, name: str, folders: Sequence[str]) -> None:
+    for theirs in folders:
+        if folders_overlap(folder, theirs):
+            allowed = (
+                f"a folder that shares nothing with sink {name!r}, which has {theirs}: beside it,"
+                " neither in it nor above it; readers and roll-ups would take its files for rows"
+            )
+            raise BadArgument(argument=argument, value=folder, allowed=allowed)
+
+
+def _refuse_above(argument: str, folders: Sequence[str], name: str, theirs: Sequence[str]) -> None:
+    for folder in folders:
+        for read in theirs:
+            if contains_folder(folder, read):
+                allowed = (
+                    f"a folder in which input {name!r} does not read, which has {read}: whoever"
+                    " reads what the sink publishes would find the input's files too"
+                )
+                raise BadArgument(argument=argument, value=folder, allowed=allowed)
+
+
+# ----------------------------------------------------------------------------
+# What a run may be given. Each check names argument, value and what is allowed.
+
+
+def check_listeners(listeners: Any) -> tuple[Listener, ...]:
+    """A list of Listener objects."""
+    for listener in listeners:
+        if not isinstance(listener, Listener):
+            allowed = "objects of subclasses of windowed.Listener"
+            raise BadArgument(argument="listeners", value=listener, allowed=allowed)
+    return tuple(listeners)
+
+
+def check_spark(spark: Any) -> None:
+    """A session, or None for frames without Spark."""
+    if spark is not None and not hasattr(spark, "createDataFrame"):
+        allowed = "a SparkSession, or None: frames are pyarrow tables then"
+        raise BadArgument(argument="spark", value=spark, allowed=allowed)
+
+
+def check_until(until: Any) -> Until:
+    """What drained(), windows(n) or forever() returned."""
+    if not isinstance(until, Until):
+        raise BadArgument(
+            argument="until", value=until, allowed="drained(), windows(n) or forever()"
+        )
+    return until
+
+
+def check_trigger(trigger: Any) -> Trigger:
+    """What every(seconds) returned."""
+    if not isinstance(trigger, Trigger):
+        allowed = "every(seconds); leave it out for windows as fast as they come"
+        raise BadArgument(argument="trigger", value=trigger, allowed=allowed)
+    return trigger
+
+
+# Not a context variable: a run may be started in any thread.
+_only_looked_at = [False]
+
+
+@contextmanager
+def only_looked_at() -> Iterator[None]:
+    """While a command imports somebody's module: no pipeline runs."""
+    _only_looked_at[0] = True
+    try:
+        yield
+    finally:
+        _only_looked_at[0] = False
+
+
+def check_may_run(pipeline: str) -> None:
+    """RunsOnImport while a command imports the module."""
+    if _only_looked_at[0]:
+        raise RunsOnImport(pipeline=pipeline)

@@ -1,0 +1,126 @@
+"""Database URLs and paths in arguments: parsed, checked, and shown without passwords."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from sqlalchemy import URL, Engine
+
+
+# ----------------------------------------------------------------------------
+# Arguments that take a place, a URL or a folder's path: how they are shown and named in messages,
+# and which of them could be either. Pure.
+
+# A user and a password go before the last @; options, which may hold a token, after a ? or alike.
+_USER = re.compile(r"(?s)^([A-Za-z][A-Za-z0-9+.-]*:/*|/*).*@")
+_OPTIONS = re.compile(r"(?s)([?#;]).+")
+_HOST_AND_PORT = re.compile(r"[A-Za-z0-9._-]+:[0-9]{1,5}(/[^\0]*)?")
+
+
+def shown_place(value: object) -> object:
+    """The value for a message: of a URL all but what may be a secret."""
+    if not isinstance(value, str):
+        return value
+    return _OPTIONS.sub(r"\1…", _USER.sub(r"\1…@", value))
+
+
+@contextmanager
+def naming_argument(**names: str) -> Iterator[None]:
+    """A BadArgument inside is about an argument of ours that people do not see: it gets the name of
+    theirs, as in named(url="storage")."""
+    try:
+        yield
+    except BadArgument as error:
+        argument = str(error.values["argument"])
+        if argument not in names:
+            raise
+        value, allowed = error.values["value"], error.values["allowed"]
+        said = BadArgument(argument=names[argument], value=value, allowed=allowed)
+    else:
+        return
+    raise said from None
+
+
+def refuse_bare_address(argument: str, value: object, scheme: str) -> None:
+    """BadArgument for HOST:PORT/FOLDER, as text: a URL without its scheme, which would become a
+    folder of that name here. `scheme` is that of the URL."""
+    if isinstance(value, str) and _HOST_AND_PORT.fullmatch(value):
+        allowed = (
+            f"it reads as a host and a port; write {scheme}://{value} for a folder of HDFS, or "
+            f"./{value} for a folder of that name here"
+        )
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+# ----------------------------------------------------------------------------
+# SQLAlchemy engines: which URLs work, mapped to the drivers that are shipped, and never a password
+# in a message.
+
+_ALLOWED = (
+    "a database URL such as duckdb:///counts.duckdb, sqlite:///counts.db or duckdb:///:memory:"
+)
+# Dialects whose URL names a file, and so may be written without slashes after `jdbc:`.
+_FILES = "duckdb|sqlite"
+# A password in a URL may hold anything, also @ and /: it ends at the last @ of the word.
+_IN_URL = re.compile(r"(://[^\s/@:]*:)\S*@")
+_NAMED = re.compile(
+    r"""([a-z_]*(?:password|passwd|pwd|passphrase|token|secret|[a-z]_?key)\b['"]?\s*[=:]\s*)"""
+    r"""('[^']*'|"[^"]*"|[^\s&;,)}\]]+)""",
+    re.IGNORECASE,
+)
+
+
+def make_engine(url: str) -> Engine:
+    """An engine without a pool: who holds a connection decides how long. BadArgument for what is
+    not shipped."""
+    return _unpooled(map_url(url))
+
+
+def engine_for_file(engine: Engine, name: str) -> Engine:
+    """Such an engine for the database file `name`, which is the same one in any working folder."""
+    return _unpooled(engine.url.set(database=str(Path(name).absolute())))
+
+
+def _unpooled(url: str | URL) -> Engine:
+    import sqlalchemy
+    from sqlalchemy.pool import NullPool
+
+    return sqlalchemy.create_engine(url, poolclass=NullPool)
+
+
+def map_url(url: str) -> str:
+    """`jdbc:` URLs as SQLAlchemy writes them. BadArgument for a database that is not supported, and
+    for a URL that DuckDB would take for a database in memory though nobody said so."""
+    text = url.removeprefix("jdbc:")
+    text = re.sub(rf"^({_FILES}):(?!//)", r"\1:///", text)
+    if not re.match(rf"({_FILES})(\+\w+)?://", text):
+        raise BadArgument(argument="database", value=redacted(url), allowed=_ALLOWED)
+    if _named(text) != text:
+        raise misread_url_error(url, _named(redacted(text)))
+    return text
+
+
+def _named(text: str) -> str:
+    """`duckdb:///FILE?settings`. Behind two slashes FILE would be a server: DuckDB has none, and
+    forgets it; and no name at all is seldom meant."""
+    scheme, _, place = text.partition("://")
+    name, mark, settings = place.removeprefix("/").partition("?")
+    return f"{scheme}:///{name or ':memory:'}{mark}{settings}"
+
+
+def misread_url_error(url: str, meant: str) -> BadArgument:
+    """The error for a URL that is not what its writer thinks; `meant` has no password in it."""
+    allowed = f"did you mean {meant}? A file's name stands behind three slashes"
+    return BadArgument(argument="database", value=redacted(url), allowed=allowed)
+
+
+def redacted(text: object) -> str:
+    """Text without the passwords and keys that a URL or a connection string in it may hold."""
+    return _NAMED.sub(r"\1***", _IN_URL.sub(r"\1***@", str(text)))

@@ -1,0 +1,568 @@
+"""The records of a log beside its plans: names, header, low-water mark, notes, memories,
+checkpoints.
+"""
+
+from __future__ import annotations
+
+import re
+import uuid
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any
+from uuid import uuid4
+
+from windowlog import codec
+from windowlog.codec import format_time
+from windowlog.contracts import Checkpoint, Storage
+from windowlog.errors import (
+    BadArgument,
+    Fenced,
+    LogUnusable,
+    RecordExists,
+    RecordNotFound,
+    RecordTorn,
+)
+from windowlog.values import Json, Skip
+from windowlog.wiring import Adoption, Header, InputIdentity
+
+# ----------------------------------------------------------------------------
+# File name <-> window id: what is ours in a folder, and what is debris. The only place that knows
+# names.
+#
+# A numbered record is `000000000042.json`; a later attempt beside a torn one, or the second skip of
+# a window, is `000000000042.1.json`, `000000000042.2.json` …, and the highest attempt counts.
+#
+# What a run stages for a window has a name that no other attempt ever has:
+# `000000000042.RUN.TOKEN`.
+
+HEADERS = "headers"
+WINDOWS = "windows"
+MARKS = "marks"
+SKIPS = "skips"
+ADOPTIONS = "adoptions"
+INPUTS = "inputs"
+PAIRINGS = "pairings"
+
+# Twelve digits keep a listing in order for 10**12 windows: one each millisecond for thirty years.
+# More are accepted.
+_NUMBERED = re.compile(r"(\d{12,18})(?:\.([1-9]\d{0,8}))?\.json")
+_STAGED = re.compile(r"(\d{12,18})\.([\w-]{1,64})\.([0-9a-f]{32})")
+
+
+def record_name(record_id: int, attempt: int = 0) -> str:
+    """The name of attempt `attempt` at record `record_id`."""
+    return f"{record_id:012d}.json" if attempt == 0 else f"{record_id:012d}.{attempt}.json"
+
+
+def parse_record_name(name: str) -> tuple[int, int] | None:
+    """(record id, attempt), or None for a name that is not one of ours."""
+    match = _NUMBERED.fullmatch(name)
+    if match is None:
+        return None
+    key = int(match[1]), int(match[2] or 0)
+    # One record, one name: a name written another way (thirteen digits with a leading zero) is not
+    # ours.
+    return key if record_name(*key) == name else None
+
+
+def attempts_by_record(names: Iterable[str]) -> dict[int, list[int]]:
+    """Record id -> its attempts, ascending, for all names that are ours."""
+    found: dict[int, list[int]] = {}
+    for name in names:
+        key = parse_record_name(name)
+        if key is not None:
+            found.setdefault(key[0], []).append(key[1])
+    return {record_id: sorted(found[record_id]) for record_id in sorted(found)}
+
+
+def staged_name(window_id: int, run_id: str, token: str) -> str:
+    """The name of one attempt of one run at one window."""
+    return f"{window_id:012d}.{run_id}.{token}"
+
+
+def staged_window(name: str) -> int | None:
+    """The window that was staged under this name; None if it is not one of ours."""
+    match = _STAGED.fullmatch(name)
+    return int(match[1]) if match else None
+
+
+def removable_names(names: Iterable[str], kept: Iterable[str], floor: int) -> list[str]:
+    """Of what is staged that which goes: of windows before `floor`, and not `kept`. Later ones may
+    be another driver's, at work just now."""
+    spared = set(kept)
+    return [
+        name
+        for name in names
+        if (window_id := staged_window(name)) is not None
+        and window_id < floor
+        and name not in spared
+    ]
+
+
+# ----------------------------------------------------------------------------
+# What may be the name of a record or of a sub-folder: the same for every storage.
+
+
+def check_name(name: object, argument: str = "name") -> None:
+    """Raise BadArgument unless `name` is a single path component, for a record or a sub-folder.
+
+    A leading dot is kept for a storage's own unfinished creations: no record looks like one.
+    """
+    if not isinstance(name, str) or not name or name[0] == "." or "/" in name or "\0" in name:
+        raise BadArgument(
+            argument=argument,
+            value=name,
+            allowed="a single path component that does not begin with a dot is wanted",
+        )
+
+
+# ----------------------------------------------------------------------------
+# Creating records beside other drivers: what only one may own, and what all would write.
+
+
+def create_exclusively(storage: Storage, name: str, data: bytes) -> bool:
+    """True when `name` is there with these very bytes, which name the run; False if it is
+    another's.
+
+    The name may be taken by ourselves: by a creation whose reply was lost, and which was tried
+    again."""
+    try:
+        storage.create(name, data)
+    except RecordExists:
+        try:
+            if storage.read(name) != data:
+                return False
+            storage.sync(name)  # the reply that was lost may have been an error
+        except RecordNotFound:
+            return False  # its owner has purged it meanwhile
+    return True
+
+
+def create_once(storage: Storage, name: str, data: bytes) -> bool:
+    """True when `name` was created; False when it is there already, whoever wrote it: every driver
+    would write the same."""
+    try:
+        storage.create(name, data)
+    except RecordExists:
+        # Another driver's may not be durable yet; if it is gone by now, a higher one is.
+        with suppress(RecordNotFound):
+            storage.sync(name)
+        return False
+    return True
+
+
+# ----------------------------------------------------------------------------
+# The header of a log: its bytes and back; and as a folder has it.
+
+HEADER_KIND = "header"
+# What to do about a log without one.
+NO_HEADER = (
+    "Restore the folder headers/ from a backup. Without one, `python -m windowed adopt PIPELINE"
+    " --log --from INPUT=beginning` (or =end) begins a new log that goes on behind what the sinks"
+    " hold; it changes nothing until --apply is added."
+)
+
+
+def new_header(
+    pipeline: str, run_id: str, first: int, positions: Mapping[str, Json]
+) -> tuple[Header, bytes]:
+    """A header under a new log id, in memory only, and the bytes it will have when it is
+    created."""
+    log_id = str(uuid.uuid4())
+    body: dict[str, Json] = {
+        "log": log_id,
+        "pipeline": pipeline,
+        "positions": dict(positions),
+        "run": run_id,
+        "created_at": format_time(datetime.now(UTC)),
+    }
+    data = codec.encode(HEADER_KIND, first, body)
+    header = Header(log_id, pipeline, first, positions, codec.digest(data), exists=False)
+    return header, data
+
+
+def read_header(data: bytes, first: int) -> Header:
+    """The header that is stored as `data`. RecordTorn or NewerFormat if it cannot be had."""
+    body = codec.decode(data, kind=HEADER_KIND, record_id=first, name=record_name(first))
+    return Header(
+        log_id=body["log"],
+        pipeline=body["pipeline"],
+        first=first,
+        positions=body["positions"],
+        digest=codec.digest(data),
+        exists=True,
+    )
+
+
+def stored_header(headers: Storage, first: int, where: str) -> Header:
+    """The header in this folder of the log at `where`. LogUnusable if it is damaged."""
+    name = record_name(first)
+    # It may have come into being after the listing was made durable.
+    headers.sync(name)
+    try:
+        return read_header(headers.read(name), first)
+    except RecordTorn as torn:
+        raise LogUnusable(where=where, reason=torn, remedy=NO_HEADER) from torn
+
+
+# ----------------------------------------------------------------------------
+# The low-water mark: the highest record in a folder. Below it nothing is believed (I8).
+
+MARK_KIND = "mark"
+
+
+class Marks:
+    """The marks of a log. A new one lets go of those before it, so the listing stays small."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+
+    def newest(self, first: int) -> int:
+        """The mark that counts, at least `first`: what an earlier log left in the folder lies below
+        the first window of this one. One small listing."""
+        return max([first, *attempts_by_record(self._storage.list())])
+
+    def create(self, floor: int) -> None:
+        """Create the mark `floor`, or make the one that is there durable."""
+        name = record_name(floor)
+        body: Json = {"at": format_time(datetime.now(UTC))}
+        create_once(self._storage, name, codec.encode(MARK_KIND, floor, body))
+
+    def advance(self, floor: int) -> int:
+        """Create the mark `floor` and let go of older ones; the mark that counts then, durable.
+
+        Nothing is changed when that is already past `floor`."""
+        older = list(attempts_by_record(self._storage.list()))
+        if floor < max(older, default=floor):
+            with suppress(RecordNotFound):  # a higher one has let go of it
+                self._storage.sync(record_name(max(older)))
+            return max(older)
+        self.create(floor)
+        for mark in older:
+            if mark < floor:
+                self._storage.delete(record_name(mark), durable=False)
+        return floor
+
+
+# ----------------------------------------------------------------------------
+# What is recorded beside plans: skips and adoptions. Numbered from 1, created exclusively, never
+# changed.
+
+
+class Notes:
+    """The skips and adoptions of a log. Plan n never changes: what people decide about it stands
+    beside it."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._skips = storage.within(SKIPS)
+        self._adoptions = storage.within(ADOPTIONS)
+
+    def skip(self, skip: Skip) -> Skip:
+        """Record a permission. The same part is recorded once only: the one that is there is
+        returned."""
+        present = self.skips(skip.window_id)
+        for other in present:
+            if (other.input, other.part) == (skip.input, skip.part):
+                return other
+        recorded = replace(skip, number=_next(present))
+        body: dict[str, Json] = {
+            "input": skip.input,
+            "part": skip.part,
+            "amount": skip.amount,
+            "reason": skip.reason,
+        }
+        _create(self._skips, "skip", skip.window_id, recorded.number, body)
+        return recorded
+
+    def skips(self, window_id: int) -> tuple[Skip, ...]:
+        """The permissions beside plan `window_id`, in the order they were given."""
+        return tuple(
+            Skip(window_id, b["input"], b["part"], b["amount"], b["reason"], number)
+            for number, b in _read(self._skips, "skip", window_id)
+        )
+
+    def adopt(self, adoption: Adoption) -> Adoption:
+        """Record a decision about an input beside plan `adoption.window_id`."""
+        recorded = replace(adoption, number=_next(self.adoptions(adoption.window_id)))
+        identity = adoption.identity
+        body: dict[str, Json] = {
+            "input": adoption.input,
+            "identity": None
+            if identity is None
+            else {"kind": identity.kind, "place": identity.place},
+            "end": adoption.end,
+            "reason": adoption.reason,
+        }
+        _create(self._adoptions, "adoption", adoption.window_id, recorded.number, body)
+        return recorded
+
+    def adoptions(self, window_id: int) -> tuple[Adoption, ...]:
+        """The decisions beside plan `window_id`, in order; for one input the last one counts."""
+        return tuple(
+            _adoption(window_id, number, body)
+            for number, body in _read(self._adoptions, "adoption", window_id)
+        )
+
+    def adoptions_from(self, floor: int) -> tuple[Adoption, ...]:
+        """The decisions beside plan `floor` and all later ones, in order."""
+        self._adoptions.sync()
+        noted = [w for w in attempts_by_record(self._adoptions.list()) if w >= floor]
+        return tuple(adoption for window_id in noted for adoption in self.adoptions(window_id))
+
+    def purge(self, floor: int) -> None:
+        """Let go of what stands beside plans below `floor`."""
+        for storage in (self._skips, self._adoptions):
+            for window_id, numbers in attempts_by_record(storage.list()).items():
+                for number in numbers if window_id < floor else ():
+                    storage.delete(record_name(window_id, number), durable=False)
+
+
+def _adoption(window_id: int, number: int, body: Any) -> Adoption:
+    told = body["identity"]
+    identity = None if told is None else InputIdentity(told["kind"], told["place"])
+    return Adoption(window_id, body["input"], identity, body["end"], body["reason"], number)
+
+
+def _next(present: Iterable[Skip | Adoption]) -> int:
+    return 1 + max((note.number for note in present), default=0)
+
+
+def _create(storage: Storage, kind: str, window_id: int, number: int, body: Json) -> None:
+    storage.create(record_name(window_id, number), codec.encode(kind, window_id, body))
+
+
+def _read(storage: Storage, kind: str, window_id: int) -> Iterator[tuple[int, Any]]:
+    storage.sync()
+    for number in attempts_by_record(storage.list()).get(window_id, []):
+        name = record_name(window_id, number)
+        data = storage.read(name)
+        try:
+            body = codec.decode(data, kind=kind, record_id=window_id, name=name)
+        except RecordTorn as torn:
+            # Not torn for who reads the plan: that is intact, and would be planned again.
+            remedy = f"Restore that {kind} from a backup, or move it away and decide again."
+            raise LogUnusable(where=storage.describe(), reason=torn, remedy=remedy) from torn
+        yield number, body
+
+
+# ----------------------------------------------------------------------------
+# An input's own durable records: versions by window, the highest wins, none is overwritten.
+
+MEMORY_KIND = "memory"
+
+
+class LogMemory:
+    """windowlog.contracts.Memory in a folder of the log's storage."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+
+    def newest(self) -> tuple[int, bytes] | None:
+        """(window id, data) of the highest version, or None. RecordTorn if that one is damaged."""
+        version = self.version()
+        while version is not None:
+            name = record_name(version)
+            try:
+                data = self._storage.read(name)
+                # It may have come into being after the listing was durable.
+                self._storage.sync(name)
+            except RecordNotFound:
+                # Another driver is alive: its next version but one let go of this.
+                older, version = version, self.version()
+                if version == older:
+                    raise
+            else:
+                return version, codec.unframe(data, kind=MEMORY_KIND, record_id=version, name=name)
+        return None
+
+    def damaged(self) -> tuple[tuple[str, ...], int | None]:
+        """The names of the damaged versions above the highest that is whole, and the window of that
+        one (None: there is none)."""
+        names = []
+        for version in sorted(self._versions(), reverse=True):
+            name = record_name(version)
+            try:
+                codec.unframe(
+                    self._storage.read(name), kind=MEMORY_KIND, record_id=version, name=name
+                )
+            except RecordTorn:
+                names.append(name)
+            except RecordNotFound:
+                continue  # another driver is alive, and has let go of it
+            else:
+                return tuple(names), version
+        return tuple(names), None
+
+    def version(self) -> int | None:
+        """The highest version's window, without reading it."""
+        # Another driver's version may be visible and not yet durable: believe it only once it is
+        # (I1).
+        self._storage.sync()
+        return max(self._versions(), default=None)
+
+    def save(self, window_id: int, data: bytes) -> None:
+        """Save the version of `window_id`, and let go of all but the one before it."""
+        older = [version for version in self._versions() if version < window_id]
+        name = record_name(window_id)
+        # The plans up to a window fix its version: whoever saved it saved the same.
+        if create_once(self._storage, name, codec.frame(MEMORY_KIND, window_id, data)):
+            for version in older[:-1]:
+                self._storage.delete(record_name(version), durable=False)
+
+    def beyond(self, window_id: int) -> list[int]:
+        """Versions past the log's newest window: of a log that was restored from an older
+        backup."""
+        return [version for version in self._versions() if version > window_id]
+
+    def forget(self, versions: Iterable[int]) -> None:
+        """Let go of these versions."""
+        for version in versions:
+            self._storage.delete(record_name(version))
+
+    def _versions(self) -> list[int]:
+        return list(attempts_by_record(self._storage.list()))
+
+
+# ----------------------------------------------------------------------------
+# The records of checkpoints, those of each log in a folder of its own, and the names of what they
+# name.
+#
+#     LOG/checkpoints/000000000040.json   the state after window 40: the digest of that window's
+#                                         record, the columns, the files with size and fingerprint
+#     LOG/states/000000000040.RUN.TOKEN   its rows: one attempt of one run, staged or saved
+#
+# A record is created exclusively and never changed. A second attempt at a window stands beside the
+# first: a start that found that one damaged makes the state anew, and the highest that can be used
+# counts.
+
+CHECKPOINT_KIND = "checkpoint"
+CHECKPOINTS = "checkpoints"
+STATES = "states"
+
+
+@dataclass(frozen=True, slots=True)
+class SavedFile:
+    """One file of a state: its name in the state's folder, size, rows, and what tells its bytes
+    from any others."""
+
+    name: str
+    bytes: int
+    rows: int
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True)
+class Saved:
+    """All that a record says. `columns` are column -> type, in the words of who wrote the rows."""
+
+    checkpoint: Checkpoint
+    pipeline: str
+    log_id: str
+    run_id: str
+    columns: Mapping[str, str] = field(default_factory=dict)
+    files: tuple[SavedFile, ...] = ()
+    key: tuple[str, ...] = ()
+
+    def other_key(self, key: tuple[str, ...]) -> str:
+        """What is wrong with rows that another key tells apart, "" if nothing is: they may have one
+        of these keys twice."""
+        return "" if self.key == key else f"has another key ({', '.join(self.key) or 'none'})"
+
+
+def folder_name(log_id: str, window_id: int, run_id: str) -> str:
+    """A name for the rows of one attempt, below the store's own folder: no two are ever alike."""
+    return f"{log_id}/{STATES}/{staged_name(window_id, run_id, uuid4().hex)}"
+
+
+class CheckpointRecords:
+    """The records of one log, in the store's `storage`."""
+
+    def __init__(self, storage: Storage, pipeline: str, log_id: str) -> None:
+        self._records = storage.within(log_id).within(CHECKPOINTS)
+        self._pipeline = pipeline
+        self._log_id = log_id
+
+    def all(self) -> list[Saved]:
+        """Every record, durable, by window and attempt. What is damaged has a problem, and nothing
+        else; one that goes meanwhile was let go of. NewerFormat for one of a later version."""
+        self._records.sync()
+        found = []
+        for window_id, attempts in attempts_by_record(self._records.list()).items():
+            for attempt in attempts:
+                try:
+                    found.append(self._read(window_id, attempt))
+                except RecordNotFound:
+                    continue
+                except RecordTorn as error:
+                    problem = f"cannot be read: {error}"
+                    damaged = Checkpoint(window_id, attempt, problem=problem)
+                    found.append(Saved(damaged, self._pipeline, self._log_id, ""))
+        return found
+
+    def find(self, checkpoint: Checkpoint) -> Saved:
+        """All that its record says. RecordNotFound if it is gone."""
+        return self._read(checkpoint.window_id, checkpoint.attempt)
+
+    def present(self) -> set[tuple[int, int]]:
+        """Window and attempt of each."""
+        found = attempts_by_record(self._records.list())
+        return {(window_id, each) for window_id, attempts in found.items() for each in attempts}
+
+    def create(self, saved: Saved) -> Saved:
+        """Create the next attempt at the window, and read it back. Fenced where another driver is
+        at the same."""
+        window_id = saved.checkpoint.window_id
+        present = attempts_by_record(self._records.list()).get(window_id, [])
+        attempt = max(present, default=-1) + 1
+        body: dict[str, Json] = {
+            "pipeline": saved.pipeline,
+            "log": saved.log_id,
+            "run": saved.run_id,
+            "digest": saved.checkpoint.digest,
+            "folder": saved.checkpoint.folder,
+            "rows": saved.checkpoint.rows,
+            "key": list(saved.key),
+            "columns": [[name, kind] for name, kind in saved.columns.items()],
+            "files": [[f.name, f.bytes, f.rows, f.fingerprint] for f in saved.files],
+        }
+        name = record_name(window_id, attempt)
+        if not create_exclusively(
+            self._records, name, codec.encode(CHECKPOINT_KIND, window_id, body)
+        ):
+            evidence = f"it has created {name} in {self._records.describe()}"
+            raise Fenced(pipeline=self._pipeline, evidence=evidence)
+        written = replace(saved, checkpoint=replace(saved.checkpoint, attempt=attempt))
+        try:
+            found = self._read(window_id, attempt)
+        except RecordNotFound as gone:
+            evidence = f"it has let go of {name} in {self._records.describe()}"
+            raise Fenced(pipeline=self._pipeline, evidence=evidence) from gone
+        if found != written:
+            raise RecordTorn(name=name, expected="what was written", found="something else")
+        return found
+
+    def let_go(self, floor: int) -> None:
+        """Remove the records of windows before `floor`."""
+        for window_id, attempts in attempts_by_record(self._records.list()).items():
+            for attempt in attempts if window_id < floor else ():
+                self._records.delete(record_name(window_id, attempt), durable=False)
+
+    def _read(self, window_id: int, attempt: int) -> Saved:
+        name = record_name(window_id, attempt)
+        data = self._records.read(name)
+        self._records.sync(name)  # it may have been seen before it was durable
+        body: Any = codec.decode(data, kind=CHECKPOINT_KIND, record_id=window_id, name=name)
+        checkpoint = Checkpoint(window_id, attempt, body["digest"], body["folder"], body["rows"])
+        columns = dict(body["columns"])
+        files = tuple(SavedFile(*file) for file in body["files"])
+        return Saved(
+            checkpoint,
+            body["pipeline"],
+            body["log"],
+            body["run"],
+            columns,
+            files,
+            tuple(body["key"]),
+        )
