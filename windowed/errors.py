@@ -143,7 +143,7 @@ class NotLocated(KitError):
 
 
 class ChoiceRefused(KitError):
-    """{command} is not possible: {reason}. Nothing was changed. {remedy} {looked}"""
+    """{command} cannot be used. {reason}. Nothing was changed. {remedy} {looked}"""
 
     code = "WD15"
 

@@ -97,7 +97,7 @@ def _rebuild(
 
 
 class BadArgument(KitError, ValueError):
-    """{argument}={value!r} is not possible: {allowed}."""
+    """{argument}={value!r} cannot be used. {allowed}."""
 
     code = "WL1"
 

@@ -53,7 +53,7 @@ def test_a_wrong_argument_is_named(argument: str, value: Any) -> None:
 )  # fmt: skip
 def test_an_option_that_has_an_argument_of_its_own_is_refused(option: str, ours: str) -> None:
     """Two answers to one question would be one too many."""
-    said = rf"^options\['{option}'\]='x' is not possible: leave it out; FileSink has {ours}"
+    said = rf"^options\['{option}'\]='x' cannot be used. leave it out; FileSink has {ours}"
     with pytest.raises(BadArgument, match=said):
         FileSink("out", options={option: "x"})
 

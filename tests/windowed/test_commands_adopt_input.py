@@ -203,7 +203,7 @@ def test_what_is_adopted_already_is_nothing_to_do(
         (["rows", "--renamed-from", "other"], "that cannot be said of rows"),
         (["rows", "--gone"], "input rows is in the pipeline"),
         (["extra", "--from", "same"], "is new and has no position to keep"),
-        (["extra", "--from", "now"], "to='now' is not possible"),
+        (["extra", "--from", "now"], "to='now' cannot be used"),
     ],
 )
 def test_words_that_mean_nothing_are_told(

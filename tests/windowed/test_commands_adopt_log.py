@@ -127,7 +127,7 @@ def test_a_sink_without_a_ledger_row_must_be_named(world: RowsWorld) -> None:
         (["--from", "rows"], "--from is INPUT=beginning, =end or =POSITION"),
         (["--from", "others=end"], "there is no input others"),
         (["--accept-loss", "three"], "there is no sink three"),
-        (["--from", "rows=somewhere"], "to='somewhere' is not possible"),
+        (["--from", "rows=somewhere"], "to='somewhere' cannot be used"),
     ],
 )
 def test_words_that_mean_nothing_are_told(

@@ -68,7 +68,7 @@ def test_a_variable_or_a_function_with_literals(
 
 def test_what_the_pipeline_itself_refuses_passes_through(job: Path) -> None:
     """A wrong argument is told as the pipeline tells it."""
-    with pytest.raises(BadArgument, match="keep=-1 is not possible"):
+    with pytest.raises(BadArgument, match="keep=-1 cannot be used"):
         locate(f"{job}:build('n', keep=-1)")
 
 

@@ -158,8 +158,8 @@ def _die_holding(pipeline: Pipeline, windows: int) -> None:
     ("words", "why"),
     [
         (["other", "--to", "end"], "the pipeline has no input other"),
-        (["lines", "--to", "middle"], "to='middle' is not possible"),
-        (["lines", "--to", "b.txt@0"], "to='b.txt@0' is not possible"),
+        (["lines", "--to", "middle"], "to='middle' cannot be used"),
+        (["lines", "--to", "b.txt@0"], "to='b.txt@0' cannot be used"),
     ],
 )
 def test_a_place_that_is_none_says_what_is_allowed(

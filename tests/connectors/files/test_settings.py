@@ -57,7 +57,7 @@ def test_a_wrong_argument_is_refused_by_name(argument: str, value: Any) -> None:
     arguments = {"path": "in", argument: value}
     with pytest.raises(BadArgument) as caught:
         FileInput(**arguments)
-    assert f"{argument}={value!r} is not possible: " in str(caught.value)
+    assert f"{argument}={value!r} cannot be used. " in str(caught.value)
 
 
 @pytest.mark.parametrize(

@@ -194,5 +194,5 @@ def test_what_sparks_client_cannot_be_told_is_refused_with_its_reader(
 
 def test_a_server_without_a_port_is_shown_in_one_pair_of_quotes() -> None:
     """As it was written."""
-    with pytest.raises(BadArgument, match="bootstrap_servers='broker' is not possible"):
+    with pytest.raises(BadArgument, match="bootstrap_servers='broker' cannot be used"):
         KafkaInput("broker", ["t"])

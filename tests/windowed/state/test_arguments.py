@@ -50,15 +50,15 @@ def _refused(match: str, **given: Any) -> None:
 def test_a_transform_must_name_the_state() -> None:
     """By a parameter of that name: else what it returns would say nothing of the state."""
     said = "with state= it must have an argument named state"
-    _refused(f"^transform='_without' is not possible: {said}", transform=_without)
-    _refused(f"^transform='_any' is not possible: {said}", transform=_any)
+    _refused(f"^transform='_without' cannot be used. {said}", transform=_without)
+    _refused(f"^transform='_any' cannot be used. {said}", transform=_any)
 
 
 def test_a_transform_may_name_the_state_only_where_there_is_one() -> None:
     """It would get None."""
     said = r"its argument state needs a Pipeline\(…, state=file_sink\.FileState\(…\)\)"
-    _refused(f"^transform='count' is not possible: {said}", state=None)
-    _refused("^transform='_all' is not possible", state=None, transform=_all)
+    _refused(f"^transform='count' cannot be used. {said}", state=None)
+    _refused("^transform='_all' cannot be used", state=None, transform=_all)
 
 
 def test_a_transform_may_want_state_and_window() -> None:
@@ -80,14 +80,14 @@ def test_a_transform_takes_its_inputs_beside_the_state() -> None:
 @pytest.mark.parametrize("every", [0, -1, True, False, 2.0, "10"])
 def test_checkpoints_come_after_a_number_of_windows(every: Any) -> None:
     """From 1 on, and no other type."""
-    _refused("^checkpoint_every=.* is not possible: a number of windows from 1", every=every)
+    _refused("^checkpoint_every=.* cannot be used. a number of windows from 1", every=every)
 
 
 def test_checkpoint_every_needs_state() -> None:
     """Left out it is ten windows."""
     said = "leave it out: there is no state= to make checkpoints of"
     given: dict[str, Any] = {"state": None, "transform": _without}
-    _refused(f"^checkpoint_every=5 is not possible: {said}", every=5, **given)
+    _refused(f"^checkpoint_every=5 cannot be used. {said}", every=5, **given)
     assert World().pipeline(every=None).parts.checkpoint_every == 10
     assert World().pipeline(every=3).parts.checkpoint_every == 3
 
@@ -99,7 +99,7 @@ def test_checkpoint_every_needs_state() -> None:
 def test_a_state_is_an_object_that_keeps_one(state: Any) -> None:
     """A class, a path or a sink is none."""
     kind = type(state).__name__
-    said = f"^the type of state='{kind}' is not possible: something like file_sink.FileState"
+    said = f"^the type of state='{kind}' cannot be used. something like file_sink.FileState"
     _refused(said, state=state)
 
 
@@ -107,7 +107,7 @@ def test_a_state_is_an_object_that_keeps_one(state: Any) -> None:
 def test_no_input_is_called_as_what_a_transform_gets(name: str) -> None:
     """Both would be one argument."""
     inputs = {name: RowsInput([], schema="word string")}
-    _refused(f"^inputs='{name}' is not possible: another name", inputs=inputs)
+    _refused(f"^inputs='{name}' cannot be used. another name", inputs=inputs)
 
 
 def test_a_pipeline_without_a_transform_may_have_state() -> None:
@@ -147,7 +147,7 @@ def test_its_folders_share_nothing_with_others(tmp_path: Path, folder: str, who:
     given = tmp_path / folder
     with pytest.raises(BadArgument) as raised:
         _build(tmp_path, tmp_path / "beside", given)
-    assert f"state='{given}' is not possible: a folder that shares nothing with {who}" in str(
+    assert f"state='{given}' cannot be used. a folder that shares nothing with {who}" in str(
         raised.value
     )
     assert not (tmp_path / "log").exists()

@@ -186,5 +186,5 @@ def _checkpoints(world: World, store: StorageState) -> tuple[Checkpoint, ...]:
 @pytest.mark.parametrize("key", [["nothing"], ["word", "nothing"], ["word", "word"]])
 def test_a_key_has_columns_of_the_state(key: list[str]) -> None:
     """Each once: said where the state is made."""
-    with pytest.raises(BadArgument, match=r"^key=.* is not possible: .*word, n"):
+    with pytest.raises(BadArgument, match=r"^key=.* cannot be used. .*word, n"):
         StorageState("word string, n bigint", key=key)

@@ -68,7 +68,7 @@ def test_a_host_and_a_port_without_a_scheme_are_no_folder_here(argument: str) ->
         with pytest.raises(BadArgument) as raised:
             ARGUMENTS[argument](text)
         said = str(raised.value)
-        assert said.startswith(f"{argument.partition(' ')[0]}='{text}' is not possible")
+        assert said.startswith(f"{argument.partition(' ')[0]}='{text}' cannot be used")
         assert f"hdfs://{text} for a folder of HDFS, or ./{text} for" in said
 
 
@@ -107,7 +107,7 @@ def test_a_path_of_webhdfs_is_answered_with_spark_s(argument: str) -> None:
 
 def test_the_log_of_a_pipeline_is_called_log() -> None:
     """As people write it."""
-    with pytest.raises(BadArgument, match=r"^log='hdfs://nn:8020/state' is not possible"):
+    with pytest.raises(BadArgument, match=r"^log='hdfs://nn:8020/state' cannot be used"):
         pipeline("hdfs://nn:8020/state")
 
 
