@@ -1,0 +1,50 @@
+"""The retry policy and the pauses of one request."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from windowlog.errors import BadArgument
+from windowlog.retry import Backoff, RetryPolicy
+
+
+def pauses_until_timeout(timeout_s):
+    pauses = []
+    backoff = Backoff(timeout_s, clock=lambda: round(sum(pauses), 6))
+    while (pause := backoff.next_pause_s()) is not None:
+        pauses.append(round(pause, 6))
+    return pauses
+
+
+def test_pauses_of_a_run_double_up_to_a_minute_however_long_the_outage():
+    pauses = [RetryPolicy().pause_s(failures) for failures in (1, 2, 3, 6, 7, 100_000)]
+    assert pauses == [1, 2, 4, 32, 60, 60]
+
+
+def test_the_last_attempt_of_a_request_is_made_at_its_timeout():
+    assert pauses_until_timeout(3) == [0.05, 0.1, 0.2, 0.4, 0.8, 1, 0.45]
+    assert pauses_until_timeout(0) == []
+
+
+def test_a_policy_overrides_the_connector_only_in_its_own_block_and_thread():
+    policy = RetryPolicy(request_timeout_s=0.35, max_pause_s=0.1)
+    with policy.applied(), ThreadPoolExecutor() as pool:
+        assert pauses_until_timeout(30) == [0.05, 0.1, 0.1, 0.1]
+        assert pool.submit(Backoff, 30).result().timeout_s == 30
+    assert Backoff(30).timeout_s == 30
+
+
+@pytest.mark.parametrize(
+    ("argument", "value"),
+    [
+        ("window_attempts", 0),
+        ("window_attempts", None),
+        ("run_attempts", True),
+        ("first_pause_s", -1),
+        ("max_pause_s", float("nan")),
+        ("request_timeout_s", "30"),
+    ],
+)
+def test_a_bad_setting_is_named_with_its_value(argument, value):
+    with pytest.raises(BadArgument, match=f"{argument}={value!r} cannot be used. Pass a"):
+        RetryPolicy(**{argument: value})

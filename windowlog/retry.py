@@ -1,0 +1,139 @@
+"""The retry policy: how often and how long the kit tries again after a transient failure."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+
+from windowlog.errors import BadArgument
+
+# A request often fails only because a connection broke or a reader held a lock for a moment.
+_FIRST_REQUEST_PAUSE_S = 0.05
+_MAX_REQUEST_PAUSE_S = 1.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class RetryPolicy:
+    """How a pipeline retries transient failures, such as a locked database or a broker outage.
+
+    There are three levels. A connector repeats a failed request until its timeout. The loop repeats
+    a window that a sink certainly did not commit. A run with `forever()` reopens everything and
+    recovers. No setting can cause a window to be written twice.
+
+    Args:
+        request_timeout_s: Seconds for which the driver repeats one request. The default, None,
+            leaves it to each connector's `lock_wait_s`, `stall_timeout_s` or `patience_s`.
+        window_attempts: Attempts to commit one window before the run fails. Default: 3.
+        run_attempts: Failures in a row, with no window committed in between, after which
+            `forever()` raises the error. None never gives up. Default: 10.
+        first_pause_s: Seconds before the first retry of a window or run. Each further pause is
+            twice as long. Default: 1.
+        max_pause_s: The longest pause in seconds, at any level. Default: 60.
+
+    Raises:
+        BadArgument: A count is less than 1, or a duration is negative or not finite.
+
+    Example:
+        >>> policy = RetryPolicy(run_attempts=None, first_pause_s=5, max_pause_s=30)
+        >>> [policy.pause_s(failures) for failures in (1, 2, 3, 4)]
+        [5.0, 10.0, 20.0, 30.0]
+    """
+
+    request_timeout_s: float | None = None
+    window_attempts: int = 3
+    run_attempts: int | None = 10
+    first_pause_s: float = 1.0
+    max_pause_s: float = 60.0
+
+    def __post_init__(self) -> None:
+        _check_attempts("window_attempts", self.window_attempts)
+        _check_seconds("first_pause_s", self.first_pause_s)
+        _check_seconds("max_pause_s", self.max_pause_s)
+        if self.run_attempts is not None:
+            _check_attempts("run_attempts", self.run_attempts)
+        if self.request_timeout_s is not None:
+            _check_seconds("request_timeout_s", self.request_timeout_s)
+
+    def pause_s(self, failures: int) -> float:
+        """Return the seconds to wait after a window or a run has failed this often in a row."""
+        return _doubled(self.first_pause_s, failures, self.max_pause_s)
+
+    @contextmanager
+    def applied(self) -> Iterator[None]:
+        """Make every `Backoff` that this thread creates inside the block follow this policy."""
+        token = _applied.set(self)
+        try:
+            yield
+        finally:
+            _applied.reset(token)
+
+
+# Clients are built before their pipeline and lie several layers below it, so the policy comes to
+# them with the call instead of through every constructor.
+_applied: ContextVar[RetryPolicy | None] = ContextVar("retry_policy", default=None)
+
+
+class Backoff:
+    """The pauses between the attempts of one request, under the running pipeline's policy.
+
+    Create it before the first attempt, and call `next_pause_s` after each failure.
+
+    Args:
+        timeout_s: The connector's own limit in seconds. `RetryPolicy.request_timeout_s` overrides
+            it; the attribute `timeout_s` is the limit in force.
+        max_pause_s: The longest pause in seconds. Default: 1.
+        clock: Returns the time in seconds. Default: `time.monotonic`.
+
+    Example:
+        >>> backoff = Backoff(3600)
+        >>> backoff.next_pause_s(), backoff.next_pause_s()
+        (0.05, 0.1)
+    """
+
+    def __init__(
+        self,
+        timeout_s: float,
+        *,
+        max_pause_s: float = _MAX_REQUEST_PAUSE_S,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        policy = _applied.get() or RetryPolicy()
+        self.timeout_s = timeout_s if policy.request_timeout_s is None else policy.request_timeout_s
+        self.failures = 0
+        self._max_pause_s = min(max_pause_s, policy.max_pause_s)
+        self._clock = clock
+        self._started_s = clock()
+
+    @property
+    def elapsed_s(self) -> float:
+        """The seconds since the first attempt began."""
+        return self._clock() - self._started_s
+
+    def next_pause_s(self) -> float | None:
+        """Count a failure. Return the seconds to wait, or None if the time is up."""
+        self.failures += 1
+        left_s = self.timeout_s - self.elapsed_s
+        if left_s <= 0:
+            return None
+        return _doubled(_FIRST_REQUEST_PAUSE_S, self.failures, min(self._max_pause_s, left_s))
+
+
+def _doubled(first_s: float, failures: int, limit_s: float) -> float:
+    # The exponent is capped so that a long outage cannot overflow a float.
+    return float(min(first_s * 2.0 ** min(failures - 1, 64), limit_s))
+
+
+def _check_attempts(argument: str, value: object) -> None:
+    if isinstance(value, bool) or not isinstance(value, int) or value < 1:
+        allowed = "Pass a whole number of 1 or more; 1 means no retry"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+def _check_seconds(argument: str, value: object) -> None:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < math.inf:
+        allowed = "Pass a finite number of seconds, 0 or more"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
