@@ -1,100 +1,172 @@
-"""Input, Sink, Storage and StateStore: the interfaces between the log, the loop and all
-connectors.
+"""Input, Sink, Storage and StateStore: the interfaces between the log, the loop and connectors.
+
+Subclass one and implement its `@required` methods. Every other method is an optional hook with a
+default. `windowed.testing` has a test class for each interface that checks an implementation.
+`close` is also called after a failure, and must not hide that failure with an error of its own.
 """
 
 from __future__ import annotations
 
+from abc import ABC
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias, runtime_checkable
+from functools import cache
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
+from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
+    from abc import abstractmethod as required
+
     import pyarrow
     from pyspark.sql import DataFrame, SparkSession
+else:
+
+    def required(method):
+        """Mark a method that an implementation must have.
+
+        It is abstract for type checkers only, because existing subclasses leave out methods that
+        have nothing to do, such as `close`.
+        """
+        method.is_required = True
+        return method
 
 
-# ----------------------------------------------------------------------------
-# Input, Sink and Storage: the contracts that every other room obeys.
-#
-# `windowed.testing` ships one test class for each; an implementation is right when it passes. A
-# frame is a Spark DataFrame, or a pyarrow.Table where a pipeline runs without Spark
-# (`pipeline.run(None)`).
-
+# A pipeline that runs without Spark, `pipeline.run(None)`, works on Arrow tables.
 Frame: TypeAlias = "DataFrame | pyarrow.Table"
-# What a sink is given for one window: a frame, or, where the sink has `tables`, one for each.
+# A sink with `tables` gets one frame and one schema for each of them.
 Output: TypeAlias = "Frame | Mapping[str, Frame]"
 Schema: TypeAlias = "pyarrow.Schema | Mapping[str, pyarrow.Schema]"
+# Lines that describe a roll-up, and the function that performs it (None: there is nothing to do).
+RollUp: TypeAlias = "tuple[Sequence[str], Callable[[], None] | None]"
+
+# The name of the state in a transform's parameters, in adoptions and in the log's header.
+STATE = "state"
 
 
-@runtime_checkable
-class Storage(Protocol):
-    """A folder of durable records. Every verb but `list` and `read` is durable when it returns.
+class _Interface(ABC):  # noqa: B024 (see `required`)
+    """Lets an object implement an interface by having its methods, without inheriting from it."""
 
-    Names are single path components. A verb that raises may have taken effect or not; a verb that
-    returns has. Errors of the outside (OSError …) pass through; they never mean "not there".
+    @classmethod
+    def missing_methods(cls, candidate: object) -> list[str]:
+        """Return the required methods of this interface that `candidate` lacks."""
+        names = [name for name, member in vars(cls).items() if hasattr(member, "is_required")]
+        return [name for name in names if not callable(getattr(candidate, name, None))]
 
-    A storage of files also has `folder`, its absolute path or URL: no input may read it.
+    @classmethod
+    def adapt(cls, connector: object) -> Self:
+        """Return `connector` if it inherits from this class, else a proxy with default hooks."""
+        inherits = cls in type(connector).__mro__
+        return cast("Self", connector if inherits else _adapter_class(cls)(connector))
+
+    @classmethod
+    def __subclasshook__(cls, other: type) -> Any:
+        if _Interface in cls.__bases__ and not cls.missing_methods(other):
+            return True
+        return NotImplemented
+
+
+class _Adapter:
+    """Answers with the connector's own attribute, or else with the interface's default."""
+
+    def __init__(self, connector: object) -> None:
+        self.__wrapped__ = connector
+
+    def __getattribute__(self, name: str) -> Any:
+        if not name.startswith("__") and hasattr(self.__wrapped__, name):
+            return getattr(self.__wrapped__, name)
+        return super().__getattribute__(name)
+
+    def __dir__(self) -> set[str]:
+        return {*super().__dir__(), *dir(self.__wrapped__)}
+
+    def __repr__(self) -> str:
+        return repr(self.__wrapped__)
+
+
+@cache
+def _adapter_class(interface: Any) -> type[_Adapter]:
+    return type(f"Adapted{interface.__name__}", (_Adapter, interface), {})
+
+
+class Storage(_Interface):
+    """A folder of durable records, in which the window log is kept.
+
+    A record's name is a single path component. A change is durable when its method returns. If the
+    method raises, the change may or may not have happened. An I/O error must be raised as such and
+    never be reported as a missing record.
+
+    Attributes:
+        folder: The absolute path or URL, if the records are files. No input may read it.
+        mirror: The storage that holds a second copy of each record, if there is one.
     """
 
+    folder: str | None = None
+    mirror: Storage | None = None
+
+    @required
     def read(self, name: str) -> bytes:
-        """All bytes of a record. RecordNotFound if there is none."""
+        """Return the whole record, or raise RecordNotFound."""
 
+    @required
     def create(self, name: str, data: bytes) -> None:
-        """Create a record, whole or not at all. RecordExists if the name is taken: exactly one
-        creator wins."""
+        """Create a record atomically. Exactly one creator wins; the others get RecordExists."""
 
+    @required
     def list(self) -> list[str]:
-        """Names of the records here, sorted; without sub-folders and unfinished creations. Empty if
-        none."""
+        """Return the sorted names of the records, without subfolders and unfinished records."""
 
+    @required
     def rename(self, source: str, target: str) -> None:
-        """Move a record to a free name. RecordExists if taken, RecordNotFound if the source is not
-        there."""
+        """Move a record to a free name, or raise RecordExists or RecordNotFound."""
 
+    @required
     def delete(self, name: str, *, durable: bool = True) -> None:
-        """Remove a record; nothing happens if it is not there. Not durable: it may come back after
-        a power cut."""
+        """Delete a record if it exists. Unless `durable`, it may reappear after a power cut."""
 
+    @required
     def sync(self, name: str | None = None) -> None:
-        """Make durable what another process may have left half way: record `name`, or the folder's
-        listing."""
+        """Make a record, or the listing, durable in case its writer died before doing so."""
 
+    @required
     def within(self, folder: str) -> Storage:
-        """The storage of a sub-folder. Creates nothing: a folder comes into being with its first
-        record."""
+        """Return the storage of a subfolder, which is created with its first record."""
 
+    @required
     def describe(self) -> str:
-        """Where this is, for messages; without secrets."""
+        """Return the location for messages, without secrets."""
 
+    @required
     def close(self) -> None:
-        """Release connections and locks. May be called again. What is called next is a new start
-        (I7)."""
+        """Release connections and locks. Idempotent. The next call reopens the storage (I7)."""
 
 
-class Memory(Protocol):
-    """An input's own durable records, in the log's storage: versions by window, the highest
-    wins."""
+class Memory(_Interface):
+    """An input's own durable data in the log's storage, versioned by window."""
 
+    @required
     def newest(self) -> tuple[int, bytes] | None:
-        """(window id, data) of the highest version, or None."""
+        """Return the window id and data of the newest version, or None."""
 
+    @required
     def save(self, window_id: int, data: bytes) -> None:
-        """Save the version of `window_id`. A version that exists already is left as it is. Older
-        ones may go."""
+        """Save the version of this window unless it exists. Older versions may be deleted."""
 
 
 @dataclass(frozen=True)
 class InputContext:
-    """What an input is given when it is opened.
+    """What an input receives when it is opened.
 
-    `plans_after(w)` iterates (window id, plan) of all logged windows > w, oldest first, each
-    followed by any reset recorded beside it: an *empty* plan with the window's own id whose `end`
-    is the new position (a Seek's `end`). Resets beside w itself come first. Applying a reset twice
-    changes nothing.
+    Attributes:
+        spark: The session, or None if the pipeline runs without Spark.
+        name: The input's name in the pipeline.
+        memory: Where the input can save data of its own.
+        plans_after: `plans_after(w)` yields (window id, plan) for each logged window after w,
+            oldest first. A reset follows its window as an empty plan with the same id, whose `end`
+            is the new position. Resets of w itself come first. Applying one twice changes nothing.
     """
 
     spark: SparkSession | None
@@ -103,9 +175,138 @@ class InputContext:
     plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
 
 
+class Input(_Interface):
+    """A source that returns the same rows whenever it is given the same plan.
+
+    All calls come from one thread, between `open` and `close` unless stated otherwise. The order
+    for one window is `bounds`, `plan`, `read`, `verify`, `committed`.
+
+    Attributes:
+        remembers: True if the position is more than a plan's `end`. The input then keeps the rest
+            in `InputContext.memory`.
+        sets_aside: True if `read_aside` is to be called in place of `read`. It must never change.
+    """
+
+    remembers: bool = False
+    sets_aside: bool = False
+
+    @required
+    def identity(self) -> InputIdentity:
+        """Say what is read, without contacting the source. May be called before `open`."""
+
+    @required
+    def open(self, context: InputContext) -> None:
+        """Begin a run, after recovery was decided. Creates nothing. May follow `close`."""
+
+    @required
+    def bounds(self) -> Bounds:
+        """Return what the source holds now. Reads metadata only."""
+
+    @required
+    def waiting(self, bounds: Bounds) -> list[str]:
+        """Name what is within `bounds` but not ready yet, such as a file still being written."""
+
+    @required
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """Plan the next window, from position `after` (None: the start) and within `bounds`.
+
+        It must change nothing, because the plan may never be logged. It is called only when all
+        earlier windows were passed to `committed`. If there is nothing new, return an empty plan
+        that repeats the position.
+        """
+
+    @required
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """Return exactly the plan's rows, without the skipped parts.
+
+        The frame may be lazy. It has the same columns for every plan, including an empty one. The
+        same plan may be read more than once.
+        """
+
+    @required
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Raise SourceChanged if the planned data has changed. Called after the rows were used."""
+
+    @required
+    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
+        """Advance past these windows, which every sink holds. Each comes at least once, in order.
+
+        An input that `remembers` saves its position to its memory every so many windows.
+        """
+
+    @required
+    def folded(self) -> int | None:
+        """Return the newest window whose plan is no longer needed, or None if all are needed.
+
+        Unless the input `remembers`, this is the newest window passed to `committed`.
+        """
+
+    @required
+    def seek(self, to: str, after: Json) -> Seek:
+        """Resolve `reset --to` without changing anything, or raise BadArgument.
+
+        `to` is "beginning", "end", or a position in this input's own notation.
+        """
+
+    @required
+    def close(self) -> None:
+        """Save the position and release everything, also after a failed or missing `open`."""
+
+    # Optional hooks
+
+    def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
+        """Return the rows of `read` and the rejected records. Needed if `sets_aside` is True.
+
+        The transform gets the second frame as NAME_rejects. Both have the same columns for every
+        plan, and must stay usable until the next read, `committed` or `close`.
+        """
+        raise NotImplementedError(f"{self!r} has sets_aside=True, so it must define read_aside().")
+
+    def set_aside_count(self) -> int:
+        """Return how many records the window set aside. Called after `verify`."""
+        return 0
+
+    def explain(self, error: Exception) -> Exception | None:
+        """Translate an error raised while a lazy frame was used. None if it is not this input's."""
+        return None
+
+    def piece(self, plan: Plan, name: str) -> str | None:
+        """Describe how much a skip of `name` gives up, for inputs that can skip less than a part.
+
+        `read` and `verify` must then understand such names. With None, `name` must be a part's id.
+        """
+        return None
+
+    def recognised(self) -> tuple[int, int] | None:
+        """Return how many remembered items, such as files, are present, and how many there are.
+
+        `adopt --from same` asks before it keeps a position at a new location. None skips the check.
+        """
+        return None
+
+    def standing(self, position: Json) -> str | None:
+        """Describe a position briefly for `show`; None shows its JSON. May precede `open`."""
+        return None
+
+    def clashes(self, other: object) -> str | None:
+        """Say what to change if input `other` cannot share the pipeline. Called before `open`."""
+        return None
+
+    def reads(self, path: str) -> bool:
+        """Tell whether a file at this absolute path or URL would be read. Called before `open`.
+
+        A pipeline that would read its own log or output is refused.
+        """
+        return False
+
+    def folders(self) -> Sequence[str]:
+        """Return the folders that are read, as absolute paths or URLs. Called before `open`."""
+        return ()
+
+
 @dataclass(frozen=True, slots=True)
 class SinkContext:
-    """What a sink is given when it is opened."""
+    """What a sink receives when it is opened: the names and ids that its ledger stores."""
 
     pipeline: str
     sink: str
@@ -113,177 +314,120 @@ class SinkContext:
     run_id: str
 
 
-@runtime_checkable
-class Input(Protocol):
-    """A source that can replay. Called from one thread. Order: open, then the others, then close.
+class Sink(_Interface):
+    """A target that stores a window's rows and the window's id in one atomic step.
 
-    `remembers` is True for an input whose position is more than its plan's `end`: it keeps the rest
-    in its memory.
+    All calls come from one thread, between `open` and `close` unless stated otherwise. The order
+    for one window is `prepare` (if the schema is new or has changed), `stage`, then `hold` or
+    `abandon`. `committed` follows when all sinks hold the window.
 
-    Such an input may have one method more, `recognised() -> tuple[int, int]`: how many of the
-    things that it remembers (files) are at its place, each by its own identity, and how many it
-    remembers. `adopt --from same` asks it, open, before an input keeps its position in another
-    place. An input of files may have `reads(path: str) -> bool`, asked before `open`: is a file at
-    this absolute path, or URL, one of its own? A pipeline whose log or sink writes such a file
-    would feed itself. One whose parts can be skipped in pieces has `piece(plan: Plan, name: str) ->
-    str | None`: how much of a plan a skip of that name gives up, in words, be it a part's or a
-    piece's; None if it names nothing. `read` and `verify` then know such names in skips.
-    One that can set records aside, of which it makes no rows, has `sets_aside`, a bool that never
-    changes, and `read_aside(plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]`, called in
-    place of `read` where that is True: the rows of `read`, and the records set aside, each with the
-    same columns for every plan. A transform gets the second one as NAME_rejects. Both may be used
-    until the next reading, `committed` or `close`; later, too, if they can be read again. It may
-    have `set_aside_count() -> int`, asked after `verify`: how many records are in it. One whose
-    rows are read when they are used may have `explain(error: Exception) -> Exception | None`: what
-    an error that came up then means in this input's words, or None where it is about others.
-    `standing(position: Json) -> str`, which any input may have, tells a person a position in few
-    words, and `clashes(other: object) -> str | None` what must be different if another input is to
-    be beside it in one pipeline. Both may be called before `open`.
+    Attributes:
+        tables: The names of the tables, if the sink fills several. `prepare` and `stage` then get a
+            dict with a schema or frame for each.
     """
 
-    remembers: bool
+    tables: Sequence[str] = ()
 
-    def identity(self) -> InputIdentity:
-        """What it reads. May be called before `open`, and must not need the source to be
-        reachable."""
-
-    def open(self, context: InputContext) -> None:
-        """Once a run, after recovery has been decided. May read memory and plans; must create
-        nothing.
-
-        An instance may be opened again after `close`."""
-
-    def bounds(self) -> Bounds:
-        """What exists now. Reads only metadata."""
-
-    def waiting(self, bounds: Bounds) -> list[str]:
-        """Names of what lies inside `bounds` and cannot be planned yet (a file not yet quiet).
-        Empty if none."""
-
-    def plan(self, after: Json, bounds: Bounds) -> Plan:
-        """What comes next after position `after` (None: the start) and inside `bounds`, within this
-        input's limits.
-
-        Must not change anything: a plan that is never logged is planned again. Called only when
-        every window before it was told by `committed`. Nothing new: an empty plan that repeats the
-        position."""
-
-    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
-        """Exactly the plan's rows, without its skipped parts. Lazy is fine; the same columns for
-        every plan, empty ones too. May be called again for the same plan."""
-
-    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
-        """After the rows were used: raise SourceChanged unless what was planned is still what is
-        there."""
-
-    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
-        """These windows are held by every sink. In order, each at least once. The input takes the
-        plans as its position, and folds into its memory every so many windows."""
-
-    def folded(self) -> int | None:
-        """The newest window whose plan this input no longer needs; None if it needs all (nothing
-        folded yet).
-
-        An input that does not remember answers with the newest window it was told."""
-
-    def seek(self, to: str, after: Json) -> Seek:
-        """Where `reset --to` leads: "beginning", "end", or a position in this input's own words.
-        Changes nothing. BadArgument if it cannot be."""
-
-    def close(self) -> None:
-        """Fold and release. Legal after a failed or missing `open`; never hides an earlier
-        error."""
-
-
-@runtime_checkable
-class Sink(Protocol):
-    """A place that remembers its window. Called from one thread. Order for one window: prepare
-    (when the schema is new or changed), stage, hold; or abandon. `committed` comes once all sinks
-    hold it.
-
-    A sink may have one method more, `idle()`: called before each wait of a run, so that it lets go
-    of what others need meanwhile (a database file). The next call finds it as usable as before.
-    A sink that writes files may have `files() -> Sequence[str]`: absolute paths, or URLs, of some
-    of each kind, as `Input.reads` may be asked for them; and
-    `folders() -> Sequence[str]`, those that are its own alone: paths, or URLs as a log's.
-    One that can join what it has published into fewer files may have `roll_up() ->
-    tuple[Sequence[str], Callable[[], None] | None]`: what that would do, in words, and what does
-    it, or None. Called open, for a command.
-    `place() -> sink_place.SinkPlace`, which any sink may have, tells a person where target and
-    memory are. May be called before `open`.
-    A sink that never writes a window for which readers have one already may have `free_from() ->
-    int`: the first window that `adopt` may let it go on with, as its target stands. Called open,
-    for a refusal's choices and for a command.
-    A sink that fills several tables at once has `tables`, their names: `prepare` and `stage` then
-    get a dict with a schema or frame for each of them.
-    """
-
+    @required
     def identity(self) -> SinkIdentity:
-        """Target and mode. May be called before `open`."""
+        """Return the target and the mode. May be called before `open`."""
 
+    @required
     def open(self, context: SinkContext) -> None:
-        """Once a run, first of all. Connects; creates nothing that a reader could see, no ledger
-        either."""
+        """Begin a run and connect. Creates nothing that a reader could see, not even the ledger."""
 
+    @required
     def held(self) -> Held | None:
-        """The sink's memory for (pipeline, sink), or None. Waits for a predecessor's commit still
-        in flight."""
+        """Return the ledger entry, or None. Waits for an earlier driver's commit in flight."""
 
+    @required
     def target(self) -> TargetState:
-        """What stands at the target now, for messages and refusals."""
+        """Return the present state of the target, for messages and refusals."""
 
+    @required
     def adopt(self, before: Held | None, after: Held) -> None:
-        """Move the memory from `before` (None: there is none yet) to `after`, without rows: one
-        compare-and-set.
+        """Move the ledger from `before` (None: no entry) to `after` by one compare-and-set.
 
-        Called before the first window, and by `adopt`. Creates the ledger. Fenced unless the memory
-        is `before`."""
+        Called before the first window and by the command `adopt`. It creates the ledger if needed,
+        writes no rows, and raises Fenced unless the entry equals `before`.
+        """
 
+    @required
     def prepare(self, schema: Schema) -> None:
-        """Create or check the target for rows of this schema. Idempotent, outside any window's
-        transaction. Everything wrong is named in one error, and nothing is changed then."""
+        """Create or check the target for this schema, outside any window's transaction.
 
+        Idempotent. If the target does not fit, name all problems in one error and change nothing.
+        """
+
+    @required
     def stage(self, window: Window, frame: Output) -> None:
-        """All of Spark's work and everything slow. Nothing becomes visible; may be abandoned or
-        lost."""
+        """Do all slow work, including Spark's. The result stays invisible and may be lost."""
 
+    @required
     def hold(self, window: Window) -> None:
-        """Short: make window n and its staged rows durable in one step, only if the memory is at
-        n-1 with this log's id and digest and this sink's identity. NotHeld: surely not;
-        CommitUnknown: not known; Fenced: another driver did."""
+        """Commit the staged rows and move the ledger to this window, in one short atomic step.
 
+        The ledger must be at the previous window, with this log's id and digest and this sink's
+        identity.
+
+        Raises:
+            NotHeld: The window was certainly not committed and can be retried.
+            CommitUnknown: The outcome of the commit cannot be determined.
+            Fenced: Another driver has moved the ledger.
+        """
+
+    @required
     def abandon(self, window: Window) -> None:
-        """Throw away what was staged. Legal at any time, also if nothing was."""
+        """Discard what was staged, if anything. May be called at any time."""
 
+    @required
     def committed(self, window_id: int) -> None:
-        """Every sink holds `window_id` and all before it. At least once; may cover several
-        windows."""
+        """Learn that every sink holds all windows up to this one. Calls may repeat or skip ids."""
 
+    @required
     def close(self) -> None:
-        """Release every connection and lock. Legal after a failed or missing `open`; never hides an
-        earlier error."""
+        """Release all connections and locks, also after a failed or missing `open`."""
 
+    # Optional hooks
 
-# ----------------------------------------------------------------------------
-# StateStore: where the state of a pipeline is kept from window to window. A contract, like those of
-# contracts.py.
-#
-# The state after a window is *staged* (written, so that the next window can read it), and at every
-# so many windows *saved*: durable, read back, and named by a record. A saved state is a checkpoint.
-# What is staged and not saved is lost with its driver, and made again by a replay.
+    def idle(self) -> None:
+        """Release what others need, such as a file lock, before the run waits.
 
-# What a transform calls it, an adoption that says that it is empty, and a header that it is not.
-STATE = "state"
+        The sink must stay usable without another `open`.
+        """
+
+    def place(self) -> SinkPlace | None:
+        """Say where target and ledger are; None shows the identity's target. May precede `open`."""
+        return None
+
+    def files(self) -> Sequence[str]:
+        """Return a sample path or URL of each kind of file written, for `Input.reads`."""
+        return ()
+
+    def folders(self) -> Sequence[str]:
+        """Return the folders that nothing else may use, as paths or URLs. Called before `open`."""
+        return ()
+
+    def free_from(self) -> int:
+        """Return the first window that `adopt` may resume at, if published ids cannot be reused."""
+        return 0
+
+    def roll_up(self) -> RollUp | None:
+        """Propose joining published files, for the command `rollup`. None if the sink cannot."""
+        return None
 
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """The state after window `window_id`, as its record says.
+    """The record of a saved state.
 
-    `digest` is that of the window's record, or of the log's header for the window before its first.
-    `attempt` counts the records of one window from 0: the highest that can be used counts. `folder`
-    names the rows, "" if there are none, and `rows` how many they are. `problem` says in words why
-    it cannot be used (damaged, of other columns); it is empty for one that was looked at whole.
+    Attributes:
+        window_id: The window after which the state was saved.
+        attempt: Counts the records of one window from 0. The highest usable one applies.
+        digest: The digest of the window's record, or of the log's header before the first window.
+        folder: The folder with the rows, or "" if there are none.
+        rows: The number of rows.
+        problem: Why the checkpoint cannot be used, or "" if it was checked in full and is intact.
     """
 
     window_id: int
@@ -296,8 +440,7 @@ class Checkpoint:
 
 @dataclass(frozen=True)
 class Staged:
-    """A state that windows can read: `folder` names its rows, "" if there are none; `frame` reads
-    them, as often as is wanted."""
+    """A readable state: the folder with its rows ("" if none), and a reusable frame of them."""
 
     folder: str
     frame: Frame
@@ -305,7 +448,7 @@ class Staged:
 
 @dataclass(frozen=True)
 class StateContext:
-    """What a store is given when it is opened."""
+    """What a state store receives when it is opened."""
 
     spark: SparkSession | None
     pipeline: str
@@ -313,57 +456,74 @@ class StateContext:
     run_id: str
 
 
-@runtime_checkable
-class StateStore(Protocol):
-    """Checkpoints of one pipeline's state, those of each log apart. Called from one thread. Order:
-    open, then the others, then close.
+class StateStore(_Interface):
+    """Keeps a pipeline's state from window to window, separately for each log.
 
-    A driver that was overtaken may still stage and save: what it writes has names of its own, and
-    it removes nothing that another driver has staged, or saved later than what it knows.
+    The state is staged after every window, so that the next one can read it. Every so many windows
+    it is saved as a checkpoint. A staged state is lost with its driver and rebuilt by a replay.
+
+    All calls come from one thread, between `open` and `close` unless stated otherwise. A fenced
+    driver may still stage and save. Each driver must therefore write under names of its own, and
+    delete nothing that another has staged, or has saved for a later window.
+
+    Attributes:
+        key: The columns that identify a row of the state.
     """
 
     key: tuple[str, ...]
 
+    @required
     def describe(self) -> str:
-        """Where it is, for messages; without secrets. May be called before `open`."""
+        """Return the location for messages, without secrets. May be called before `open`."""
 
+    @required
     def open(self, context: StateContext) -> None:
-        """Once a run. Creates nothing. An instance may be opened again after `close`."""
+        """Begin a run. Creates nothing. May follow `close`."""
 
+    @required
     def checkpoints(self) -> tuple[Checkpoint, ...]:
-        """All records of this log, by window and attempt, each looked at as a whole: a saved state
-        of which a byte is missing has a `problem`. What cannot be looked at now raises."""
+        """Check and return all checkpoints of this log, ordered by window and attempt.
 
+        A damaged one has a `problem`. One that cannot be read at the moment raises an error.
+        """
+
+    @required
     def present(self) -> set[tuple[int, int]]:
-        """Window and attempt of each record of this log, without looking into them."""
+        """Return the window and attempt of each checkpoint, without checking them."""
 
+    @required
     def load(self, checkpoint: Checkpoint | None) -> Staged:
-        """The state of a checkpoint without a problem. None: the empty state, with its columns."""
+        """Return the state of an intact checkpoint, or for None an empty one with its columns."""
 
+    @required
     def stage(self, window_id: int, frame: Frame) -> Staged:
-        """Write the state after window `window_id`. All of Spark's work; not durable yet. What the
-        frame reads is not needed any more when this returns."""
+        """Write the state after this window, not durably yet. The result does not need `frame`."""
 
+    @required
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
-        """Make a staged, loaded or empty state durable, read it back, and only then let a record
-        name it, created exclusively beside those of the same window. Fenced when another driver
-        does the same just now, or has removed what was staged: it has saved a later window."""
+        """Make a state durable, read it back, and only then create its record exclusively.
 
+        Raises:
+            Fenced: Another driver is saving the same window, or has saved a later one and deleted
+                what was staged.
+        """
+
+    @required
     def drop(self, staged: Staged) -> None:
-        """Remove what was staged by this run and is named by no record; if it is there still."""
+        """Delete a state that this run staged, unless a checkpoint refers to it. Idempotent."""
 
+    @required
     def let_go(self, floor: int) -> None:
-        """Remove the checkpoints of windows before `floor`, the records first, and what was staged
-        for windows before it and is named by no record."""
+        """Delete checkpoints before window `floor`, records first, and unsaved states before it."""
 
+    @required
     def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
-        """Save the checkpoint, which has no problem, as the state of another log after its window
-        `window_id`, with that digest."""
+        """Save an intact checkpoint as the state of another log after its window `window_id`."""
 
+    @required
     def folders(self) -> Sequence[str]:
-        """The folders that are its own alone: paths, or URLs as a log's. May be called before
-        `open`."""
+        """Return the folders that nothing else may use, as paths or URLs. May precede `open`."""
 
+    @required
     def close(self) -> None:
-        """Release everything. Legal after a failed or missing `open`; never hides an earlier
-        error."""
+        """Release everything, also after a failed or missing `open`."""
