@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
@@ -21,7 +21,7 @@ from windowed.errors import InUse, WorkersUnfit
 from windowed.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery import Decision, decide, refusal_error
 from windowlog.contracts import InputContext, SinkContext, StateContext
-from windowlog.errors import Fenced, KitError
+from windowlog.errors import PIPELINE, Fenced, KitError
 from windowlog.storage.mirrored import pair_of
 from windowlog.wiring import Held
 
@@ -174,6 +174,17 @@ class Parts:
     checkpoint_every: int = 1
     lock: threading.Lock = field(default_factory=threading.Lock, compare=False)
     locator_note: str = ""
+    find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
+
+    def located(self) -> Parts:
+        """Return these parts with the locator filled in, if the user gave none.
+
+        The search visits every variable of every module, so it runs only for an error message.
+        """
+        if self.locator != PIPELINE or self.find_locator is None:
+            return self
+        locator, note = self.find_locator()
+        return replace(self, locator=locator, locator_note=note)
 
     def begin(self) -> None:
         """The two sides of a log with a mirror come to be one log's, and level: once a start is
@@ -196,7 +207,9 @@ class Parts:
         try:
             yield
         except KitError as error:
-            error.call_pipeline(self.locator, self.locator_note)
+            if error.choices or PIPELINE in str(error):
+                located = self.located()
+                error.call_pipeline(located.locator, located.locator_note)
             raise
         finally:
             self.lock.release()
@@ -307,7 +320,7 @@ def decide_start(
     if again != facts or parts.log.overtaken():
         evidence = "a sink's memory or the log changed while this start was reading them"
         raise Fenced(pipeline=parts.pipeline, evidence=evidence)
-    raise refusal_error(parts, facts, decision)
+    raise refusal_error(parts.located(), facts, decision)
 
 
 def open_and_read(parts: Parts, run_id: str, spark: SparkSession | None = None) -> Facts:

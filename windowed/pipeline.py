@@ -55,30 +55,17 @@ _NO_FILE = (
 )
 
 
-class Locator:
-    """`str(locator)` looks when it is asked: a pipeline gets its variable only after it was
-    made."""
-
-    def __init__(self, pipeline: Pipeline, given: str | None) -> None:
-        self._pipeline = pipeline
-        self._given = given
-
-    def look(self) -> tuple[str, str]:
-        """What names the pipeline, and what a person has to know about that, if anything."""
-        if self._given is not None:
-            return self._given, folder_note()
-        without_file = False
-        for module in list(sys.modules.values()):
-            for name, value in list(getattr(module, "__dict__", {}).items()):
-                if value is self._pipeline and name.isidentifier():
-                    place = _place(module)
-                    if place is not None:
-                        return f"{place}:{name}", folder_note()
-                    without_file = True
-        return PIPELINE, _NO_FILE if without_file else _NO_VARIABLE
-
-    def __str__(self) -> str:
-        return self.look()[0]
+def _find_locator(pipeline: Pipeline) -> tuple[str, str]:
+    """Search all modules for a variable that holds `pipeline`. Return its locator and a note."""
+    without_file = False
+    for module in list(sys.modules.values()):
+        for name, value in list(getattr(module, "__dict__", {}).items()):
+            if value is pipeline and name.isidentifier():
+                importable = _import_name(module)
+                if importable is not None:
+                    return f"{importable}:{name}", folder_note()
+                without_file = True
+    return PIPELINE, _NO_FILE if without_file else _NO_VARIABLE
 
 
 def folder_note() -> str:
@@ -86,7 +73,7 @@ def folder_note() -> str:
     return f"Run them in {Path.cwd()}, as this was: relative places are meant from there."
 
 
-def _place(module: object) -> str | None:
+def _import_name(module: object) -> str | None:
     """The module's name, or its file, by which a command can import it."""
     name = str(getattr(module, "__name__", "__main__"))
     if name != "__main__" and not name.startswith(LOCATED):
@@ -223,7 +210,7 @@ class Pipeline:
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
         self._in_use = threading.Lock()
-        self._locator = Locator(self, locator)
+        self._locator = locator
 
     def __repr__(self) -> str:
         return f"Pipeline({self.name!r}, log={self.log.describe()!r})"
@@ -231,18 +218,18 @@ class Pipeline:
     @property
     def parts(self) -> Parts:
         """What a loop is made of."""
-        locator, note = self._locator.look()
         return Parts(
             pipeline=self.name,
             inputs=self.inputs,
             sinks=self.sinks,
             log=self.log,
-            locator=locator,
+            locator=self._locator or PIPELINE,
             keep=self.keep,
             store=self.state,
             checkpoint_every=self.checkpoint_every,
             lock=self._in_use,
-            locator_note=note,
+            locator_note=folder_note() if self._locator else "",
+            find_locator=lambda: _find_locator(self),
         )
 
     def run(
