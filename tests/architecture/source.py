@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PRODUCT = ("windowlog", "connectors", "jdbc_sink", "file_sink", "windowed")
-ROOMS = (*PRODUCT, "samples", "benchmarks", "tests")
+PACKAGES = (*PRODUCT, "samples", "benchmarks", "tests")
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -24,7 +24,7 @@ class Source:
     tree: ast.Module
 
     @property
-    def room(self) -> str:
+    def package(self) -> str:
         """The top-level folder it lies in."""
         return self.path.parts[0]
 
@@ -43,12 +43,14 @@ class Source:
 @functools.cache
 def sources() -> tuple[Source, ...]:
     """All Python files that are in the project, or about to be."""
-    return tuple(_read(path) for path in files() if path.suffix == ".py" and path.parts[0] in ROOMS)
+    return tuple(
+        _read(path) for path in files() if path.suffix == ".py" and path.parts[0] in PACKAGES
+    )
 
 
 def product() -> list[Source]:
     """The files that are installed."""
-    return [source for source in sources() if source.room in PRODUCT]
+    return [source for source in sources() if source.package in PRODUCT]
 
 
 @functools.cache

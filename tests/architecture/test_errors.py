@@ -15,7 +15,7 @@ from samples.session import JavaMissing
 from tests.architecture.source import ROOT, none_of, product
 from windowlog.errors import KitError
 
-# What stands before the number says in which room an error is raised.
+# What stands before the number says in which package an error is raised.
 PREFIXES = {
     "windowlog": "WL",
     "windowed": "WD",
@@ -42,8 +42,8 @@ def _kinds() -> list[type[KitError]]:
 
 
 def _prefix(kind: type[KitError]) -> str | None:
-    """That of the room whose module it is in."""
-    inside = [room for room in PREFIXES if f"{kind.__module__}.".startswith(f"{room}.")]
+    """That of the package whose module it is in."""
+    inside = [package for package in PREFIXES if f"{kind.__module__}.".startswith(f"{package}.")]
     return PREFIXES[inside[0]] if inside else None
 
 
@@ -51,7 +51,7 @@ KINDS = _kinds()
 PAGES = re.findall(r"^## ([A-Z]{2}\d+) (\w+)$", TEXT, re.MULTILINE)
 
 
-def test_every_error_has_a_code_of_its_own_room() -> None:
+def test_every_error_has_a_code_of_its_own_package() -> None:
     """WL windowlog, WD windowed, JS jdbc_sink, FS file_sink, FI and KF connectors."""
     assert len(KINDS) > 30, "the search found almost no errors"
     none_of(

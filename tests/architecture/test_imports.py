@@ -18,7 +18,7 @@ from tests.architecture.source import PRODUCT, ROOT, Source, none_of, product
 # Clients of the outside, and what only commands or tests need: they come when they are used.
 LATE = {"pyspark", "duckdb", "duckdb_sqlalchemy", "sqlalchemy", "rich", "typer", "pytest"}
 LATE |= {"hdfs", "kafka", "requests"}
-# A JdbcSink is made of SQLAlchemy; who imports that room uses it.
+# A JdbcSink is made of SQLAlchemy; who imports that package uses it.
 LOADED_BY = {"jdbc_sink": {"sqlalchemy"}}
 # What only a session with a JVM of its own has: Spark Connect has none of it.
 CLASSIC_ONLY = ("_jvm", "_jsc", "_jdf", "_sc", "sparkContext", "rdd", "SparkContext")
@@ -36,7 +36,7 @@ WRONG = [
 LINTER = [str(Path(sys.executable).with_name("lint-imports"))]
 
 
-def test_the_arrows_between_rooms_hold() -> None:
+def test_the_arrows_between_packages_hold() -> None:
     """The contracts in setup.cfg, checked by import-linter."""
     done = subprocess.run(LINTER, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -47,8 +47,8 @@ def test_an_arrow_the_wrong_way_is_found(tmp_path: Path) -> None:
     for name in (*PRODUCT, "samples"):
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copyfile(ROOT / "setup.cfg", tmp_path / "setup.cfg")
-    for room, target in WRONG:
-        (tmp_path / room / f"to_{target}.py").write_text(f"import {target}\n")
+    for package, target in WRONG:
+        (tmp_path / package / f"to_{target}.py").write_text(f"import {target}\n")
     done = subprocess.run(
         [*LINTER, "--no-cache"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
@@ -57,16 +57,16 @@ def test_an_arrow_the_wrong_way_is_found(tmp_path: Path) -> None:
     assert sorted(set(found)) == sorted(WRONG)
 
 
-@pytest.mark.parametrize("room", PRODUCT)
-def test_importing_a_room_loads_no_client(room: str) -> None:
+@pytest.mark.parametrize("package", PRODUCT)
+def test_importing_a_package_loads_no_client(package: str) -> None:
     """Neither Spark nor a database."""
-    code = f"import sys, {room}; print(*sys.modules)"
+    code = f"import sys, {package}; print(*sys.modules)"
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True
     )
     loaded = set(done.stdout.split())
-    assert room in loaded
-    assert loaded & LATE == LOADED_BY.get(room, set())
+    assert package in loaded
+    assert loaded & LATE == LOADED_BY.get(package, set())
 
 
 @pytest.mark.soak
@@ -117,7 +117,7 @@ def test_the_check_for_connect_sees_what_it_is_for() -> None:
     assert found == ["x.py:2 _jvm", "x.py:2 rdd"]
 
 
-def test_rooms_have_no_folder_that_the_contracts_do_not_know() -> None:
+def test_packages_have_no_folder_that_the_contracts_do_not_know() -> None:
     """A new top-level package is named in setup.cfg: packages, coverage, contracts."""
     packages = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"tests"}
     settings = configparser.ConfigParser()

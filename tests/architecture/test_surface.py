@@ -9,8 +9,8 @@ import pytest
 
 from tests.architecture.source import PRODUCT, ROOT, Source, product
 
-# Packages that are doors: all they do is to import what they offer.
-DOORS = [
+# Packages whose __init__.py only imports what they offer.
+FACADES = [
     source
     for source in product()
     if source.path.name == "__init__.py" and not source.functions and len(source.tree.body) > 1
@@ -35,7 +35,7 @@ PROMISED = {
 }
 
 
-@pytest.mark.parametrize("source", DOORS, ids=lambda source: str(source.path))
+@pytest.mark.parametrize("source", FACADES, ids=lambda source: str(source.path))
 def test_all_is_sorted_and_complete(source: Source) -> None:
     """Every name that a package imports is in its `__all__`, and nothing else is."""
     module = importlib.import_module(".".join(source.path.parent.parts))

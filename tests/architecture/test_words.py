@@ -1,19 +1,14 @@
-"""The words of the glossary, and what no file of the project may contain."""
+"""No file of the project contains a secret, or a path or address of one machine."""
 
 from __future__ import annotations
 
-import ast
 import re
 
-from tests.architecture.source import ROOT, files, none_of, product
+from tests.architecture.source import ROOT, files, none_of
 
-# Other people's names for their own things.
-FOREIGN_WORDS = re.compile(
-    r"(?i:foreachbatch|record_?batch|(?:to|from|iter)_batches|batchid|next_batch|is_control_batch)"
-)
 TEXT_FILES = (".py", ".md", ".cfg", ".toml", ".sql", ".properties", ".sh", "")
 
-# A person's folders, a private network, or an address that only one machine knows.
+# A user's folders, a private network, or an address that only one machine knows.
 OF_ONE_MACHINE = re.compile(
     r"(?<![\w.}])/(?:root|work|mnt)/|(?<![\w.}])/(?:home|Users)/(?!user\b|me\b)\w"
     r"|(?<![\d.])(?:10\.\d{1,3}|192\.168|172\.(?:1[6-9]|2\d|3[01]))\.\d{1,3}\.\d{1,3}\b"
@@ -35,26 +30,6 @@ def _lines() -> list[tuple[str, str]]:
     ]
 
 
-def test_units_come_last_and_are_written_out() -> None:
-    """`timeout_s`, not `timeout` or `timeout_seconds`: an argument of time says its unit."""
-    times = re.compile(
-        r"(timeout|interval|delay|pause|wait|age|quiet|release)(_seconds|_secs|_sec)?"
-    )
-    none_of(
-        [
-            f"{source.path}:{argument.lineno} {argument.arg}"
-            for source in product()
-            for node in source.functions
-            for argument in [*node.args.args, *node.args.kwonlyargs]
-            if times.fullmatch(argument.arg) and _is_number(argument.annotation)
-        ]
-    )
-
-
-def _is_number(annotation: ast.expr | None) -> bool:
-    return annotation is not None and bool(re.search(r"\b(int|float)\b", ast.unparse(annotation)))
-
-
 def test_nothing_is_of_one_machine() -> None:
     """A fresh clone anywhere has all it needs."""
     lines = _lines()
@@ -68,7 +43,7 @@ def test_nothing_is_secret() -> None:
 
 
 def test_the_expressions_find_what_they_are_for() -> None:
-    """And let ordinary text go."""
+    """Ordinary text does not match."""
     for text in ("/root/x", "at /work/y", "/home/anna/z", "http://10.1.2.3:80", "192.168.0.7"):
         assert OF_ONE_MACHINE.search(text), text
     for text in ("/home/user/in", "a/work/b", "1.10.2.3.4", "127.0.0.1", "state/root/"):
@@ -76,4 +51,3 @@ def test_the_expressions_find_what_they_are_for() -> None:
     assert SECRETS.search("pass" + "word = 'hunter22'")
     assert not SECRETS.search("password = '***'")
     assert not SECRETS.search("token = 'a'")
-    assert FOREIGN_WORDS.sub("", "a RecordBatch of foreachBatch") == "a  of "

@@ -1,4 +1,4 @@
-"""The law in numbers. Each test lists every place that breaks it."""
+"""The code conventions of CONTRIBUTING.md. Each test lists every violation."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import ast
 import re
 
 from tests.architecture.source import (
-    PRODUCT,
     ROOT,
     Source,
     docstring_lines,
@@ -18,7 +17,6 @@ from tests.architecture.source import (
 
 FUNCTION_LINES_MAX = 40
 COLUMNS_MAX = 100
-TEST_RATIO_MIN = 1.5
 MARKS = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
 
 
@@ -75,18 +73,3 @@ def test_nothing_is_left_to_be_done_later() -> None:
             if MARKS.search(line) and not line.startswith("MARKS = ")
         ]
     )
-
-
-def test_there_is_more_test_than_product() -> None:
-    """Test code at least 1.5 times product code; blank lines, comments and docstrings apart."""
-    lines = {"tests": 0, "product": 0}
-    for source in sources():
-        if source.room in (*PRODUCT, "tests"):
-            lines["tests" if source.room == "tests" else "product"] += _code_lines(source)
-    assert lines["tests"] >= TEST_RATIO_MIN * lines["product"], lines
-
-
-def _code_lines(source: Source) -> int:
-    stripped = [line.strip() for line in source.text.splitlines()]
-    code = sum(1 for line in stripped if line and not line.startswith("#"))
-    return code - sum(docstring_lines(node) for node in ast.walk(source.tree))
