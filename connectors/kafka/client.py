@@ -230,13 +230,16 @@ class Connection:
         client, known = self.settings.client, KafkaConsumer.DEFAULT_CONFIG
         unknown = client.keys() - known.keys() | client.keys() & {"kafka_client"}
         if unknown:
-            allowed = "options that kafka-python's KafkaConsumer knows"
+            allowed = (
+                "Remove or correct these options: kafka-python's KafkaConsumer does not support"
+                " them"
+            )
             raise BadArgument(argument="client", value=sorted(unknown), allowed=allowed)
         # As in {"check_crcs": "false"}, which kafka-python takes for true.
         numbers = {name for name in client if isinstance(known[name], int | float)}
         wrong = [name for name in numbers if not isinstance(client[name], int | float)]
         if wrong:
-            allowed = "numbers, True or False for these, and no text"
+            allowed = "Pass a number, True or False for these options"
             raise BadArgument(argument="client", value=sorted(wrong), allowed=allowed)
 
     def call(self, what: str, work: Callable[[], _T]) -> _T:
@@ -277,7 +280,8 @@ class Connection:
         servers = self.settings.where
         if isinstance(error, Unfit):
             option, reason = error.args
-            return BadArgument(argument="client", value=option, allowed=f"OpenSSL says: {reason}")
+            allowed = f"OpenSSL reports: {reason}. Correct the values of these options"
+            return BadArgument(argument="client", value=option, allowed=allowed)
         if isinstance(error, TlsFailure):
             return self._distrusted(what, error)
         denied = (
@@ -288,7 +292,7 @@ class Connection:
         if isinstance(error, denied):
             return AccessDenied(input=self.name, servers=servers, what=what, reason=said)
         if isinstance(error, errors.KafkaConfigurationError):
-            allowed = f"kafka-python says: {error}"
+            allowed = f"Correct these options. kafka-python reports: {error}"
             return BadArgument(
                 argument="client", value=sorted(self.settings.client), allowed=allowed
             )
@@ -296,11 +300,11 @@ class Connection:
             return error
         if isinstance(error, ssl.SSLError | ConnectionResetError | errors.KafkaProtocolError):
             spoken = security.security_protocol(self.settings.client)
-            said += f" (does this listener speak {spoken}? See security_protocol in client=)"
+            said += f" (does this listener use {spoken}? Check security_protocol in client=)"
         if self._unreached:
             said += (
-                f" (the brokers want to be reached at {', '.join(self._unreached)}: is that right"
-                " from here? See advertised.listeners in their settings)"
+                f" (the brokers advertise {', '.join(self._unreached)}, which cannot be"
+                " reached from here; check their advertised.listeners)"
             )
         return BrokerUnavailable(
             input=self.name, what=what, servers=servers, tried=tried, reason=said
@@ -341,7 +345,7 @@ def _passes(error: Exception) -> bool:
 def _how_often(error: Exception, tries: int, seconds: float) -> str:
     """How often, and how long, as it was."""
     if not _passes(error):
-        return "not worth another try"
+        return "not retried"
     times = "once, which took" if tries == 1 else f"{tries} times in"
     return f"tried {times} {seconds:.1f} s"
 
@@ -386,7 +390,7 @@ class Client:
 
     def look(self) -> Look:
         """All that is read, as it is now. Topics that are not there are not in it."""
-        return self._connection.call("a look at the topics", self._look)
+        return self._connection.call("a topic lookup", self._look)
 
     def look_at(self, topics: Iterable[str]) -> Look:
         """Those topics that are there, read or no longer read."""
@@ -395,7 +399,7 @@ class Client:
         def ask() -> Look:
             return self._look_at(self._described(names))
 
-        return self._connection.call("a look at the topics", ask)
+        return self._connection.call("a topic lookup", ask)
 
     def topic_ids(self, topics: Iterable[str]) -> dict[str, str]:
         """The ids of those topics that are there."""
@@ -404,7 +408,7 @@ class Client:
         def ask() -> dict[str, str]:
             return {name: topic["topic_id"] for name, topic in self._described(names).items()}
 
-        return self._connection.call("a look at the topics", ask)
+        return self._connection.call("a topic lookup", ask)
 
     def offsets_at(self, moment_ms: int, look: Look) -> Offsets:
         """The first offset of each partition whose record is not older than the moment; none where
@@ -413,7 +417,7 @@ class Client:
         def ask() -> Offsets:
             return _by_topic(self._offsets(dict.fromkeys(_places(look), moment_ms), _ALL))
 
-        return self._connection.call("a search for a time", ask) if look.topics else {}
+        return self._connection.call("an offset lookup by timestamp", ask) if look.topics else {}
 
     def group_offsets(self, group: str, look: Look) -> Offsets:
         """What the group has committed; none where it has not."""
@@ -422,7 +426,9 @@ class Client:
             found = self._connection.admin.list_group_offsets({group: list(_places(look))})
             return _by_topic({place: at.offset for place, at in found[group].items()})
 
-        return self._connection.call(f"a look at group {group}", ask) if look.topics else {}
+        return (
+            self._connection.call(f"an offset lookup for group {group}", ask) if look.topics else {}
+        )
 
     def commit(self, group: str, offsets: Offsets) -> None:
         """Commit the group's offsets. GroupTaken if it has members."""
@@ -442,7 +448,7 @@ class Client:
                 if kind.errno not in (_FINE, _UNKNOWN_TOPIC):
                     raise self._refused(group, kind(f"{place.topic}:{place.partition}"))
 
-        self._connection.call(f"a commit of group {group}", ask)
+        self._connection.call(f"an offset commit for group {group}", ask)
 
     def _refused(self, group: str, error: Any) -> Exception:
         from kafka.errors import AuthorizationError
@@ -473,7 +479,7 @@ class Client:
                 if one.current_transaction_start_offset >= 0
             ]
 
-        return self._connection.call("a look at open transactions", ask) if waiting else []
+        return self._connection.call("a lookup of open transactions", ask) if waiting else []
 
     def _look(self) -> Look:
         pattern = self._settings.pattern
@@ -521,7 +527,8 @@ class Client:
         found = {topic["name"]: topic for topic in topics if topic["error_code"] in fine}
         if any(topic.get("topic_id") is None for topic in found.values()):
             allowed = (
-                "brokers of Kafka 2.8 or later, whose topics have ids, and no older api_version"
+                "The brokers report no topic ids. Use Kafka 2.8 or later, and do not set an"
+                " older api_version in client="
             )
             where = self._settings.where
             raise BadArgument(argument="bootstrap_servers", value=where, allowed=allowed)

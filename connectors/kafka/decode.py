@@ -133,9 +133,9 @@ def _damaged_in(
         end=end,
         window_id=window_id,
         choices=[
-            ("let a replica that is whole lead this partition, if there is one", ""),
+            ("If this partition has an intact replica, make that replica the leader", ""),
             (
-                "give up what is left of this part of the window; an earlier end may do",
+                "Skip the rest of this range (a lower end offset may be enough)",
                 pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY"),
             ),
         ],
@@ -166,8 +166,8 @@ def _undecodable_in(
         end=int(end),
         window_id=window_id,
         choices=[
-            ("let Spark's own source read it, which takes such names: reader='spark'", ""),
-            ("give up what is left of this partition in this window; an earlier end may do", skip),
+            ("Set reader='spark', which accepts such header names", ""),
+            ("Skip the rest of this range (a lower end offset may be enough)", skip),
         ],
     )
 
@@ -184,8 +184,8 @@ def too_many_rejects(
         max_rejects=most,
         first="; ".join(shown),
         choices=[
-            ("correct value=, key= or schema=, if they are what is wrong", ""),
-            (f"raise max_rejects= to {count} or more, if so many are to be expected", ""),
+            ("Correct value=, key= or schema= if they do not match the topic", ""),
+            (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
     )
 
@@ -202,8 +202,8 @@ def _bad_record(
 ) -> BadRecord:
     part = f"{topic}:{partition}@{offset}-{offset + 1}"
     skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
-    correct = "correct value=, key= or schema=, if they are what is wrong"
-    keep = f"keep such records: on_bad_record='set_aside' makes them a frame, {name}_rejects"
+    correct = "Correct value=, key= or schema= if they do not match the topic"
+    keep = f"Set on_bad_record='set_aside' to receive such records in the frame {name}_rejects"
     return BadRecord(
         input=name,
         topic=topic,
@@ -213,7 +213,7 @@ def _bad_record(
         window_id=window_id,
         choices=[
             *([(correct, ""), (keep, "")] if may_be_kept else []),
-            ("give up this one", skip),
+            ("Skip this record", skip),
         ],
     )
 

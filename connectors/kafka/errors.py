@@ -1,25 +1,24 @@
-"""The errors of the Kafka input: one class for each thing that a person can do something about.
+"""Errors and warnings of the Kafka input. An error's docstring is its message template.
 
 KitError
-├── ClientMissing      KF1  the Python package kafka-python is not installed
-├── BrokerUnavailable  KF2  no broker has answered for so long as is waited
-├── AccessDenied       KF3  wrong credentials, or no right to read
-├── TopicMissing       KF4  a topic is not there, or no longer
-├── TopicRecreated     KF5  another topic has the name of the one that was read
-├── OffsetsLost        KF6  records are gone before they were planned
-├── OffsetsTruncated   KF7  a partition ends before the place where reading goes on
-├── ClusterChanged     KF8  another cluster answers at the same address
-├── ReadStalled        KF9  a read has come no further for so long as is waited
-├── GroupTaken         KF10 the consumer group is in use, so its offsets cannot be committed
-├── BrokerNotTrusted   KF11 who answers does not prove to be the broker
-├── BadRecord          KF12 a record whose key or value is not what was said it is
-├── TooManySetAside    KF13 more such records in one window than may be set aside
-├── HeaderUnreadable   KF14 a header whose name kafka-python cannot read
-├── RecordsDamaged     KF15 records that do not match their checksum
-└── CodecMissing       KF16 the package is not installed that unpacks what a producer has compressed
+├── ClientMissing      KF1  kafka-python is not installed
+├── BrokerUnavailable  KF2  no broker answered in time
+├── AccessDenied       KF3  wrong credentials or missing permissions
+├── TopicMissing       KF4  a topic does not exist
+├── TopicRecreated     KF5  a topic was deleted and created again
+├── OffsetsLost        KF6  records were deleted before they were planned
+├── OffsetsTruncated   KF7  a partition ends before the next offset to read
+├── ClusterChanged     KF8  the address now leads to a different cluster
+├── ReadStalled        KF9  a read made no progress
+├── GroupTaken         KF10 the consumer group has active members
+├── BrokerNotTrusted   KF11 the broker's certificate cannot be verified
+├── BadRecord          KF12 a record cannot be decoded
+├── TooManySetAside    KF13 a window has more bad records than max_rejects allows
+├── HeaderUnreadable   KF14 a header name is not UTF-8
+├── RecordsDamaged     KF15 records are corrupt
+└── CodecMissing       KF16 a decompression package is not installed
 
-TransactionOpen is a warning: a window ends before a transaction that has been open for long. So is
-NothingMatches: no topic is like the pattern, so there is nothing to begin with.
+TransactionOpen and NothingMatches are warnings.
 """
 
 from __future__ import annotations
@@ -28,129 +27,129 @@ from windowlog.errors import KitError
 
 
 class ClientMissing(KitError):
-    """Input {input} reads Kafka, and the Python package kafka-python is not installed here. Install
-    it: pip install 'windowed-connectors[kafka]'. Nothing was changed."""
+    """Input {input} needs the Python package kafka-python, which is not installed. Install it with
+    pip install 'windowed-connectors[kafka]'. Nothing was changed."""
 
     code = "KF1"
 
 
 class BrokerUnavailable(KitError):
-    """Input {input}: {what} did not succeed at {servers} ({tried}): {reason}. See whether the
-    brokers run, and whether this is their address. Nothing was lost: a window that was logged is
-    replayed whole by the next run."""
+    """Input {input}: {what} failed at {servers} ({tried}): {reason}. Check that the brokers are
+    running and that bootstrap_servers is correct. Nothing was lost: the next run replays any
+    unfinished window."""
 
     code = "KF2"
     passing = True
 
 
 class AccessDenied(KitError):
-    """Input {input}: {servers} refuses {what}: {reason}. Nothing was changed. Correct the log-in in
-    client=, or let somebody grant this user READ and DESCRIBE on the topics, and READ on the
+    """Input {input}: {servers} refused {what}: {reason}. Nothing was changed. Correct the
+    credentials in client=, or grant this user READ and DESCRIBE on the topics and READ on the
     group."""
 
     code = "KF3"
 
 
 class TopicMissing(KitError):
-    """Input {input}: there is no topic {topic} at {servers}{known}. Topics are never created by
-    reading them. Nothing was changed."""
+    """Input {input}: topic {topic} does not exist at {servers}{known}. The input never creates
+    topics. Nothing was changed."""
 
     code = "KF4"
 
 
 class TopicRecreated(KitError):
-    """Input {input}: topic {topic} is not the one that was read: it has id {found} instead of
-    {wanted}. It was deleted and created again; what was not read of the old one is lost: {lost}.
-    The new one has {partitions}. Nothing was changed."""
+    """Input {input}: topic {topic} was deleted and created again: its id is {found} instead of
+    {wanted}. Any unread records of the old topic are lost: {lost}. The new topic has {partitions}.
+    Nothing was changed."""
 
     code = "KF5"
 
 
 class OffsetsLost(KitError):
-    """Input {input}: topic {topic}, partition {partition}: wanted is offset {wanted}, and the
-    earliest left is {earliest} (latest {latest}): {lost} were removed before they were read.{more}
-    Nothing was changed."""
+    """Input {input}: topic {topic}, partition {partition}: the next offset to read is {wanted}, but
+    the earliest available is {earliest} (latest {latest}). Kafka deleted {lost} that had not been
+    read.{more} Nothing was changed."""
 
     code = "KF6"
 
 
 class OffsetsTruncated(KitError):
-    """Input {input}: topic {topic}, partition {partition}: wanted is offset {wanted}, and the
-    partition ends at {latest} (earliest {earliest}): {lost} are gone from its end, and others may
-    get their offsets.{more} Nothing was changed."""
+    """Input {input}: topic {topic}, partition {partition}: the next offset to read is {wanted}, but
+    the partition ends at {latest} (earliest {earliest}). It has lost {lost} from its end, and new
+    records may reuse those offsets.{more} Nothing was changed."""
 
     code = "KF7"
 
 
 class ClusterChanged(KitError):
-    """Input {input}: {servers} is cluster {found}, and what was read is of cluster {wanted}. The
-    offsets of one mean nothing in the other. Nothing was changed."""
+    """Input {input}: {servers} belongs to cluster {found}, but the pipeline has been reading
+    cluster {wanted}. Offsets of one cluster are not valid in another. Nothing was changed."""
 
     code = "KF8"
 
 
 class ReadStalled(KitError):
-    """Input {input}: topic {topic}, partition {partition}: reading stands at offset {position} of
-    {end} and has come no further for {timeout_s} s. No row was written; the next run replays the
-    window whole."""
+    """Input {input}: topic {topic}, partition {partition}: the read has been stuck at offset
+    {position} of {end} for {timeout_s} s. No rows were written, and the next run replays the
+    window. Check that the partition has a healthy leader, or raise stall_timeout_s."""
 
     code = "KF9"
     passing = True
 
 
 class GroupTaken(KitError):
-    """Input {input}: the offsets of group {group} cannot be committed: {reason}. The window is
-    held, and no record is lost or read again: recovery never reads group offsets. Give the input a
-    group_id that nobody else uses."""
+    """Input {input}: the offsets of group {group} cannot be committed: {reason}. The window was
+    written, and no record is lost or read twice, because recovery does not use group offsets. Set
+    group_id to a group that no other consumer uses."""
 
     code = "KF10"
 
 
 class BrokerNotTrusted(KitError):
-    """Input {input}: {server} does not prove that it is a broker of ours: {reason}. {remedy}. No
-    name, no password and no question was sent to it. Nothing was changed."""
+    """Input {input}: the certificate of {server} could not be verified: {reason}. {remedy}. No
+    credentials or requests were sent to it. Nothing was changed."""
 
     code = "KF11"
 
 
 class BadRecord(KitError):
     """Input {input}: topic {topic}, partition {partition}, offset {offset}: {reason}. Window
-    {window_id} was not written, and the next run stops here, too."""
+    {window_id} was not written, and the next run will stop at the same record."""
 
     code = "KF12"
 
 
 class TooManySetAside(KitError):
-    """Input {input}: {count} records of window {window_id} cannot be decoded, and no more than
-    {max_rejects} of one window may be set aside. The first: {first}. The window was not written,
-    and the next run stops here, too."""
+    """Input {input}: {count} records of window {window_id} cannot be decoded, which is more than
+    max_rejects={max_rejects}. The first are: {first}. The window was not written, and the next run
+    will stop at the same window."""
 
     code = "KF13"
 
 
 class HeaderUnreadable(KitError):
-    """Input {input}: topic {topic}, partition {partition}: kafka-python cannot read on at offset
-    {position} (planned are those below {end}): the record there, or one that its producer has sent
-    together with it, has a header whose name is not UTF-8. Window {window_id} was not written, and
-    the next run stops here, too."""
+    """Input {input}: topic {topic}, partition {partition}: kafka-python cannot continue at offset
+    {position} (the planned range ends at {end}). That record, or another in the same batch, has a
+    header name that is not UTF-8. Window {window_id} was not written, and the next run will stop at
+    the same offset."""
 
     code = "KF14"
 
 
 class RecordsDamaged(KitError):
     """Input {input}: topic {topic}, partition {partition}: the records from offset {position} on
-    (planned are those below {end}) do not match their checksum, or are not as Kafka's protocol has
-    them: they are damaged on the broker's disk, or were on their way. Window {window_id} was not
-    written. The next run reads them again, and stops here, too, if it is the disk."""
+    (the planned range ends at {end}) have a wrong checksum or are malformed. They were corrupted on
+    the broker's disk or in transit. Window {window_id} was not written. Run the pipeline again; if
+    it stops at the same offset, the damage is on disk."""
 
     code = "KF15"
 
 
 class CodecMissing(KitError):
-    """Input {input}: records are compressed with {codec}, and the Python package that unpacks it is
-    not installed where they are read. Install it there: pip install 'windowed-connectors[kafka]'
-    brings all of them, and so does kafka-python[lz4,snappy,zstd] where tasks run. Window
-    {window_id} was not written; the next run replays it whole."""
+    """Input {input}: records are compressed with {codec}, but the Python package for that codec is
+    not installed where they are read. Run pip install 'windowed-connectors[kafka]' on the driver
+    and pip install 'kafka-python[lz4,snappy,zstd]' on the executors. Window {window_id} was not
+    written; the next run replays it."""
 
     code = "KF16"
 

@@ -444,7 +444,7 @@ def _moments(columns: Columns, topic: str, partition: int) -> pyarrow.Array:
         # Producers send what they like: nanoseconds, too.
         for offset, time_ in zip(columns.offsets, columns.times, strict=True):
             if abs(time_ or 0) > _MILLISECONDS_MAX:
-                why = f"has the timestamp {time_}, which is none in milliseconds"
+                why = f"has the timestamp {time_}, which is out of range for milliseconds"
                 raise Unreadable(topic, partition, offset, why) from None
         raise
 

@@ -79,8 +79,12 @@ class Remarks:
         if pattern is None or position.topics or look.topics or self._nothing_told:
             return
         self._nothing_told = True
-        text = f"no topic at {self._settings.where} matches pattern={pattern.pattern!r} as a whole"
-        warn(NothingMatches(f"input {self._name}: {text} yet; mend the pattern if one should"))
+        text = (
+            f"Input {self._name}: no topic at {self._settings.where} matches"
+            f" pattern={pattern.pattern!r} yet. If one should, correct the pattern:"
+            " it must match the whole topic name."
+        )
+        warn(NothingMatches(text))
 
 
 # ----------------------------------------------------------------------------
@@ -183,7 +187,7 @@ class KafkaInput:
     def open(self, context: InputContext) -> None:
         """Connects to nothing yet."""
         if self._settings.reader in ("executors", "spark") and context.spark is None:
-            allowed = "'driver' or 'auto' where a pipeline runs without Spark"
+            allowed = "This pipeline runs without Spark. Pass reader='driver' or reader='auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
         self._forget()

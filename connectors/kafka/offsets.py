@@ -64,9 +64,9 @@ class OpenTransaction:
         """In words, for input `name`."""
         since = datetime.fromtimestamp(self.last_ms / 1000, UTC).isoformat("T", "seconds")
         return (
-            f"input {name}: topic {self.topic}, partition {self.partition}: a transaction is open"
-            f" since offset {self.first}, its last record is of {since}. What lies behind it is"
-            " read once it is committed or aborted."
+            f"Input {name}: topic {self.topic}, partition {self.partition}: a transaction has"
+            f" been open since offset {self.first}, and its last record was sent at {since}."
+            " Later records will be read once it is committed or aborted. Check its producer."
         )
 
 
@@ -159,7 +159,7 @@ def position_text(position: Position) -> str:
         for name, topic in topics[:_TOPICS_SHOWN]
     ]
     more = len(topics) - len(told)
-    return "; ".join(told) + (f"; and {more} topics more" if more else "")
+    return "; ".join(told) + (f"; and {more} more topics" if more else "")
 
 
 def position_from_json(end: Any) -> Position:
@@ -466,9 +466,9 @@ def _nowhere(to: str, look: Look) -> NoReturn:
     }
     known = ", ".join(f"{place} has {offsets}" for place, offsets in there.items())
     allowed = (
-        "beginning, end, TOPIC@beginning, TOPIC@end, TOPIC:PARTITION@OFFSET, or TOPIC@gone for a"
-        " topic that was deleted; several with commas, each partition once;"
-        f" {known or 'there is no topic'}"
+        "Pass beginning, end, TOPIC@beginning, TOPIC@end, TOPIC:PARTITION@OFFSET, or"
+        " TOPIC@gone for a deleted topic. Separate several targets with commas, and name each"
+        f" partition once. Available offsets: {known or 'none, because no topic exists'}"
     )
     raise BadArgument(argument="to", value=to, allowed=allowed)
 
@@ -484,7 +484,7 @@ def lost_before_starting(
     """What of a first position the look does not have: nothing can be reset yet."""
     error = lost_before_planning(position, look, read, name, servers)
     if isinstance(error, OffsetsLost | OffsetsTruncated):
-        choices = [("give other offsets, or another moment or word, in start=", "")]
+        choices = [("Set start= to available offsets, a timestamp, 'earliest' or 'latest'", "")]
         return type(error)(**error.values, choices=choices)
     return error
 
@@ -593,8 +593,8 @@ def _changed(found: Sequence[_Gone], name: str, window_id: str) -> SourceChanged
         window_id=window_id,
         expected=first.expected,
         found=f"{first.found}: {records_text(first.lost)} are gone",
-        remedy=f"So it is with {len(others)} more: {more}. In all {total}." if others else "",
-        choices=[(f"give up {shown}", _skip(name, window_id, parts))],
+        remedy=f"Also affected: {more}. In total: {total}." if others else "",
+        choices=[(f"Skip {shown}", _skip(name, window_id, parts))],
     )
 
 
@@ -624,7 +624,7 @@ class _Lost:
 
     def __str__(self) -> str:
         left = f"earliest {self.now.earliest}, latest {self.now.latest}"
-        return f"{self.place} wanted {self.wanted}, {left}, {records_text(self.count)}"
+        return f"{self.place} next offset {self.wanted}, {left}, {records_text(self.count)}"
 
 
 def _lost_of_topic(topic: str, old: TopicPosition, new: TopicLook) -> list[_Lost]:
@@ -645,7 +645,7 @@ def _lost(found: Sequence[_Lost], name: str) -> KitError:
     if others:
         total = records_text(sum(one.count for one in same))
         told = "; ".join(map(str, others))
-        more = f" So it is with {len(others)} more: {told}. In all {total}."
+        more = f" Also affected: {told}. In total: {total}."
     values = {"input": name, "topic": first.topic, "partition": first.partition}
     values |= {"wanted": first.wanted, "earliest": first.now.earliest, "latest": first.now.latest}
     values |= {"lost": records_text(first.count), "more": more}
@@ -656,19 +656,19 @@ def _lost(found: Sequence[_Lost], name: str) -> KitError:
     them = "the partition" if not others else "these partitions"
     if first.removed:
         choices = [
-            ("go on at the earliest that is left", reset(lambda one: one.now.earliest)),
+            ("Continue at the earliest available offset", reset(lambda one: one.now.earliest)),
             (
-                "start over: all that is left of all topics is read, what was held already too",
+                "Read all topics again from the beginning, including records already written",
                 _reset(name, "beginning"),
             ),
         ]
         return OffsetsLost(**values, choices=choices)
     choices = [
         (
-            "go on at its end: what gets the lost offsets now is read",
+            "Continue at the current end, and read the new records that reuse these offsets",
             reset(lambda one: one.now.latest),
         ),
-        (f"read {them} again", reset(lambda _: "beginning")),
+        (f"Read {them} again from the beginning", reset(lambda _: "beginning")),
     ]
     return OffsetsTruncated(**values, choices=choices)
 
@@ -678,30 +678,30 @@ def _recreated(topic: str, old: TopicPosition, new: TopicLook, name: str) -> Kit
         f"{topic}:{number} from {now.earliest} to {now.latest}"
         for number, now in enumerate(new.partitions)
     )
-    stood = ", ".join(f"{topic}:{number} behind {at}" for number, at in enumerate(old.offsets))
+    stood = ", ".join(f"{topic}:{number} from offset {at}" for number, at in enumerate(old.offsets))
     return TopicRecreated(
         input=name,
         topic=topic,
         found=new.id,
         wanted=old.id,
-        lost=f"all that came in {stood}, how many records cannot be known",
+        lost=f"an unknown number, in {stood}",
         partitions=partitions,
         choices=[
-            ("read the new topic from its beginning", _reset(name, f"{topic}@beginning")),
-            ("pass over what is in it now", _reset(name, f"{topic}@end")),
+            ("Read the new topic from the beginning", _reset(name, f"{topic}@beginning")),
+            ("Skip the records that the new topic contains now", _reset(name, f"{topic}@end")),
         ],
     )
 
 
 def _missing(topic: str, old: TopicPosition | None, name: str, servers: str) -> KitError:
-    known, choices = "", [("create it, correct its name, or take it out of topics=", "")]
+    known, choices = "", [("Create the topic, correct its name, or remove it from topics=", "")]
     if old is not None:
         stood = ", ".join(f"{topic}:{number} up to {at}" for number, at in enumerate(old.offsets))
-        known = f". It was read: {stood}; what came later is lost"
+        known = f". The pipeline has read {stood}; any later records are lost"
         choices = [
-            ("bring it back", ""),
+            ("Restore the topic", ""),
             (
-                "forget it, and begin anew if one of its name comes (until then not in topics=)",
+                "Forget the topic, and leave it out of topics= until it is created again",
                 _reset(name, f"{topic}@gone"),
             ),
         ]
@@ -710,9 +710,9 @@ def _missing(topic: str, old: TopicPosition | None, name: str, servers: str) -> 
 
 def _other_cluster(position: Position, look: Look, name: str, servers: str) -> KitError:
     choices: list[Choice] = [
-        ("name the brokers of the old cluster in bootstrap_servers=", ""),
-        ("read all topics of this one from their beginning", _reset(name, "beginning")),
-        ("pass over what is in them now", _reset(name, "end")),
+        ("Set bootstrap_servers= to the brokers of the original cluster", ""),
+        ("Read all topics of the new cluster from the beginning", _reset(name, "beginning")),
+        ("Skip the records that the new cluster contains now", _reset(name, "end")),
     ]
     wanted, found = position.cluster, look.cluster
     return ClusterChanged(input=name, servers=servers, found=found, wanted=wanted, choices=choices)

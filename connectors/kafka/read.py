@@ -141,7 +141,7 @@ def untranslatable(client: Mapping[str, Any]) -> list[str]:
     password = client.get("ssl_password")
     # Java's client takes them off.
     if password is not None and password != password.strip():
-        found.append("ssl_password with blanks at an end")
+        found.append("ssl_password with leading or trailing whitespace")
     return found
 
 
@@ -273,20 +273,23 @@ def _refusal(spark: SparkSession, settings: Settings) -> BadArgument | None:
     """What stands against it, beside options that it does not know."""
     if not has_kafka_source(spark):
         package = f"spark.jars.packages={_PACKAGE}:{spark.version}"
-        allowed = f"'spark' only with Spark's own source: make the session with {package}"
+        allowed = (
+            f"Spark's Kafka source is not on the class path. Create the session with {package}"
+        )
         return BadArgument(argument="reader", value="spark", allowed=allowed)
     client = settings.client
     key = unusable_key(client)
     if key is not None:
         allowed = (
-            "with reader='spark' a key that Kafka's client for Java reads: openssl pkcs8 -topk8"
-            " -in OLD -out NEW, and -nocrypt or -v1 PBE-SHA1-3DES; the other readers take this one"
+            "With reader='spark', Kafka's Java client must be able to read the key. Pass"
+            " reader='executors', or convert the key with openssl pkcs8 -topk8 -in OLD -out"
+            " NEW and either -nocrypt or -v1 PBE-SHA1-3DES"
         )
         return BadArgument(argument="client", value=key, allowed=allowed)
     if is_secret(client) and type(spark).__module__.startswith(_CONNECT):
         allowed = (
-            "'driver' or 'executors' with a password or key on Spark Connect, whose server writes"
-            " options as they are into the event log"
+            "A Spark Connect server would write the password or key to its event log. Pass"
+            " reader='driver' or reader='executors'"
         )
         return BadArgument(argument="reader", value="spark", allowed=allowed)
     return None
@@ -296,7 +299,10 @@ def check_options(settings: Settings) -> None:
     """BadArgument if this reader is asked for with options that it cannot take over."""
     left = not_passed_on(settings) if settings.reader == "spark" else []
     if left:
-        allowed = "with reader='spark' only what Spark's own client can be told too"
+        allowed = (
+            "These options are not supported with reader='spark'. Remove them, or pass"
+            " reader='executors'"
+        )
         raise BadArgument(argument="client", value=left, allowed=allowed)
 
 

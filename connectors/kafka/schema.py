@@ -85,18 +85,18 @@ class _Words:
     def expect(self, wanted: str) -> None:
         """Take this word, or ValueError."""
         if not self.takes(wanted):
-            raise ValueError(f"{wanted or 'the end'} is wanted{self.place()}")
+            raise ValueError(f"Expected {wanted or 'the end'}{self.place()}")
 
     def place(self) -> str:
         """Where the next word stands, for messages."""
         word, at = self._words[self._at]
-        return f" at character {at + 1}, not {word}" if word else " at the end"
+        return f" at character {at + 1}, but found {word}" if word else " at the end"
 
     def name(self) -> str:
         """A column's name."""
         word, _ = self._words[self._at]
         if word == _END or word in "<>(),:" or word[0] in "'\"":
-            raise ValueError(f"a name is wanted{self.place()}")
+            raise ValueError(f"Expected a column name{self.place()}")
         self.take()
         return word[1:-1].replace("``", "`") if word[0] == "`" else word
 
@@ -107,7 +107,7 @@ def _split(text: str) -> Iterator[tuple[str, int]]:
     while at < end:
         match = _TOKEN.match(text, at)
         if match is None:
-            raise ValueError(f"nothing is understood from character {at + 1} on")
+            raise ValueError(f"The DDL is not valid from character {at + 1} on")
         yield match[0].lstrip(), match.end() - len(match[0].lstrip())
         at = match.end()
     yield _END, end
@@ -148,7 +148,7 @@ def _type(words: _Words) -> Any:
         words.expect("<")
         return _struct(words, ">")
     if word not in _NAMES:
-        raise ValueError(f"a type is wanted{place}")
+        raise ValueError(f"Expected a type{place}. {_TYPES}")
     return _NAMES[word]
 
 
@@ -195,7 +195,10 @@ _DECIMAL = re.compile(r"decimal\((\d+), ?(\d+)\)", re.ASCII)
 DECIMAL_DIGITS_MAX = 38
 # A schema is read by functions that call themselves.
 DEPTH_MAX = 50
-_TYPES = "boolean, the integers, float, double, decimal, string, binary, date, timestamp(_ntz)"
+_TYPES = (
+    "Supported types: boolean, tinyint, smallint, int, bigint, float, double, decimal (up to 38"
+    " digits), string, binary, date, timestamp, timestamp_ntz, array, map and struct"
+)
 
 
 def schema_of(value: Any) -> dict[str, Any]:
@@ -213,7 +216,9 @@ def _given(value: Any) -> Any:
     as_json = getattr(value, "jsonValue", None)
     given = as_json() if callable(as_json) else None
     if not isinstance(given, dict) or given.get("type") != "struct":
-        raise ValueError('a StructType, or columns like "id bigint not null, tags array<string>"')
+        raise ValueError(
+            'Pass a StructType, or DDL such as "id bigint not null, tags array<string>"'
+        )
     return given
 
 
@@ -224,18 +229,25 @@ def _struct_of(kind: Any, path: str, depth: int) -> dict[str, Any]:
         name = field["name"]
         if name.lower() in folded:
             # Spark finds neither of the two, unless a setting of the session says otherwise.
-            raise ValueError(f"{path}{name} and {path}{folded[name.lower()]} differ in case only")
+            other = folded[name.lower()]
+            raise ValueError(
+                f"Columns {path}{name} and {path}{other} have the same name, ignoring case."
+                " Remove one of them"
+            )
         folded[name.lower()] = name
         inner = _checked(field["type"], f"{path}{name}", depth + 1)
         fields.append({"name": name, "type": inner, "nullable": field["nullable"], "metadata": {}})
     if not fields:
-        raise ValueError(f"{path or 'it '}has no columns")
+        struct = f"Struct {path[:-1]}" if path else "The schema"
+        raise ValueError(f"{struct} has no columns. Add at least one")
     return {"type": "struct", "fields": fields}
 
 
 def _checked(kind: Any, path: str, depth: int) -> Any:
     if depth > DEPTH_MAX:
-        raise ValueError(f"{path} is nested deeper than {DEPTH_MAX}")
+        raise ValueError(
+            f"Column {path} is nested deeper than {DEPTH_MAX} levels. Use a flatter schema"
+        )
     if isinstance(kind, str):
         return _checked_name(kind, path)
     if kind["type"] == "struct":
@@ -244,9 +256,9 @@ def _checked(kind: Any, path: str, depth: int) -> Any:
         return {**kind, "elementType": _checked(kind["elementType"], f"{path}[]", depth + 1)}
     if kind["type"] == "map":
         if kind["keyType"] != "string":
-            raise ValueError(f"{path} is a map whose keys are no strings: JSON has no others")
+            raise ValueError(f"Map {path} must have string keys, as JSON objects do")
         return {**kind, "valueType": _checked(kind["valueType"], f"{path}[]", depth + 1)}
-    raise ValueError(f"{path} is of a type of its own; {_TYPES}, array, map and struct are read")
+    raise ValueError(f"Column {path} has a user-defined type. {_TYPES}")
 
 
 def _checked_name(kind: str, path: str) -> str:
@@ -257,7 +269,7 @@ def _checked_name(kind: str, path: str) -> str:
             return f"decimal({digits},{scale})"
     elif kind in _ARROW:
         return kind
-    raise ValueError(f"{path} is {kind}; {_TYPES}, array, map and struct are read")
+    raise ValueError(f"Column {path} has the type {kind}. {_TYPES}")
 
 
 def arrow_type(kind: Any) -> pyarrow.DataType:

@@ -58,14 +58,14 @@ def shows_certificate(client: Mapping[str, Any]) -> bool:
 def check_security(client: Mapping[str, Any], reader: str) -> None:
     """BadArgument unless every option of security has an effect, with this reader."""
     if security_protocol(client) not in PROTOCOLS:
-        _refuse("security_protocol", f"security_protocol as one of {', '.join(PROTOCOLS)}")
+        _refuse("security_protocol", f"Set security_protocol to one of {', '.join(PROTOCOLS)}")
     for start, uses, wanted in (
         ("ssl_", is_tls(client), "SSL or SASL_SSL"),
         ("sasl_", is_sasl(client), "SASL_PLAINTEXT or SASL_SSL"),
     ):
         idle = sorted(name for name in _given(client) if name.startswith(start) and not uses)
         if idle:
-            _refuse(*idle, f"these only with security_protocol {wanted}: else they do nothing")
+            _refuse(*idle, f"Set security_protocol to {wanted}, or these options have no effect")
     _check_tls(client, reader)
     if is_sasl(client):
         _check_sasl(client)
@@ -77,35 +77,45 @@ def _check_tls(client: Mapping[str, Any], reader: str) -> None:
     files = [name for name in (*FILES, *_TEXTS, "ssl_check_hostname") if name in _given(client)]
     if made is not None:
         if not isinstance(made, ssl.SSLContext):
-            _refuse("ssl_context", "an ssl.SSLContext")
+            _refuse("ssl_context", "Pass an ssl.SSLContext")
         if files:
-            _refuse(*files, "these only without ssl_context, which is used instead of them")
+            _refuse(
+                *files, "These options have no effect with ssl_context. Remove them or ssl_context"
+            )
         if reader != "driver":
-            _refuse("ssl_context", "it only with reader='driver', or files (ssl_cafile …)")
+            _refuse(
+                "ssl_context",
+                (
+                    "An ssl_context cannot be sent to executors. Pass reader='driver', or use"
+                    " ssl_cafile, ssl_certfile and ssl_keyfile instead"
+                ),
+            )
     for name in (*FILES, *_TEXTS):
         kinds = str | os.PathLike if name in FILES else str
         value = client.get(name)
         if value is not None and (not isinstance(value, kinds) or not value):
-            _refuse(name, f"{name} as {'a path' if name in FILES else 'a text'}")
+            _refuse(name, f"Set {name} to a non-empty {'path' if name in FILES else 'string'}")
     if not isinstance(client.get("ssl_check_hostname", True), bool):
-        _refuse("ssl_check_hostname", "ssl_check_hostname as True or False")
+        _refuse("ssl_check_hostname", "Set ssl_check_hostname to True or False")
     if client.get("ssl_certfile") is None:
         idle = [name for name in ("ssl_keyfile", "ssl_password") if name in _given(client)]
         if idle:
-            _refuse(*idle, "these only with ssl_certfile, whose key they are")
+            _refuse(
+                *idle, "These options have no effect without ssl_certfile. Set it, or remove them"
+            )
 
 
 def _check_sasl(client: Mapping[str, Any]) -> None:
     mechanism = client.get("sasl_mechanism")
     if mechanism not in MECHANISMS:
-        _refuse("sasl_mechanism", f"sasl_mechanism as one of {', '.join(MECHANISMS)}")
+        _refuse("sasl_mechanism", f"Set sasl_mechanism to one of {', '.join(MECHANISMS)}")
     if mechanism in WITH_PASSWORD:
         for name in ("sasl_plain_username", "sasl_plain_password"):
             if not isinstance(client.get(name), str) or not client[name]:
-                _refuse(name, f"{name} as a text, as {mechanism} needs it")
+                _refuse(name, f"Set {name} to a non-empty string, which {mechanism} requires")
         user = client["sasl_plain_username"]
         if mechanism != "PLAIN" and ("," in user or "=" in user):
-            _refuse("sasl_plain_username", "a user name without , and =, which SCRAM sets apart")
+            _refuse("sasl_plain_username", "With SCRAM, use a user name without ',' and '='")
 
 
 def _check_proxy(client: Mapping[str, Any]) -> None:
@@ -118,7 +128,9 @@ def _check_proxy(client: Mapping[str, Any]) -> None:
         except (ValueError, TypeError, AttributeError):
             fine = False
         if not fine:
-            _refuse(name, f"{name} as SCHEME://HOST:PORT, with {', '.join(_PROXIES)}")
+            _refuse(
+                name, f"Set {name} to SCHEME://HOST:PORT. Supported schemes: {', '.join(_PROXIES)}"
+            )
 
 
 def _given(client: Mapping[str, Any]) -> list[str]:
@@ -186,12 +198,10 @@ def _certificate(client: Mapping[str, Any]) -> tuple[str | None, Secret | None]:
     option = "ssl_keyfile" if client.get("ssl_keyfile") is not None else "ssl_certfile"
     key = key_block(_read(client, option))
     if key is None:
-        what = (
-            "a private key" if option == "ssl_keyfile" else "its private key too, or ssl_keyfile="
-        )
-        raise _unfit(client, option, f"a PEM file with {what}")
+        alternative = "" if option == "ssl_keyfile" else " too, or set ssl_keyfile"
+        raise _unfit(client, option, f"Pass a PEM file with a private key{alternative}")
     if is_encrypted(key) and not client.get("ssl_password"):
-        raise _unfit(client, option, "with ssl_password=, as this key is encrypted")
+        raise _unfit(client, option, "This key is encrypted. Set ssl_password in client=")
     return chain, Secret(key)
 
 
@@ -202,7 +212,7 @@ def _joined(
         return None
     found = pem_blocks(_read(client, option), *labels)
     if not found:
-        raise _unfit(client, option, f"a PEM file with a {what}")
+        raise _unfit(client, option, f"Pass a PEM file with a {what}")
     return "\n".join(found) + "\n"
 
 
@@ -211,7 +221,7 @@ def _read(client: Mapping[str, Any], option: str) -> str:
         with Path(client[option]).open("rb") as file:
             return file.read(_FILE_BYTES_MAX).decode("latin-1")
     except OSError as error:
-        allowed = f"a file that can be read here ({error.strerror})"
+        allowed = f"The file cannot be read ({error.strerror}). Check its path and permissions"
         raise _unfit(client, option, allowed) from None
 
 
@@ -242,11 +252,11 @@ _DISLIKED = (
     "ACCESS_DENIED",
 )
 _HELP = {
-    _NOT_YET: "Compare the clocks, or let its owner renew its certificate",
-    _EXPIRED: "Let its owner renew its certificate",
-    _REVOKED: "It is on the list of ssl_crlfile in client=. Let its owner renew its certificate",
-    _NO_LIST: "Name its authority's list of revoked certificates by ssl_crlfile in client=",
-    _LIST_EXPIRED: "Get a newer list of revoked certificates for ssl_crlfile in client=",
+    _NOT_YET: "Check the clocks of both machines, or renew the broker's certificate",
+    _EXPIRED: "Renew the broker's certificate",
+    _REVOKED: "It is listed in ssl_crlfile in client=. Renew the broker's certificate",
+    _NO_LIST: "Set ssl_crlfile in client= to the revocation list of the broker's CA",
+    _LIST_EXPIRED: "Set ssl_crlfile in client= to a newer revocation list",
 }
 
 
@@ -271,23 +281,23 @@ def tls_failure(server: str, error: OSError, shows_one: bool) -> TlsFailure | No
     if not any(word in said for word in _DISLIKED):
         return None
     if not shows_one:
-        reason = f"it wants a certificate of whoever connects ({said})"
-        remedy = "Name one by ssl_certfile and ssl_keyfile in client="
+        reason = f"the broker requires a client certificate ({said})"
+        remedy = "Set ssl_certfile and ssl_keyfile in client="
     else:
-        reason = f"it does not take the certificate of whoever connects: {said}"
-        remedy = "Name another one by ssl_certfile and ssl_keyfile in client="
+        reason = f"the broker rejected the client certificate ({said})"
+        remedy = "Set ssl_certfile and ssl_keyfile in client= to a certificate that it trusts"
     return TlsFailure(server, reason, remedy, True)
 
 
 def _help(code: int) -> str:
     if code in _UNKNOWN:
-        return "Name the certificate of its authority by ssl_cafile in client="
+        return "Set ssl_cafile in client= to the certificate of the broker's CA"
     if code in _NAME:
         return (
-            "Reach it by a name of its certificate: in bootstrap_servers, and in the brokers'"
-            " advertised.listeners"
+            "Use a host name that the certificate lists, both in bootstrap_servers and in the"
+            " brokers' advertised.listeners"
         )
-    return _HELP.get(code, "Let its owner correct its certificate")
+    return _HELP.get(code, "Correct the broker's certificate")
 
 
 # ----------------------------------------------------------------------------
@@ -340,7 +350,7 @@ class Connector:
         answer = self._ask(SaslHandshakeRequest(mechanism=name), _HANDSHAKE)
         if answer.error_code:
             known = ", ".join(sorted(answer.mechanisms))
-            told = f"{name} is none of those that are taken here: {known or 'nobody is asked'}"
+            told = f"{name} is not enabled on this listener. Enabled mechanisms: {known or 'none'}"
             raise errors.UnsupportedSaslMechanismError(told)
         mechanism = get_sasl_mechanism(name)(host=self._host, **self._options)
         while not mechanism.is_done():
@@ -350,7 +360,7 @@ class Connector:
             try:
                 mechanism.receive(answer.auth_bytes)
             except (ValueError, KeyError):
-                told = "the broker does not know the password itself"
+                told = "the broker could not prove that it knows the password"
                 raise errors.SaslAuthenticationFailedError(told) from None
 
     def brokers(self) -> list[Address]:
@@ -369,7 +379,7 @@ class Connector:
         while data := self._socket.recv(_BYTES):
             for _, answer in self._protocol.receive_bytes(data):
                 return answer
-        raise ConnectionResetError("the connection was closed instead of an answer")
+        raise ConnectionResetError("the broker closed the connection without a response")
 
     def close(self) -> None:
         """Let go of it."""

@@ -43,7 +43,7 @@ def check_servers(value: Any) -> tuple[str, ...]:
     given = value.split(",") if isinstance(value, str) else value
     fine = isinstance(given, Sequence) and bool(given)
     if not fine or not all(isinstance(one, str) and _is_server(one.strip()) for one in given):
-        allowed = "HOST:PORT, or a list of these"
+        allowed = "Pass HOST:PORT, or a list of such addresses"
         shown = re.sub(r"[^/,'\"]*@", "***@", value if isinstance(value, str) else repr(value))
         raise BadArgument(argument="bootstrap_servers", value=shown, allowed=allowed)
     return tuple(one.strip() for one in given)
@@ -59,14 +59,17 @@ def _is_server(text: str) -> bool:
 def check_topics(topics: Any, pattern: Any) -> tuple[tuple[str, ...], re.Pattern[str] | None]:
     """Names, or a regular expression that matches whole names; one of the two."""
     if (topics is None) == (pattern is None):
-        allowed = "topics=[name, …] or pattern=REGEX, one of the two"
+        allowed = "Pass exactly one of topics=[NAME, ...] and pattern=REGEX"
         raise BadArgument(argument="topics", value=topics, allowed=allowed)
     if pattern is not None:
         return (), _compiled(pattern)
     given = [topics] if isinstance(topics, str) else topics
     fine = isinstance(given, Sequence) and len(given) > 0
     if not fine or not all(isinstance(one, str) and _TOPIC.fullmatch(one) for one in given):
-        allowed = "names of topics: letters, digits, dots, underscores and hyphens"
+        allowed = (
+            "Pass one or more topic names of up to 249 letters, digits, dots, underscores and"
+            " hyphens"
+        )
         raise BadArgument(argument="topics", value=topics, allowed=allowed)
     return tuple(sorted(set(given))), None
 
@@ -76,7 +79,7 @@ def _compiled(pattern: Any) -> re.Pattern[str]:
     if isinstance(getattr(pattern, "pattern", pattern), str):
         with suppress(re.error):
             return re.compile(pattern)
-    allowed = "a regular expression, as text"
+    allowed = "Pass a valid regular expression as a string"
     raise BadArgument(argument="pattern", value=pattern, allowed=allowed)
 
 
@@ -84,7 +87,7 @@ def check_moment_or_offsets(argument: str, value: Any, allowed: str) -> datetime
     """A moment with its time zone, or offsets by topic and partition."""
     if isinstance(value, datetime) and value.tzinfo is not None:
         if value < _EPOCH:
-            allowed += "; a moment not before 1970, for Kafka has no other"
+            allowed = "Kafka cannot look up timestamps before 1970. Pass a later one"
             raise BadArgument(argument=argument, value=value, allowed=allowed)
         return value
     if isinstance(value, Mapping) and value and all(map(_are_offsets, value.items())):
@@ -103,7 +106,7 @@ def _are_offsets(item: tuple[Any, Any]) -> bool:
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
     """One of the choices."""
     if value not in choices:
-        allowed = " or ".join(repr(choice) for choice in choices)
+        allowed = f"Supported values: {', '.join(map(repr, choices))}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return str(value)
 
@@ -112,8 +115,8 @@ def check_number(argument: str, value: Any, low: float, high: float) -> float:
     """A number between two; a whole one where `low` is whole."""
     kind = int if isinstance(low, int) else int | float
     if isinstance(value, bool) or not isinstance(value, kind) or not low <= value <= high:
-        what = "a whole number" if isinstance(low, int) else "seconds"
-        allowed = f"{what} from {low:.0f} to {high:.0f}"
+        what = "a whole number" if isinstance(low, int) else "a number of seconds"
+        allowed = f"Pass {what} from {low:.0f} to {high:.0f}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return value
 
@@ -123,11 +126,14 @@ def check_client(value: Any) -> dict[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, Mapping) or not all(isinstance(name, str) for name in value):
-        allowed = "options of kafka-python by name, as in {'security_protocol': 'SASL_SSL'}"
+        allowed = "Pass a dict of kafka-python options, such as {'security_protocol': 'SASL_SSL'}"
         raise BadArgument(argument="client", value=type(value).__name__, allowed=allowed)
     ours = sorted(_OURS & value.keys())
     if ours:
-        allowed = "options that do not touch what the input promises; it sets these itself"
+        allowed = (
+            "Remove these options. The input sets them itself, because its guarantees depend on"
+            " them"
+        )
         raise BadArgument(argument="client", value=ours, allowed=allowed)
     return dict(value)
 
@@ -194,12 +200,15 @@ def checked_decoding(
     what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
     most = int(check_number("max_rejects", max_rejects, 1, _MAX_REJECTS_MAX))
     if (schema is not None) != (value == JSON):
-        allowed = "a schema with value='json', and only with it"
+        allowed = "Pass schema= and value='json' together, or neither of them"
         raise BadArgument(argument="schema", value=schema, allowed=allowed)
     kind = None if schema is None else schema_of(schema)
     found = Decoding(key, value, kind, what == _SET_ASIDE, most)
     if found.sets_aside and not found.active:
-        allowed = "'set_aside' only with value='utf8', value='json' or key='utf8'"
+        allowed = (
+            "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
+            " value='json' or key='utf8'"
+        )
         raise BadArgument(argument="on_bad_record", value=what, allowed=allowed)
     return found
 
@@ -255,8 +264,8 @@ class Settings:
         if not set(self.servers) & set(other.servers):
             return None
         return (
-            f"a group_id of its own, as {group!r} is another input's, which may read {same}, too:"
-            " each would overwrite what the other one has committed"
+            f"Give this input its own group_id: another input also uses {group!r} and may read"
+            f" {same}, so they would overwrite each other's offsets"
         )
 
     def _shared(self, other: Settings) -> str | None:
@@ -328,29 +337,34 @@ def _check_names(
     for topic in value if isinstance(value, Mapping) else ():
         known = topic in names if pattern is None else pattern.fullmatch(str(topic))
         if not known:
-            allowed = "offsets of topics that are read"
+            allowed = "The input does not read this topic. Correct its name, or remove its offsets"
             raise BadArgument(argument=argument, value=topic, allowed=allowed)
 
 
 def _group(value: Any) -> str | None:
     if value is not None and (not isinstance(value, str) or not value.strip()):
-        raise BadArgument(argument="group_id", value=value, allowed="a name, or None")
+        raise BadArgument(argument="group_id", value=value, allowed="Pass a group name, or None")
     return value
 
 
 def _start(value: Any, group_id: str | None) -> Start:
     if isinstance(value, str) and value == "group" and group_id is None:
-        raise BadArgument(argument="start", value=value, allowed="'group' only with group_id=")
+        raise BadArgument(
+            argument="start", value=value, allowed="Also pass group_id=, to name the group"
+        )
     if isinstance(value, str) and value in ("earliest", "latest", "group"):
         return value
-    allowed = "'earliest', 'latest', 'group', a datetime with a time zone, or {topic: {0: offset}}"
+    allowed = (
+        "Pass 'earliest', 'latest', 'group', a datetime with a time zone,"
+        " or {topic: {partition: offset}}"
+    )
     return check_moment_or_offsets("start", value, allowed)
 
 
 def _stop(value: Any) -> Stop:
     if value is None:
         return None
-    allowed = "a datetime with a time zone, or {topic: {0: offset}}"
+    allowed = "Pass a datetime with a time zone, or {topic: {partition: offset}}"
     return check_moment_or_offsets("stop_at", value, allowed)
 
 
@@ -387,7 +401,7 @@ def _check(settings: Settings, offsets: Offsets, look: Look) -> None:
         there = len(look.topics[topic].partitions) if topic in look.topics else 0
         wrong = [number for number in partitions if number >= there]
         if wrong or not there:
-            allowed = f"partitions that are there; topic {topic} has {there}"
+            allowed = f"Pass offsets of existing partitions only: topic {topic} has {there}"
             raise BadArgument(argument="start", value={topic: wrong}, allowed=allowed)
 
 

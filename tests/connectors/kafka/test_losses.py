@@ -75,7 +75,11 @@ def test_a_plan_that_is_wholly_gone_is_skipped_as_a_part(broker: Broker) -> None
     assert f"--part {topic}:0@0 " in skip
     assert world.command(skip) == 0
     # Behind it two more were never planned.
-    told = "wanted is offset 5", "earliest left is 7 (latest 10)", "at most 2 records"
+    told = (
+        "the next offset to read is 5",
+        "earliest available is 7 (latest 10)",
+        "at most 2 records",
+    )
     reset, over = caught(OffsetsLost, world.run, topic, "partition 0", *told)
     assert over.endswith(" topic --to beginning")
     assert world.command(reset) == 0
@@ -92,7 +96,7 @@ def test_records_removed_by_retention_before_they_were_planned_are_a_loss(broker
     broker.send(topic, *numbered(3))
     place = TopicPartition(topic, 0)
     until(lambda: broker.admin.list_partition_offsets({place: -2})[place].offset == 4)
-    reset, _ = caught(OffsetsLost, world.run, "wanted is offset 1", "3 records")
+    reset, _ = caught(OffsetsLost, world.run, "the next offset to read is 1", "3 records")
     assert reset.endswith(f" topic --to {topic}:0@4")
 
 
@@ -106,7 +110,7 @@ def test_all_partitions_with_a_loss_are_told_at_once(broker: Broker) -> None:
     world.plan_and_die()
     for topic, partition in places[1:]:
         broker.delete_records(topic, 2, partition)
-    told = f"part {one}:1@0 is not", f"{two}:0@0 to 5, earliest 2, latest 5", "In all at most 6"
+    told = f"part {one}:1@0 is not", f"{two}:0@0 to 5, earliest 2, latest 5", "In total: at most 6"
     (skip,) = caught(SourceChanged, world.run, *told)
     parts = [word for word in shlex.split(skip) if "@" in word]
     assert parts == [f"{one}:1@0-2", f"{two}:0@0-2", f"{two}:1@0-2"]
@@ -117,9 +121,15 @@ def test_all_partitions_with_a_loss_are_told_at_once(broker: Broker) -> None:
         broker.send(topic, *numbered(5), partition=partition)
     for topic, partition in places[:3]:
         broker.delete_records(topic, 7 + partition, partition)
-    first = f"topic {one}, partition 0: wanted is offset 5", "earliest left is 7 (latest 10)"
-    more = f"{one}:1 wanted 5, earliest 8, latest 10, at most 3 records", f"{two}:0 wanted 5"
-    reset, _ = caught(OffsetsLost, world.run, *first, *more, "In all at most 7 records")
+    first = (
+        f"topic {one}, partition 0: the next offset to read is 5",
+        "earliest available is 7 (latest 10)",
+    )
+    more = (
+        f"{one}:1 next offset 5, earliest 8, latest 10, at most 3 records",
+        f"{two}:0 next offset 5",
+    )
+    reset, _ = caught(OffsetsLost, world.run, *first, *more, "In total: at most 7 records")
     assert reset.endswith(f" topic --to {one}:0@7,{one}:1@8,{two}:0@7")
     assert world.command(reset) == 0
     world.run()
@@ -155,7 +165,13 @@ def test_a_recreated_topic_is_another_one(broker: Broker, count: int, way: str) 
     broker.recreate(topic)
     new = numbered(count, start=100)
     broker.send(topic, *new)
-    told = topic, old, broker.topic_id(topic), f"{topic}:0 behind 3", f"{topic}:0 from 0 to {count}"
+    told = (
+        topic,
+        old,
+        broker.topic_id(topic),
+        f"{topic}:0 from offset 3",
+        f"{topic}:0 from 0 to {count}",
+    )
     resets = caught(TopicRecreated, world.run, *told)
     assert world.values() == numbered(3)
     assert world.command(next(line for line in resets if line.endswith(f"{topic}@{way}"))) == 0
@@ -171,7 +187,7 @@ def test_a_topic_recreated_with_fewer_partitions_is_another_one(broker: Broker) 
     world = KafkaWorld(broker, topic)
     world.run()
     broker.recreate(topic, 1)
-    told = f"{topic}:2 behind 1", f"The new one has {topic}:0 from 0 to 0."
+    told = f"{topic}:2 from offset 1", f"The new topic has {topic}:0 from 0 to 0."
     assert len(caught(TopicRecreated, world.run, *told)) == 2
 
 

@@ -90,7 +90,7 @@ def test_a_header_that_kafka_python_cannot_read_is_said(
         told = run.input.explain(caught.value) or caught.value
         assert isinstance(told, HeaderUnreadable)
         assert not told.passing
-        assert f"topic {topic}, partition 1: kafka-python cannot read on at offset 2" in str(told)
+        assert f"topic {topic}, partition 1: kafka-python cannot continue at offset 2" in str(told)
         assert "reader='spark'" in str(told)
         part = f"{topic}:1@2-3"
         assert f" --part {part} " in str(told)

@@ -58,7 +58,7 @@ def test_a_wrong_password_is_said(told: Told, listeners: Listeners, mechanism: s
     for name in ("sasl_plain_password", "sasl_plain_username"):
         said = told(AccessDenied, "SECRET", **client | {name: secrets.token_urlsafe()})
         assert "invalid" in said.lower()
-        assert "Correct the log-in in client=" in said
+        assert "Correct the credentials in client=" in said
 
 
 def test_a_mechanism_that_is_not_taken_is_said(
@@ -68,7 +68,7 @@ def test_a_mechanism_that_is_not_taken_is_said(
     user = {"sasl_mechanism": "AWS_MSK_IAM"}
     assert ", ".join(sorted(MECHANISMS)) in told(AccessDenied, "SECRET", **user)
     asking = listeners.client("BOTH")
-    assert "nobody is asked" in told(AccessDenied, "TLS", **asking)
+    assert "Enabled mechanisms: none" in told(AccessDenied, "TLS", **asking)
 
 
 def test_an_unknown_authority_is_said(told: Told, tmp_path: Path) -> None:
@@ -77,13 +77,13 @@ def test_an_unknown_authority_is_said(told: Told, tmp_path: Path) -> None:
     for ca_file in (str(other.file), None):
         said = told(BrokerNotTrusted, "BOTH", ssl_cafile=ca_file)
         assert "ssl_cafile in client=" in said
-        assert "no password" in said
+        assert "No credentials or requests were sent" in said
 
 
 def test_an_expired_certificate_is_said(told: Told) -> None:
     """It has ended with the second in which it was made."""
     said = told(BrokerNotTrusted, "EXPIRED")
-    assert "certificate has expired. Let its owner renew" in said
+    assert "certificate has expired. Renew the broker's certificate" in said
 
 
 def test_another_name_is_said(told: Told) -> None:
@@ -103,11 +103,11 @@ def test_a_revoked_certificate_is_said(told: Told, listeners: Listeners) -> None
 def test_a_certificate_of_ours_is_wanted(told: Told, tmp_path: Path) -> None:
     """None is shown, or one that the broker does not know."""
     said = told(AccessDenied, "MUTUAL", ssl_certfile=None, ssl_keyfile=None)
-    assert "wants a certificate of whoever connects" in said
+    assert "requires a client certificate" in said
     assert "ssl_certfile and ssl_keyfile in client=" in said
     stranger = Authority(tmp_path / "other").issue()
     files = {"ssl_certfile": str(stranger.certificate), "ssl_keyfile": str(stranger.key)}
-    assert "does not take the certificate" in told(AccessDenied, "MUTUAL", **files)
+    assert "rejected the client certificate" in told(AccessDenied, "MUTUAL", **files)
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_another_protocol_is_a_likely_reason(
     used = [start for word, start in wanted.items() if word in protocol]
     client = {n: v for n, v in client.items() if n.startswith(("security", *used))}
     source = KafkaInput(kafka.address(listener), ["t"], stall_timeout_s=1, client=client)
-    with pytest.raises(BrokerUnavailable, match=rf"speak {protocol}\? See security_protocol"):
+    with pytest.raises(BrokerUnavailable, match=rf"use {protocol}\? Check security_protocol"):
         source.bounds()
     source.close()
 
@@ -140,12 +140,12 @@ def test_files_that_do_not_serve_are_named(
     empty.write_text("")
     cases: list[tuple[dict[str, Any], str]] = [
         ({"ssl_cafile": str(tmp_path / "none")}, "ssl_cafile=.*none.*No such file"),
-        ({"ssl_cafile": str(tmp_path)}, "ssl_cafile=.*can be read"),
+        ({"ssl_cafile": str(tmp_path)}, "ssl_cafile=.*cannot be read"),
         ({"ssl_cafile": str(empty)}, r"ssl_cafile=.*empty\.pem.*PEM file with a certificate"),
         ({"ssl_certfile": str(person.key)}, "ssl_certfile=.*PEM file with a certificate"),
-        ({"ssl_keyfile": None}, "ssl_certfile=.*private key too, or ssl_keyfile="),
+        ({"ssl_keyfile": None}, "ssl_certfile=.*private key too, or set ssl_keyfile"),
         ({"ssl_keyfile": str(person.certificate)}, "ssl_keyfile=.*PEM file with a private key"),
-        ({"ssl_keyfile": locked}, "ssl_keyfile=.*with ssl_password="),
+        ({"ssl_keyfile": locked}, "ssl_keyfile=.*Set ssl_password"),
         ({"ssl_keyfile": locked, "ssl_password": "x" + password[:5]}, "ssl_password"),
         ({"ssl_keyfile": other}, "ssl_certfile, ssl_keyfile, ssl_password.*MISMATCH"),
     ]

@@ -216,7 +216,7 @@ def test_another_certificate_in_the_same_files_is_taken(
         client[name] = shutil.copy(file, tmp_path / name)
     place: dict[str, Any] = {"bootstrap_servers": kafka.address("MUTUAL"), "client": client}
     with running(broker, topic, **place) as run:
-        with pytest.raises(Exception, match="does not take the certificate"):
+        with pytest.raises(Exception, match="rejected the client certificate"):
             run.plan()
         shutil.copy(listeners.person.certificate, tmp_path / "ssl_certfile")
         shutil.copy(listeners.person.key, tmp_path / "ssl_keyfile")

@@ -88,7 +88,7 @@ def test_anything_else_is_a_bad_argument_by_name(argument: str, value: object) -
 def test_topics_and_a_pattern_are_one_too_many() -> None:
     """And neither is too little."""
     for more in ({"pattern": "t"}, {"topics": None}):
-        with pytest.raises(BadArgument, match="one of the two"):
+        with pytest.raises(BadArgument, match="exactly one of"):
             made(**more)
 
 
@@ -177,7 +177,7 @@ def test_a_context_of_tls_is_for_the_driver_alone() -> None:
         ("ssl_crlfile", TLS | {"ssl_crlfile": "a"}),
         ("sasl_mechanism GSSAPI", LOG_IN | {"sasl_mechanism": "GSSAPI"}),
         ("sasl_mechanism OAUTHBEARER", LOG_IN | {"sasl_mechanism": "OAUTHBEARER"}),
-        ("ssl_password with blanks", TLS | {"ssl_certfile": "a", "ssl_password": f"{HIDDEN} "}),
+        ("ssl_password with leading", TLS | {"ssl_certfile": "a", "ssl_password": f"{HIDDEN} "}),
         ("proxy_url", {"proxy_url": "http://a:1"}),
         ("sasl_oauth_token_provider", LOG_IN | {"sasl_oauth_token_provider": object()}),
     ],

@@ -48,7 +48,7 @@ def test_many_topics_are_told_as_far_as_there_is_room() -> None:
     topics = {f"t{number:02}": TopicPosition("id", (1000,)) for number in range(30)}
     told = position_text(Position("c", topics))
     assert told.startswith("t00: 1 partition, at most 1,000 records before it; t01: ")
-    assert told.endswith("; and 20 topics more")
+    assert told.endswith("; and 20 more topics")
     assert position_text(Position("c", {})) == "no topic yet"
 
 
@@ -75,7 +75,7 @@ def test_two_inputs_that_commit_for_one_group_are_refused(
 ) -> None:
     """On construction, where they may read a topic in common: each would write over what the other
     one has committed."""
-    with pytest.raises(BadArgument, match=f"'two'.*'lag' is another input's.*{shared}"):
+    with pytest.raises(BadArgument, match=f"'two'.*another input also uses 'lag'.*{shared}"):
         _two({**one, "group_id": "lag"}, {**two, "group_id": "lag"})
 
 

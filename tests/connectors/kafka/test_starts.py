@@ -162,7 +162,9 @@ def test_a_loss_in_a_new_partition_is_a_loss(broker: Broker) -> None:
         broker.grow(topic, 2)
         broker.send(topic, *numbered(3), partition=1)
         broker.delete_records(topic, 2, partition=1)
-        with pytest.raises(OffsetsLost, match=r"partition 1: wanted is offset 0.* 2 records"):
+        with pytest.raises(
+            OffsetsLost, match=r"partition 1: the next offset to read is 0.* 2 records"
+        ):
             run.plan()
 
 
@@ -187,7 +189,7 @@ def test_a_pattern_that_matches_nothing_waits_for_something(broker: Broker) -> N
     pattern looks like topics in which nothing is new."""
     stem = f"p-{secrets.token_hex(4)}"
     with running(broker, pattern=stem) as run:
-        with pytest.warns(NothingMatches, match=f"matches pattern='{stem}' as a whole yet") as told:
+        with pytest.warns(NothingMatches, match=f"matches pattern='{stem}' yet") as told:
             run.hold(run.log(run.plan()))
         assert len(told) == 1
         with warnings.catch_warnings():
