@@ -1,16 +1,16 @@
-"""The errors of the file input: one class for each thing that a person can do something about.
+"""Errors of FileInput. The docstring of each class is its message template.
 
 KitError
-├── FolderMissing    FI1  the input's folder is not there, or is not a folder
-├── Unreadable       FI2  a folder or file may not be read
+├── FolderMissing    FI1  the input's folder is missing or is not a folder
+├── Unreadable       FI2  a folder or file cannot be read
 ├── FileTruncated    FI3  a file is shorter than what was read of it
-├── FileRewritten    FI4  the bytes before the place where reading goes on have changed
-├── UnreadVanished   FI5  a file is gone before it was read to its end
-├── LineTooLong      FI6  a line is longer than the kit reads
-├── IndexLost        FI7  what the input remembers does not fit its position
-└── FileReplaced     FI8  another file with the same text stands where one was read
+├── FileRewritten    FI4  a file no longer matches what was read
+├── UnreadVanished   FI5  a file disappeared before it was read to its end
+├── LineTooLong      FI6  a record exceeds the size limit
+├── IndexLost        FI7  the file index does not match the log
+└── FileReplaced     FI8  a file was replaced by what may be a copy of it
 
-NothingMatches is a warning: no file is like the pattern, so there is nothing to begin with.
+NothingMatches is a warning: no file matches the pattern.
 """
 
 from __future__ import annotations
@@ -19,60 +19,67 @@ from windowlog.errors import KitError, pipeline_command
 
 
 class FolderMissing(KitError, FileNotFoundError):
-    """Input {input}: {path} {found}. FileInput reads all files of a folder: name the folder, and
-    choose files in it with pattern=. Nothing was changed."""
+    """Input {input}: {path} {found}. Nothing was changed. FileInput reads a folder: check the path
+    and its mount. To read a single file, pass its folder and select the file with pattern=.
+    """
 
     code = "FI1"
 
 
 class Unreadable(KitError, PermissionError):
-    """Input {input}: {path} cannot be read: {reason}. To leave it out would lose its lines
-    silently, so nothing was planned. Give this user the right to read it, or move it out of the
-    input's folder."""
+    """Input {input}: {path} cannot be read: {reason}. Ignoring it would lose its records, so the
+    input stopped. Give this user read permission, or move it out of the input's folder.
+    """
 
     code = "FI2"
 
 
 class FileTruncated(KitError):
-    """Input {input}: {path} was read up to byte {known} and has only {size} bytes now: it was
-    truncated, and lines that were not read yet may be lost. Nothing was changed. Rotate by rename
-    instead of copytruncate: the rest is then read under the new name."""
+    """Input {input}: {path} was read up to byte {known} and has only {size} bytes now. The file was
+    truncated, so unread records may be lost. Nothing was changed. To prevent this, rotate files by
+    renaming them instead of using copytruncate.
+    """
 
     code = "FI3"
 
 
 class FileRewritten(KitError):
-    """Input {input}: {path} was read up to byte {known}, and the bytes before that place are not
-    those that were read: it was rewritten. Nothing was changed."""
+    """Input {input}: {path} was read up to byte {known}, but it has been rewritten since and no
+    longer matches what was read. Nothing was changed.
+    """
 
     code = "FI4"
 
 
 class UnreadVanished(KitError):
-    """Input {input}: {path} is gone, and of its {size} bytes only {known} were read. Nothing was
-    changed."""
+    """Input {input}: {path} was deleted or moved out of the folder, and of its {size} bytes only
+    {known} were read. Nothing was changed.
+    """
 
     code = "FI5"
 
 
 class LineTooLong(KitError):
-    """Input {input}: the line of {path} that begins at byte {start} is longer than {limit} bytes.
-    Is it a text file? Nothing was changed."""
+    """Input {input}: the record of {path} that begins at byte {start} is longer than {limit} bytes.
+    The file is probably not in this input's format. Nothing was changed.
+    """
 
     code = "FI6"
 
 
 class IndexLost(KitError):
-    """Input {input}: its memory knows of {found}, and its position is {expected}, so which files
-    were read is not known. Nothing was changed."""
+    """Input {input}: its file index covers {found}, but the log says that {expected} were read. The
+    input cannot tell which files are new. Nothing was changed.
+    """
 
     code = "FI7"
 
 
 class FileReplaced(KitError):
-    """Input {input}: {path} was read up to byte {known}, and is another file now, {agreement}. It
-    may be a copy (an editor's, or a restored one), whose lines would be read twice, or a new log
-    that begins like the old one. Nothing was changed."""
+    """Input {input}: {path} was read up to byte {known} and has been replaced by another file
+    {agreement}. It may be a copy (saved by an editor or restored from a backup), whose records
+    would be read twice, or a new file with the same beginning. Nothing was changed.
+    """
 
     code = "FI8"
 
@@ -81,6 +88,6 @@ class NothingMatches(UserWarning):
     """No file of an input's folder matches its pattern, and it has read none yet."""
 
 
-def reset_to(name: str, place: str) -> str:
-    """The command that lets input `name` go on at `place`, in this input's words."""
-    return pipeline_command("reset", name, "--to", place)
+def reset_to(name: str, position: str) -> str:
+    """Return the command that resets input `name` to `position`."""
+    return pipeline_command("reset", name, "--to", position)

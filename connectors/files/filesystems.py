@@ -173,13 +173,13 @@ def compile_pattern(pattern: str) -> re.Pattern[str]:
     """
     value: object = pattern
     if not isinstance(value, str) or not pattern or pattern.startswith("/"):
-        allowed = "a glob for paths inside the folder, such as '*.log' or '2024/**/*.txt'"
+        allowed = "Pass a glob relative to the folder, such as '*.log' or '2024/**/*.txt'"
         raise BadArgument(argument="pattern", value=pattern, allowed=allowed)
     anywhere = "" if "/" in pattern else "(?:.*/)?"
     try:
         return re.compile(anywhere + "".join(_translated(pattern)), re.DOTALL)
     except re.error as error:
-        allowed = f"a glob with closed brackets and braces ({error})"
+        allowed = f"The glob is malformed ({error}). Check its brackets and braces"
         raise BadArgument(argument="pattern", value=pattern, allowed=allowed) from error
 
 
@@ -595,7 +595,7 @@ class HdfsFileSystem:
     def status(self, path: str, name: str) -> Status | None:
         """As the name node says."""
         try:
-            with self._asking(f"{self.place}/{path}", "looking at it", name):
+            with self._asking(f"{self.place}/{path}", "getting its status", name):
                 found = self._web.status(f"{self._root}/{path}")
         except Gone:
             return None
@@ -616,7 +616,7 @@ class HdfsFileSystem:
             return self._web.read(address, offset, length)
 
     def _is_written(self, address: str, path: str, name: str, size: int) -> bool:
-        with self._asking(f"{self.place}/{path}", "looking at it", name):
+        with self._asking(f"{self.place}/{path}", "getting its status", name):
             found = self._web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
         # A writer may have ended since the size was asked for: then the last line is longer.
         return bool(found["isUnderConstruction"]) or found["fileLength"] != size
@@ -639,7 +639,7 @@ class HdfsFileSystem:
         except (Refusal, Unavailable, Unanswered) as outcome:
             if isinstance(outcome, Refusal):
                 if outcome.kind == _MISSING or _BELOW_A_FILE in outcome.reason:
-                    raise Gone(f"{where} is gone, while {doing}") from None
+                    raise Gone(f"{where} disappeared while {doing}") from None
                 if outcome.kind == _FORBIDDEN:
                     reason = outcome.reason
                     raise Unreadable(input=name, path=where, reason=reason) from None
@@ -659,8 +659,8 @@ def _status(found: Any) -> Status:
 def _without_numbers(number: object) -> StorageUnsuitable:
     return StorageUnsuitable(
         where="the name node",
-        reason=f"it gives a file the number {number}: a proxy that does not know files by number",
-        remedy="Name the name nodes themselves in storage=.",
+        reason=f"it reports the invalid file id {number}, so it is probably a proxy",
+        remedy="Pass the addresses of the name nodes themselves in storage=.",
     )
 
 

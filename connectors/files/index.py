@@ -161,9 +161,9 @@ class Index:
         if self.gap is not None or _totals(after) != (self.files, self.bytes):
             found = self.gap or _words(self.end())
             choices = [
-                ("restore the folder inputs/ of the log from the same backup as the rest", ""),
-                ("pass over all that is there now", reset_to(name, "end")),
-                ("read all of it again", reset_to(name, "beginning")),
+                ("restore the log's inputs/ folder from the same backup as the rest of it", ""),
+                ("skip everything that is in the folder now", reset_to(name, "end")),
+                ("read all files again", reset_to(name, "beginning")),
             ]
             raise IndexLost(choices=choices, input=name, found=found, expected=_words(after))
 
@@ -249,9 +249,9 @@ class Index:
             if body["format"] == FORMAT:
                 return cls(_entries_from_json(body["entries"]), body["files"], body["bytes"])
         except (zlib.error, ValueError, KeyError, TypeError) as error:
-            where = f"memory of input {name}"
+            where = f"file index of input {name}"
             raise RecordTorn(name=where, expected="an index of files", found=error) from error
-        raise NewerFormat(name=f"memory of input {name}", version=body["format"], known=FORMAT)
+        raise NewerFormat(name=f"file index of input {name}", version=body["format"], known=FORMAT)
 
 
 def entries_to_json(entries: Iterable[tuple[FileId, Entry]]) -> list[Json]:

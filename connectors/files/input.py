@@ -84,7 +84,7 @@ def utc_now() -> datetime:
 
 def check_folder(path: Any) -> str:
     """An absolute local path. It need not exist yet. BadArgument for other schemes."""
-    allowed = f"a local folder, as a path or a file:// URL, or {WITH_STORAGE}"
+    allowed = f"Pass a local folder as a path or a file:// URL, or {WITH_STORAGE}"
     try:
         text = os.fsdecode(path)
     except TypeError:
@@ -103,7 +103,7 @@ def check_folder(path: Any) -> str:
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
     """One of a few words."""
     if not isinstance(value, str) or value not in choices:
-        allowed = " or ".join(repr(choice) for choice in choices)
+        allowed = f"Supported values: {', '.join(map(repr, choices))}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return value
 
@@ -111,7 +111,7 @@ def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
 def check_count(argument: str, value: Any, highest: int) -> int:
     """A whole number from 1."""
     if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
-        allowed = f"a whole number from 1 to {highest}"
+        allowed = f"Pass a whole number from 1 to {highest}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return value
 
@@ -120,7 +120,7 @@ def check_seconds(argument: str, value: Any) -> float:
     """Seconds, from 0 to a day."""
     number = isinstance(value, int | float) and not isinstance(value, bool)
     if not number or not 0 <= value <= _QUIET_S_MAX:
-        allowed = f"seconds from 0 to {_QUIET_S_MAX:.0f}"
+        allowed = f"Pass a number of seconds from 0 to {_QUIET_S_MAX:.0f}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return float(value)
 
@@ -145,7 +145,7 @@ def checked_reader(folder: FileSystem, reader: Any) -> str:
     checked = check_choice("reader", reader, READERS)
     if checked == "executors" and not folder.in_tasks:
         allowed = (
-            "'driver' or 'auto' with Kerberos, whose ticket tasks do not have; or log in with a"
+            "Executors have no Kerberos ticket. Pass reader='driver' or 'auto', or log in with a"
             " delegation token"
         )
         raise BadArgument(argument="reader", value=reader, allowed=allowed)
@@ -189,7 +189,7 @@ class Checker:
             self._refuse(piece, f"a file of {file.status.size} bytes (truncated?)")
         for place, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
             if tail_digest(file.read, place) != digest:
-                self._refuse(piece, f"other bytes before byte {place} (rewritten?)")
+                self._refuse(piece, f"different content before byte {place} (rewritten?)")
         return file
 
     def _refuse(self, piece: FileRange, found: str) -> NoReturn:
@@ -202,8 +202,8 @@ class Checker:
             found=found,
             remedy="",
             choices=[
-                ("put the file back (itself, not a copy)", ""),
-                (f"give up these {piece.length:,} bytes", pipeline_command("skip", *words)),
+                ("move the original file back (a copy will not work)", ""),
+                (f"skip these {piece.length:,} bytes", pipeline_command("skip", *words)),
             ],
         )
 
@@ -351,7 +351,7 @@ class FileInput:
         """Rebuild the index: the memory's newest version, then all plans after it."""
         self._forget()
         if self._settings.reader == "executors" and context.spark is None:
-            allowed = "'driver' or 'auto' where a pipeline runs without Spark"
+            allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
         newest = context.memory.newest()
@@ -401,7 +401,7 @@ class FileInput:
         if of.glob != ALL_FILES and not self._nothing_told:
             self._nothing_told = True
             text = f"no file in {of.folder.place} matches pattern={of.glob!r} yet"
-            warn(NothingMatches(f"input {self._name}: {text}; mend the pattern if one should"))
+            warn(NothingMatches(f"Input {self._name}: {text}. If one should, correct the pattern."))
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """The lines, in the driver or in executors. SourceChanged if a file is not what was

@@ -369,8 +369,8 @@ class Planner:
                 start=start,
                 limit=LINE_BYTES_MAX,
                 choices=[
-                    ("leave the file out with pattern=, or move it away", ""),
-                    ("pass over the line", self._reset(file.path, error.end)),
+                    ("exclude the file with pattern=, or move it out of the folder", ""),
+                    ("skip this record", self._reset(file.path, error.end)),
                 ],
             ) from None
 
@@ -394,8 +394,8 @@ class Planner:
             "known": entry.offset,
         }
         choices = [
-            ("read all that is in it now", self._reset(file.path, 0)),
-            ("pass over what is in it now", self._reset(file.path, "end")),
+            ("read the file again from its beginning", self._reset(file.path, 0)),
+            ("skip the file's current content", self._reset(file.path, "end")),
         ]
         if file.status.size < entry.offset:
             raise FileTruncated(choices=choices, size=file.status.size, **values)
@@ -422,17 +422,17 @@ class Planner:
         """A copy would be read again from its beginning, silently."""
         for found in replacements(self.index, tree, self.locator):
             known = found.entry.offset
-            place, words, agreement = "end", "the end of what is in it now", "that begins alike"
+            place, words, agreement = "end", "its current end", "that starts the same way"
             if found.follows:
-                place, words = str(known), "that byte"
-                agreement = "with the same bytes before that place"
+                place, words = str(known), f"byte {known}"
+                agreement = "with the same bytes before that offset"
             raise FileReplaced(
                 input=self.name,
                 path=printable(found.path),
                 known=known,
                 agreement=agreement,
                 choices=[
-                    (f"it is a copy: go on at {words}", self._reset(found.path, place)),
+                    (f"it is a copy: continue at {words}", self._reset(found.path, place)),
                     ("it is a new file: read all of it", self._reset(found.path, "beginning")),
                 ],
             )
@@ -453,10 +453,10 @@ class Planner:
             self._vanished(entry.path, entry.offset, max(candidate.seen.size, entry.size))
 
     def _vanished(self, path: str, known: int, size: int) -> NoReturn:
-        back = "put the file itself back under any name, or a copy under the same one (you are then"
         choices = [
-            (f"{back} asked where to go on)", ""),
-            ("give up the rest", self._reset(path, "end")),
+            ("move the original file back, under any name", ""),
+            ("restore a copy under the same name (the next run asks where to continue)", ""),
+            ("skip the unread bytes", self._reset(path, "end")),
         ]
         raise UnreadVanished(
             choices=choices, input=self.name, path=printable(path), known=known, size=size
@@ -501,7 +501,7 @@ def _more_lines(file: OpenFile, end: int) -> bool:
 # Where a reset leads, and what it costs in lines. Everything is fixed when it is asked: files that
 # come later are new.
 
-_ALLOWED = '"beginning", "end", or PATH@OFFSET (PATH@beginning, PATH@end) of a file in the folder'
+_ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
 
 
 @dataclass(frozen=True)
@@ -525,7 +525,7 @@ class Seeker:
         if not (path and (place in ("beginning", "end") or _is_number(place))):
             raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
         if file_id is None:
-            allowed = f"the path of a file that is, or was, in the input's folder; {path} is none"
+            allowed = f"The input knows no file {path}. Pass a path relative to its folder"
             raise BadArgument(argument="to", value=to, allowed=allowed)
         if file_id not in self.tree.files:
             return self._give_up(to, file_id, place)
@@ -590,7 +590,7 @@ class Seeker:
             offset = _offset(file, place, start)
             if offset > file.status.size or not _fits(file, offset):
                 size = file.status.size
-                allowed = f"an offset where a line begins, from 0 to the file's {size} bytes"
+                allowed = f"Pass an offset where a record begins, from 0 to {size}"
                 raise BadArgument(argument="to", value=to, allowed=allowed)
             again = count_lines(file.read, min(offset, start), start)
             passed_over = count_lines(file.read, min(offset, start), offset)
@@ -604,7 +604,7 @@ class Seeker:
     def _give_up(self, to: str, file_id: FileId, place: str) -> Seek:
         """The unread rest of a file that is gone."""
         if place != "end":
-            allowed = "PATH@end for a file that is gone: nothing can be read of it"
+            allowed = "This file no longer exists. Pass PATH@end to skip its unread bytes"
             raise BadArgument(argument="to", value=to, allowed=allowed)
         entry = self.index.entries[file_id]
         return self._answer(to, {file_id: replace(entry, offset=entry.size)}, passed_over=None)

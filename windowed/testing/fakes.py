@@ -173,7 +173,8 @@ class RowsInput:
         if isinstance(row, tuple | list) and len(row) == len(names):
             return dict(zip(names, row, strict=True))
         allowed = (
-            f"a list of windows, each a list of rows, each ({', '.join(names)}) or a dict of these"
+            "Pass a list of windows, each a list of rows. A row is a tuple"
+            f" ({', '.join(names)}) or a dict with these keys"
         )
         raise BadArgument(argument="windows", value=row, allowed=allowed)
 
@@ -182,7 +183,7 @@ class RowsInput:
         try:
             return pyarrow.array(values, kind)
         except (pyarrow.ArrowException, OverflowError) as error:
-            allowed = f"{kind} in column {name} ({error})"
+            allowed = f"Pass values of type {kind} in column {name} ({error})"
             raise BadArgument(argument="windows", value=values, allowed=allowed) from error
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
@@ -201,7 +202,7 @@ class RowsInput:
         """ "beginning", "end", or the number of windows to pass over."""
         ends = {"beginning": 0, "end": len(self.windows)}
         if to not in ends and not to.isdecimal():
-            allowed = '"beginning", "end" or a number of windows'
+            allowed = "Pass 'beginning', 'end' or a number of windows"
             raise BadArgument(argument="to", value=to, allowed=allowed)
         at, end = after if isinstance(after, int) else 0, ends.get(to, 0)
         if to.isdecimal():
@@ -223,7 +224,7 @@ def parse_schema(text: str) -> pyarrow.Schema:
         words = column.split()
         if len(words) != 2 or words[1].lower() not in _TYPES:
             names = ", ".join(sorted(_TYPES))
-            allowed = f"NAME TYPE, …, with types of {names}; a pyarrow.Schema for all others"
+            allowed = f"Pass a pyarrow.Schema, or 'NAME TYPE, ...' with these types: {names}"
             raise BadArgument(argument="schema", value=text, allowed=allowed)
         fields.append(pyarrow.field(words[0], _TYPES[words[1].lower()]))
     return pyarrow.schema(fields)
@@ -288,7 +289,7 @@ class ListSink:
     def adopt(self, before: Held | None, after: Held) -> None:
         """Compare, and set."""
         if self.held() != before:
-            raise self._fenced(f"the sink's memory is {self.held()}, not {before}")
+            raise self._fenced(f"the sink's ledger says {self.held()}, not {before}")
         self.store.memory[self._key()] = after
 
     def prepare(self, schema: pyarrow.Schema) -> None:
@@ -301,12 +302,12 @@ class ListSink:
 
     def hold(self, window: Window) -> None:
         """Rows and memory in one step, only from the window before, of the same log and sink."""
-        assert self._staged is not None, "stage() comes first"
+        assert self._staged is not None, "call stage() first"
         assert self._staged[0] == window.id, "one window in flight"
         held = self.held()
         expected = (window.log_id, window.id - 1, window.previous, self.identity())
         if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
-            raise self._fenced(f"the sink's memory is {held}, not window {window.id - 1}")
+            raise self._fenced(f"the sink's ledger says {held}, not window {window.id - 1}")
         # Extended, not replaced: a window held twice must show.
         self.store.windows.setdefault(window.id, []).extend(self._staged[1])
         self.store.memory[self._key()] = replace(
@@ -331,7 +332,7 @@ class ListSink:
         self._staged = None
 
     def _open(self) -> SinkContext:
-        assert self._context is not None, "open() comes first"
+        assert self._context is not None, "call open() first"
         return self._context
 
     def _key(self) -> tuple[str, str]:
@@ -362,7 +363,7 @@ class StorageState:
         self.key = (key,) if isinstance(key, str) else tuple(key)
         names = self.schema.names
         if len(set(self.key)) < len(self.key) or not set(self.key) <= set(names):
-            allowed = f"columns of the state, each once: {', '.join(names)}"
+            allowed = f"Pass columns of the state, each at most once: {', '.join(names)}"
             raise BadArgument(argument="key", value=self.key, allowed=allowed)
         self.storage: Storage = storage if storage is not None else MemoryStorage()
         self._context: StateContext | None = None
@@ -409,7 +410,7 @@ class StorageState:
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
         """One record; what is read later is what was written."""
-        assert isinstance(frame, pyarrow.Table), "without Spark"
+        assert isinstance(frame, pyarrow.Table), "StorageState works only without Spark"
         if not frame.num_rows:
             return Staged("", self.schema.empty_table())
         context = self._opened()
@@ -485,7 +486,7 @@ class StorageState:
         self.storage.close()
 
     def _opened(self) -> StateContext:
-        assert self._context is not None, "open() comes first"
+        assert self._context is not None, "call open() first"
         return self._context
 
     def _records(self) -> CheckpointRecords:

@@ -156,7 +156,7 @@ def _undisturbed(
         fused(pipeline, fuse).run(spark, progress=False)
     except Crash:
         pipeline.run(spark, progress=False)
-    _check(check, pipeline, "no driver died: nobody disturbed this run")
+    _check(check, pipeline, "no driver died: the check fails even without a crash")
     return fuse.count
 
 
@@ -166,7 +166,9 @@ def _restart(pipeline: Pipeline, spark: SparkSession | None, note: str, at: int)
     except Exception as failure:
         failure.add_note(note)
         if at == 1:
-            failure.add_note("Does build() make everything anew, log and databases too?")
+            failure.add_note(
+                "Make sure that build() creates a new log and new databases each time."
+            )
         raise
 
 
@@ -265,7 +267,7 @@ class Fault:
         self.struck = f"{self.moment} operation {self.number}, {name}"
         if self.crash:
             raise Crash(self.struck)
-        remedy = "It was put there by a test."
+        remedy = "A test injected this fault."
         raise StorageFailed(where=name, reason=f"a fault {self.struck}", remedy=remedy)
 
 

@@ -123,9 +123,9 @@ class InputRun:
                 return found
             found += rows
         raise AssertionError(
-            f"plan(after, bounds) has parts still after {WINDOWS_MAX} windows inside the same"
-            f" bounds, the last one with {len(rows or ())} rows: it must be empty once all that the"
-            f" bounds hold is planned. The position is now {self.after!r}."
+            f"plan(after, bounds) still returns parts after {WINDOWS_MAX} windows with the same"
+            f" bounds. The last window had {len(rows or ())} rows, and the position is now"
+            f" {self.after!r}. Return an empty plan once everything within the bounds is planned."
         )
 
     def replay(self) -> list[dict[str, Any]]:
@@ -184,11 +184,11 @@ class InputContract:
     def make(self, place: Path) -> Input:
         """A new input that reads `place`, and plans some of MANY rows in a window. Yours to
         give."""
-        raise NotImplementedError("give a method `make`")
+        raise NotImplementedError("Define the method `make` in your subclass.")
 
     def add(self, place: Path, count: int) -> None:
         """Add so many rows, all different. Yours to give."""
-        raise NotImplementedError("give a method `add`")
+        raise NotImplementedError("Define the method `add` in your subclass.")
 
     @pytest.fixture
     def session(self) -> SparkSession | None:

@@ -86,15 +86,15 @@ class SinkPlace:
     @pytest.fixture
     def place(self) -> Any:
         """Where an empty target is to be. Yours to give."""
-        raise NotImplementedError("give a fixture `place`")
+        raise NotImplementedError("Define the fixture `place` in your subclass.")
 
     def sink(self, place: Any) -> Sink:
         """A new sink on this place, as another process would make it. Yours to give."""
-        raise NotImplementedError("give a method `sink`")
+        raise NotImplementedError("Define the method `sink` in your subclass.")
 
     def rows(self, place: Any) -> list[tuple[str, int]]:
         """What a reader sees. Yours to give."""
-        raise NotImplementedError("give a method `rows`")
+        raise NotImplementedError("Define the method `rows` in your subclass.")
 
     @pytest.fixture
     def story(self, place: Any) -> Iterator[Story]:

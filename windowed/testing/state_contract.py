@@ -35,25 +35,25 @@ class StatePlace:
     @pytest.fixture
     def place(self) -> Any:
         """Where an empty store is to be. Yours to give."""
-        raise NotImplementedError("give a fixture `place`")
+        raise NotImplementedError("Define the fixture `place` in your subclass.")
 
     def store(self, place: Any, schema: str = SCHEMA) -> StateStore:
         """A new store on this place with columns like "word string, n bigint" and the key `word`,
         as another process would make it. Yours to give."""
-        raise NotImplementedError("give a method `store`")
+        raise NotImplementedError("Define the method `store` in your subclass.")
 
     def listing(self, place: Any) -> Sequence[str]:
         """All files or records that are there, as paths from the place on with `/` between, below
         LOG/checkpoints and LOG/states; without empty folders. Yours to give."""
-        raise NotImplementedError("give a method `listing`")
+        raise NotImplementedError("Define the method `listing` in your subclass.")
 
     def damage(self, place: Any, name: str) -> None:
         """Change a byte in the middle of what the listing calls so. Yours to give."""
-        raise NotImplementedError("give a method `damage`")
+        raise NotImplementedError("Define the method `damage` in your subclass.")
 
     def lose(self, place: Any, name: str) -> None:
         """Remove what the listing calls so. Yours to give."""
-        raise NotImplementedError("give a method `lose`")
+        raise NotImplementedError("Define the method `lose` in your subclass.")
 
     @pytest.fixture
     def session(self) -> Any:

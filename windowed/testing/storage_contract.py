@@ -37,11 +37,11 @@ class StorageContract:
     @pytest.fixture
     def storage(self) -> Storage:
         """An empty place. Yours to give."""
-        raise NotImplementedError("give a fixture `storage`: an empty place")
+        raise NotImplementedError("Define the fixture `storage` in your subclass.")
 
     def another(self, storage: Storage) -> Storage:
         """A second, independent storage of the same place. Yours to give."""
-        raise NotImplementedError("give a method `another`")
+        raise NotImplementedError("Define the method `another` in your subclass.")
 
     def test_it_is_a_storage_and_says_where(self, storage: Storage) -> None:
         """All verbs are there, and messages can name the place."""

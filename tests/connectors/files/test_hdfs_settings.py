@@ -58,7 +58,7 @@ def test_a_name_node_that_does_not_number_files_is_refused(
     answer = {"FileStatuses": {"FileStatus": [listed]}}
     monkeypatch.setattr(WebHdfs, "ask", lambda *_: answer)
     folder = HdfsFileSystem("hdfs://nn:8020/in", name_nodes(WEB, {}))
-    with pytest.raises(StorageUnsuitable, match="Name the name nodes themselves"):
+    with pytest.raises(StorageUnsuitable, match="addresses of the name nodes themselves"):
         folder.walk(re.compile(".*"), "lines")
 
 

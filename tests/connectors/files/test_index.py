@@ -64,14 +64,14 @@ def test_an_index_that_is_not_that_of_its_position_is_refused(position: Any) -> 
     """What is not known to have been read would be read again."""
     index = Index()
     index.apply(_plan(_range(ONE, 0, 4), files=1, total=4))
-    with pytest.raises(IndexLost, match=r"Input lines: its memory knows of 1 files and 4 bytes"):
+    with pytest.raises(IndexLost, match=r"Input lines: its file index covers 1 files and 4 bytes"):
         index.expect(position, "lines")
 
 
 def test_an_empty_index_is_that_of_the_start() -> None:
     """And of nothing else."""
     Index().expect(None, "lines")
-    with pytest.raises(IndexLost, match="its position is 1 files and 4 bytes"):
+    with pytest.raises(IndexLost, match="the log says that 1 files and 4 bytes"):
         Index().expect({"files": 1, "bytes": 4}, "lines")
 
 
@@ -81,7 +81,7 @@ def test_plans_that_are_missing_are_not_made_up_for_by_later_ones() -> None:
     index.apply(_plan(_range(ONE, 0, 4), files=1, total=4))
     index.apply(_plan(_range(ONE, 7, 9), files=1, total=9))
     index.apply(_plan(_range(TWO, 0, 1), files=2, total=10))
-    with pytest.raises(IndexLost, match="knows of 1 files and 4 bytes"):
+    with pytest.raises(IndexLost, match="covers 1 files and 4 bytes"):
         index.expect({"files": 2, "bytes": 10}, "lines")
     index.apply(_reset(2, 10, clear=False, drop=[], entries={}))
     with pytest.raises(IndexLost):
@@ -180,13 +180,13 @@ def test_bytes_that_are_no_index_are_damage() -> None:
         *(zlib.compress(json.dumps(b).encode()) for b in bodies),
     ]
     for data in damaged:
-        with pytest.raises(RecordTorn, match="memory of input lines"):
+        with pytest.raises(RecordTorn, match="file index of input lines"):
             Index.decode(data, "lines")
 
 
 def test_an_index_of_a_newer_format_says_so() -> None:
     """It is not damage: a newer version of the kit reads it."""
-    with pytest.raises(NewerFormat, match="memory of input lines"):
+    with pytest.raises(NewerFormat, match="file index of input lines"):
         Index.decode(zlib.compress(b'{"format": 2}'), "lines")
 
 

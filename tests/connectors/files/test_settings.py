@@ -125,8 +125,8 @@ def test_the_index_is_folded_every_so_many_windows(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("to", "said"),
     [
-        ("b.txt@beginning", "b.txt is none"),
-        ("b.txt@0", "b.txt is none"),
+        ("b.txt@beginning", "knows no file b.txt"),
+        ("b.txt@0", "knows no file b.txt"),
         ("a.txt@half", "PATH@OFFSET"),
         ("@end", "PATH@OFFSET"),
         ("a.txt", "PATH@OFFSET"),

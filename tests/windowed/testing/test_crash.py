@@ -67,7 +67,7 @@ def test_a_check_that_is_wrong_without_any_crash_says_so() -> None:
 
     with pytest.raises(AssertionError) as failed:
         crash_everywhere(build, wrong)
-    assert failed.value.__notes__ == ["no driver died: nobody disturbed this run"]
+    assert failed.value.__notes__ == ["no driver died: the check fails even without a crash"]
 
 
 def test_a_check_that_fails_after_a_crash_names_the_moment() -> None:
@@ -91,4 +91,4 @@ def test_a_world_that_is_not_made_anew_is_asked_about() -> None:
         crash_everywhere(lambda: pipeline(rows(["a"]), {"out": sink}), nothing)
     notes = caught.value.__notes__
     assert notes[0].startswith("the driver died before ")
-    assert notes[1] == "Does build() make everything anew, log and databases too?"
+    assert notes[1] == "Make sure that build() creates a new log and new databases each time."

@@ -61,7 +61,7 @@ def test_an_input_that_never_comes_to_an_end_fails(
     monkeypatch.setattr(input_contract, "WINDOWS_MAX", 60)
     contract = _Endless(kind)
     run = InputRun(lambda: contract.make(tmp_path)).start()
-    words = r"still after 60 windows.* must be empty.* position"
+    words = r"parts after 60 windows.* position.* Return an empty plan"
     with pytest.raises(AssertionError, match=words):
         getattr(contract, test)(tmp_path, run)
 

@@ -40,11 +40,14 @@ class TestRowsInput(InputContract):
 @pytest.mark.parametrize(
     ("windows", "message"),
     [
-        ([("a", 1), ("b", 2)], r"windows='a' cannot be used. a list of windows, each a list of"),
-        ([[("a",)]], r"windows=\('a',\) cannot be used. .* each \(word, n\) or a dict"),
-        ([[{"word": "a"}]], r"cannot be used. .* each \(word, n\) or a dict of these"),
-        ([[("a", "x")]], r"windows=\['x'\] cannot be used. int64 in column n"),
-        ([[("a", 2**70)]], r"cannot be used. int64 in column n"),
+        (
+            [("a", 1), ("b", 2)],
+            r"windows='a' cannot be used. Pass a list of windows, each a list of",
+        ),
+        ([[("a",)]], r"windows=\('a',\) cannot be used. .* tuple \(word, n\) or a dict"),
+        ([[{"word": "a"}]], r"cannot be used. .* tuple \(word, n\) or a dict with these"),
+        ([[("a", "x")]], r"windows=\['x'\] cannot be used. Pass values of type int64 in column n"),
+        ([[("a", 2**70)]], r"cannot be used. Pass values of type int64 in column n"),
     ],
 )
 def test_rows_that_are_none_are_named(windows: list[Any], message: str) -> None:
