@@ -97,7 +97,7 @@ def outputs_by_sink(
     if isinstance(result, Mapping):
         if set(result) != set(sinks):
             found = f"frames for {sorted(map(str, result))}"
-            allowed = f"the sinks are {sorted(sinks)}: each needs one"
+            allowed = f"provide exactly one frame for each of the sinks {sorted(sinks)}"
             raise WrongOutputs(found=found, allowed=allowed, **said)
         outputs = {name: result[name] for name in sinks}
     else:
@@ -106,9 +106,9 @@ def outputs_by_sink(
         tables = getattr(sinks[name], "tables", ())
         wrong = _wrong(output, tables)
         if wrong:
-            allowed = "it has to be a DataFrame, or a dict of sink name -> DataFrame"
+            allowed = "provide a DataFrame, or a dict that maps each sink name to a DataFrame"
             if tables:
-                allowed = f"it needs a dict with a DataFrame for each of {sorted(tables)}"
+                allowed = f"provide a dict with a DataFrame for each of {sorted(tables)}"
             found = f"{wrong} for sink {name}"
             raise WrongOutputs(found=found, allowed=allowed, **said)
     return outputs
@@ -159,7 +159,7 @@ def _arrow_schema(frame: Frame, pipeline: str) -> pyarrow.Schema:
         names = _not_handed_over(frame)
         if not names:
             raise
-        found = f"column {', '.join(names)} of a type that Spark does not hand over ({error})"
+        found = f"column {', '.join(names)} of a type Spark cannot convert to Arrow ({error})"
         allowed = "cast it in the transform"
         raise WrongOutputs(
             pipeline=pipeline,

@@ -281,12 +281,12 @@ def _reason(text: str) -> tuple[str, str] | None:
     """Why, and what else may help; None where it is about something else."""
     if found := _MODULE.search(text):
         package = found[1].partition(".")[0]
-        own = "" if package in _OURS else " A module of your own can be sent with --py-files."
+        own = "" if package in _OURS else " If it is your own module, send it with --py-files."
         return f"they have no module {found[1]}", own
     if found := _PACKAGE.search(text):
-        return f"in them {found[1].strip()}", ""
+        return f"they report that {found[1].strip().rstrip('.')}", ""
     if found := _VERSION.search(text):
-        return f"they are Python {found[1]}, the driver is Python {found[2]}", ""
+        return f"they run Python {found[1]}, but the driver runs Python {found[2]}", ""
     found = _PROGRAM.search(text)
     if found and "python" in found[1].rpartition("/")[2]:
         return f"{found[1]} cannot be started ({found[2].strip()})", ""
@@ -299,7 +299,7 @@ def _workers() -> str:
     if chosen:
         return f"{_VARIABLE}={chosen}"
     here = shutil.which("python3") or "none"
-    return f"{_VARIABLE} is not set, so python3 of each machine's path (here {here})"
+    return f"python3 from each machine's PATH (here: {here}), because {_VARIABLE} is not set"
 
 
 # ----------------------------------------------------------------------------
@@ -318,7 +318,7 @@ def decide_start(
         return facts, decision
     again = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
     if again != facts or parts.log.overtaken():
-        evidence = "a sink's memory or the log changed while this start was reading them"
+        evidence = "a sink's ledger or the log changed while this run was reading them"
         raise Fenced(pipeline=parts.pipeline, evidence=evidence)
     raise refusal_error(parts.located(), facts, decision)
 

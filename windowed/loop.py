@@ -86,7 +86,7 @@ def _evidence(parts: Parts, held: Mapping[str, int], keeper: Keeper | None) -> s
         for name, sink in parts.sinks.items():
             memory = sink.held()
             if memory is not None and memory.window_id != held[name]:
-                return f"it has moved sink {name}"
+                return f"it has changed the ledger of sink {name}"
     with suppress(Exception):
         saved = keeper.others() if keeper is not None else None
         if saved is not None:
@@ -256,7 +256,7 @@ class Loop:
                 window_id=window.id,
                 expected=f"an input of this name ({recorded.kind} {recorded.place})",
                 found="a pipeline without it",
-                remedy="Put the input back until every sink holds this window, or skip its parts.",
+                remedy="Restore the input until every sink holds this window, or skip its parts.",
             )
 
     def work(self, window: Window, make: Callable[[], Made]) -> None:

@@ -45,13 +45,13 @@ if TYPE_CHECKING:
 LOCATED = "located_"
 
 _NO_VARIABLE = (
-    f"{PIPELINE}: this pipeline is no variable of a module. Write there what makes it, such as"
-    " \"jobs.counts:build('in')\", or say it once for all commands:"
+    f"{PIPELINE}: this pipeline is not a variable of a module, so commands cannot find it. Replace"
+    " the placeholder with the call that builds it, such as \"jobs.counts:build('in')\", or set"
     " Pipeline(..., locator=\"jobs.counts:build('in')\")."
 )
 _NO_FILE = (
-    f"{PIPELINE}: this program is in no file, where a command could find its pipeline. Put it in"
-    " one, and run that."
+    f"{PIPELINE}: this program is not in a file, so commands cannot import its pipeline. Save it as"
+    " a file and run that file."
 )
 
 
@@ -70,7 +70,7 @@ def _find_locator(pipeline: Pipeline) -> tuple[str, str]:
 
 def folder_note() -> str:
     """Where the commands are to be run: a pipeline's places may be relative."""
-    return f"Run them in {Path.cwd()}, as this was: relative places are meant from there."
+    return f"Run these commands in {Path.cwd()}: relative paths start there."
 
 
 def _import_name(module: object) -> str | None:
@@ -277,7 +277,7 @@ class Pipeline:
         clock: Clock | None,
     ) -> Run:
         if self.transform is None:
-            allowed = "a run needs a function of the inputs' frames; without one use Pipeline.open"
+            allowed = "Pass transform= to the Pipeline, or write your own loop with Pipeline.open()"
             raise BadArgument(argument="transform", value=None, allowed=allowed)
         validation.check_may_run(self.name)
         validation.check_spark(spark)
@@ -306,7 +306,7 @@ class Pipeline:
     def preview(self, spark: SparkSession | None) -> dict[str, Output]:
         """Sink -> frame of what the next window would hold. Logs and writes nothing."""
         if self.transform is None:
-            allowed = "a preview needs a function"
+            allowed = "A preview shows what the transform returns. Pass transform= to the Pipeline"
             raise BadArgument(argument="transform", value=None, allowed=allowed)
         validation.check_spark(spark)
         loop = self._loop(spark, None, [])
@@ -323,7 +323,7 @@ class Pipeline:
     def read_state(self, spark: SparkSession | None) -> Frame:
         """The state as the next start would go on from it, before any replay. Changes nothing."""
         if self.state is None:
-            allowed = "a pipeline without state= has none to read"
+            allowed = "There is no state to read. Pass state= to the Pipeline"
             raise BadArgument(argument="state", value=None, allowed=allowed)
         validation.check_spark(spark)
         with self.parts.exclusively():

@@ -69,7 +69,9 @@ class Summary:
 
     def __str__(self) -> str:
         stopped = f"; it was stopped{where_stopped(self.unheld)}" if self.stopped else ""
-        stopped += "; the log's mirror is away, and may lack windows" if self.mirror_away else ""
+        stopped += (
+            "; the log's mirror is unreachable and may lack windows" if self.mirror_away else ""
+        )
         if not self.windows_run:
             nothing = "nothing new" if self.unheld is None else "nothing held"
             return f"{self.pipeline}: {nothing}{stopped}"
@@ -400,7 +402,7 @@ class ProgressBar(_Reporter):
 def _uneven(pipeline: str, window: Window, sinks: Sequence[str]) -> str:
     return (
         f"{pipeline}: window {window.id} is replayed without {_skipped(window)};"
-        f" sink {', '.join(sinks)} holds it already, and may have that"
+        f" sink {', '.join(sinks)} already holds it and may contain the skipped rows"
     )
 
 

@@ -55,7 +55,8 @@ def every(seconds: float) -> Trigger:
     """A window each so many seconds; one that takes longer is followed at once."""
     value: object = seconds
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e9:
-        raise BadArgument(argument="every(seconds)", value=seconds, allowed="seconds above 0")
+        allowed = "Pass a number of seconds above 0 and below 1e9"
+        raise BadArgument(argument="every(seconds)", value=seconds, allowed=allowed)
     return Trigger(float(value))
 
 
@@ -70,9 +71,11 @@ def windows(count: int, *, timeout_s: float | None = None) -> Until:
     `timeout_s` seconds."""
     value: object = count
     if isinstance(value, bool) or not isinstance(value, int) or value < 1:
-        raise BadArgument(argument="windows(count)", value=count, allowed="a whole number from 1")
+        allowed = "Pass a whole number of 1 or more"
+        raise BadArgument(argument="windows(count)", value=count, allowed=allowed)
     if timeout_s is not None and not timeout_s > 0:
-        raise BadArgument(argument="timeout_s", value=timeout_s, allowed="seconds above 0, or None")
+        allowed = "Pass a number of seconds above 0, or None to wait without a limit"
+        raise BadArgument(argument="timeout_s", value=timeout_s, allowed=allowed)
     return Until(count=count, timeout_s=timeout_s)
 
 
@@ -388,7 +391,7 @@ class OwnRun:
         """The next window: first those to replay, then what is new. None when nothing is new at
         this moment."""
         if self._flight is not None:
-            raise OutOfTurn(what=f"Window {self._flight.id} was given and is not held yet")
+            raise OutOfTurn(what=f"next() was called before hold() for window {self._flight.id}")
         window = self._loop.next(self._loop.bounds)
         if window is None:
             self._loop.idle()
@@ -414,7 +417,7 @@ class OwnRun:
         frame. `state`: what `run.state.replace(…)`, `change` or `unchanged` returned, for a
         pipeline with state."""
         if window is not self._flight:
-            raise OutOfTurn(what=f"Window {window.id} is not the one that next() gave last")
+            raise OutOfTurn(what=f"Window {window.id} is not the one that next() returned last")
         parts = self._loop.parts
         frames = outputs_by_sink(outputs, parts.sinks, parts.pipeline, own_loop=True)
         check_next(state, self._loop.state, parts.pipeline)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 # and of Arrow.
 
 # Spark's error has it in its text, and so is known for ours.
-TWICE = "windowed: a key of the state is there twice"
+TWICE = "windowed: duplicate key in the state"
 _RAISED = "[USER_RAISED_EXCEPTION]"
 _SAID = re.compile(f"(?:^|{re.escape(_RAISED)} ){re.escape(TWICE)}: (.*?[}}])(?:\\s|$)")
 # No column of a person's begins so.
@@ -102,8 +102,8 @@ def _twice(pipeline: str, key: str) -> WrongOutputs:
         pipeline=pipeline,
         what="The transform of",
         gave="returned",
-        found=f"state.change(put=…) or state.replace(…) with two rows of one key, {key}",
-        allowed="group by the key in the transform, so that each key is there once",
+        found=f"state.change(put=…) or state.replace(…) with more than one row for key {key}",
+        allowed="group by the key in the transform, so that each key has one row",
     )
 
 
@@ -182,7 +182,7 @@ def _known(value: Any) -> Any:
 # The state that a transform is given, and what it says of the next one.
 
 _WAYS = "state.replace(…), state.change(…) or state.unchanged()"
-_ALLOWED = f"with state it has to be two things: the frames for sinks, and {_WAYS}"
+_ALLOWED = f"with state=, return a pair: the frames for the sinks, and {_WAYS}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,7 +245,7 @@ class State:
         NULL are equal to each other."""
         if not self.key:
             found = "state.change of a state without a key"
-            raise self._wrong(found, "give the state a key=[…], or use state.replace")
+            raise self._wrong(found, "pass key=[…] to the state store, or use state.replace")
         if put is not None:
             self._check("state.change(put=…)", put, tuple(column_types(self.frame)))
         if delete is not None:
@@ -259,8 +259,11 @@ class State:
     def check_own(self, following: NextState, what: str, gave: str) -> None:
         """WrongOutputs for what was made from the state of another window: it has other rows."""
         if following.after != self.window_id:
-            found = f"a state that was made from the one after window {following.after}"
-            allowed = f"this one comes after window {self.window_id}: take the state anew each time"
+            found = f"a state derived from the state after window {following.after}"
+            allowed = (
+                f"use the current state (after window {self.window_id}), and do not keep a state"
+                " object from one window to the next"
+            )
             raise WrongOutputs(
                 pipeline=self._pipeline, what=what, gave=gave, found=found, allowed=allowed
             )
@@ -273,7 +276,7 @@ class State:
 
     def _check(self, what: str, frame: Any, wanted: tuple[str, ...], *, more: bool = False) -> None:
         if not is_frame(frame):
-            raise self._wrong(f"{type(frame).__name__} for {what}", "it has to be a DataFrame")
+            raise self._wrong(f"{type(frame).__name__} for {what}", "pass a DataFrame")
         ours, theirs = column_types(self.frame), column_types(frame)
         lacking = [name for name in wanted if name not in theirs]
         extra = [] if more else [name for name in theirs if name not in wanted]
@@ -282,13 +285,14 @@ class State:
         twice = [name for name in wanted if counts[as_told_apart(frame, name)] > 1]
         if not lacking and not extra and not other and not twice:
             return
-        said = [
+        problems = [
             *(f"no column {name} ({ours[name]})" for name in lacking),
             *(f"a column {name} that the state does not have" for name in extra),
             *(f"column {n} as {theirs[n]}, not {ours[n]}" for n in other if n not in twice),
             *(f"column {n} {counts[as_told_apart(frame, n)]} times" for n in twice),
         ]
-        raise self._wrong(f"{what} with {'; '.join(said)}", "select and cast in the transform")
+        remedy = "select and cast in the transform so that the columns match the state's schema"
+        raise self._wrong(f"{what} with {'; '.join(problems)}", remedy)
 
     def _wrong(self, found: str, allowed: str) -> WrongOutputs:
         return WrongOutputs(
@@ -325,9 +329,9 @@ def check_next(given: Any, state: State | None, pipeline: str) -> None:
         state.check_own(given, what, gave)
         return
     found = "no state" if given is None else f"{type(given).__name__} as state"
-    allowed = f"it has to be what {_WAYS} of run.state returned"
+    allowed = f"pass the result of {_WAYS}, where state is run.state"
     if state is None:
-        found, allowed = "a state", "the pipeline has no state="
+        found, allowed = "a state", "the pipeline has no state=, so omit that argument"
     raise WrongOutputs(pipeline=pipeline, what=what, gave=gave, found=found, allowed=allowed)
 
 

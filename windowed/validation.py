@@ -36,31 +36,32 @@ RESERVED = ("window", STATE)
 def check_name(name: Any) -> None:
     """A pipeline's name: text that is a ledger's key and part of messages."""
     if not isinstance(name, str) or not name.strip() or len(name) > NAME_LENGTH_MAX:
-        allowed = f"text of 1 to {NAME_LENGTH_MAX} characters"
+        allowed = f"Pass a string of 1 to {NAME_LENGTH_MAX} characters"
         raise BadArgument(argument="name", value=name, allowed=allowed)
     if name != name.strip() or not name.isprintable():
-        allowed = "printable text without spaces around it"
+        allowed = "Use only printable characters, without leading or trailing spaces"
         raise BadArgument(argument="name", value=name, allowed=allowed)
 
 
 def check_keep(keep: Any) -> None:
     """A number of windows."""
     if isinstance(keep, bool) or not isinstance(keep, int) or keep < 0:
-        raise BadArgument(argument="keep", value=keep, allowed="a number of windows from 0")
+        allowed = "Pass a whole number of windows, 0 or more"
+        raise BadArgument(argument="keep", value=keep, allowed=allowed)
 
 
 def check_state(state: Any, every: Any) -> None:
     """Where the state is kept, and a number of windows."""
     if state is not None and (isinstance(state, type) or not isinstance(state, StateStore)):
-        allowed = "something like file_sink.FileState(…), or None"
+        allowed = "Pass a state store such as file_sink.FileState(…), or None"
         raise BadArgument(argument="the type of state", value=type(state).__name__, allowed=allowed)
     if every is None:
         return
     if state is None:
-        allowed = "leave it out: there is no state= to make checkpoints of"
+        allowed = "Only a pipeline with state makes checkpoints. Remove it, or also pass state="
         raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
     if isinstance(every, bool) or not isinstance(every, int) or every < 1:
-        allowed = "a number of windows from 1"
+        allowed = "Pass a whole number of windows, 1 or more"
         raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
 
 
@@ -69,10 +70,10 @@ def check_inputs(inputs: Any) -> None:
     _check_named("inputs", inputs, Input, "connectors.FileInput(…)")
     for name in inputs:
         if name in RESERVED:
-            allowed = f"another name: a transform's argument {name!r} means something else"
+            allowed = f"The transform's argument {name!r} is reserved. Rename this input"
             raise BadArgument(argument="inputs", value=name, allowed=allowed)
         if sets_aside(inputs[name]) and rejects_of(name) in inputs:
-            allowed = f"another name: what input {name!r} sets aside is called so"
+            allowed = f"The rejects of input {name!r} already have this name. Rename this input"
             raise BadArgument(argument="inputs", value=rejects_of(name), allowed=allowed)
     for name, other in combinations(inputs, 2):
         clashes = getattr(inputs[other], "clashes", None)
@@ -87,26 +88,29 @@ def check_sinks(sinks: Any) -> None:
 
 def _check_named(argument: str, members: Any, contract: type, example: str) -> None:
     if not isinstance(members, Mapping) or not members:
-        allowed = f"a dict with at least one entry, name -> {example}"
+        allowed = f"Pass a dict with at least one entry that maps a name to {example}"
         raise BadArgument(argument=argument, value=members, allowed=allowed)
     folded: dict[str, str] = {}
     seen: dict[int, str] = {}
     for name, member in members.items():
         if not isinstance(name, str) or not _NAME.fullmatch(name) or len(name) > NAME_LENGTH_MAX:
-            allowed = "names of ASCII letters, digits and _, not beginning with a digit"
+            allowed = (
+                f"Use a name of at most {NAME_LENGTH_MAX} ASCII letters, digits and underscores"
+                " that does not start with a digit"
+            )
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         # A class has the methods too, and is not made yet.
         if isinstance(member, type) or not isinstance(member, contract):
-            allowed = f"something like {example}"
+            allowed = f"Pass an object such as {example}"
             what, kind = f"the type of {argument}[{name!r}]", type(member).__name__
             raise BadArgument(argument=what, value=kind, allowed=allowed)
         if name.lower() in folded:
             # They would share a folder on a file system, and a key in a database, that ignores
             # case.
-            allowed = f"names that differ in more than case from {folded[name.lower()]!r}"
+            allowed = f"It differs only in case from {folded[name.lower()]!r}. Rename one of them"
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         if id(member) in seen:
-            allowed = f"an object of its own: {seen[id(member)]!r} uses the same one"
+            allowed = f"It is the same object as {seen[id(member)]!r}. Create one for each name"
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         folded[name.lower()] = name
         seen[id(member)] = name
@@ -118,17 +122,17 @@ def check_transform(
     """A function of the inputs, and of what they set aside, by keyword; what else it wants of
     `window` and `state`. With state it must want that, else it may not."""
     if not callable(transform):
-        allowed = f"a function of {', '.join(inputs)}"
+        allowed = f"Pass a function that takes {', '.join(inputs)}"
         raise BadArgument(argument="transform", value=transform, allowed=allowed)
     signature = _signature(transform)
     wants = tuple(n for n in RESERVED if signature is not None and n in signature.parameters)
     if state and STATE not in wants:
         value = getattr(transform, "__name__", "transform")
-        allowed = "with state= it must have an argument named state"
+        allowed = "The pipeline has state=. Add an argument named state to the transform"
         raise BadArgument(argument="transform", value=value, allowed=allowed)
     if STATE in wants and not state:
         value = getattr(transform, "__name__", "transform")
-        allowed = "its argument state needs a Pipeline(…, state=file_sink.FileState(…))"
+        allowed = "It takes a state. Pass state=file_sink.FileState(…), or remove that argument"
         raise BadArgument(argument="transform", value=value, allowed=allowed)
     if signature is None:
         return ()
@@ -137,7 +141,7 @@ def check_transform(
         signature.bind(**arguments)
     except TypeError as error:
         value = f"{getattr(transform, '__name__', 'transform')}{signature}"
-        allowed = f"it must take {_named(inputs)} as keyword arguments ({error}){_aside(inputs)}"
+        allowed = f"It must take {_named(inputs)} as keyword arguments ({error}){_aside(inputs)}"
         raise BadArgument(argument="transform", value=value, allowed=allowed) from error
     return wants
 
@@ -150,8 +154,9 @@ def _named(inputs: Mapping[str, Input]) -> str:
 def _aside(inputs: Mapping[str, Input]) -> str:
     """Why there are frames that nobody has named; they may not be lost by a slip."""
     names = [rejects_of(name) for name, source in inputs.items() if sets_aside(source)]
-    said = f"; {', '.join(names)}: what is set aside, for a sink, or on purpose for none"
-    return said if names else ""
+    if not names:
+        return ""
+    return f". Rejected records arrive in {', '.join(names)}: write them to a sink, or ignore them"
 
 
 def _signature(transform: Callable[..., object]) -> inspect.Signature | None:
@@ -203,8 +208,8 @@ def _check_state(
             for one in theirs:
                 if folders_overlap(folder, one):
                     allowed = (
-                        f"a folder that shares nothing with {who}, which has {one}: beside it,"
-                        " neither in it nor above it"
+                        f"It overlaps the folder of {who} ({one}). Choose a folder that is"
+                        " neither inside nor above that one"
                     )
                     raise BadArgument(argument="state", value=folder, allowed=allowed)
 
@@ -230,8 +235,9 @@ def _refuse_read(
         if reads is not None and any(map(reads, files)):
             where = "".join(f" ({folder})" for folder in _folders(source))
             allowed = (
-                f"a place that input {name!r} does not read, or the pipeline would feed itself:"
-                f" outside of its folder{where}, or below a name that begins with _ or ."
+                f"Input {name!r} would read these files, so the pipeline would feed itself."
+                f" Choose a path outside the input's folder{where}, or in a subfolder whose name"
+                " starts with '_' or '.'"
             )
             raise BadArgument(argument=argument, value=value, allowed=allowed)
 
@@ -240,8 +246,9 @@ def _refuse_shared(argument: str, folder: str, name: str, folders: Sequence[str]
     for theirs in folders:
         if folders_overlap(folder, theirs):
             allowed = (
-                f"a folder that shares nothing with sink {name!r}, which has {theirs}: beside it,"
-                " neither in it nor above it; readers and roll-ups would take its files for rows"
+                f"It overlaps the folder of sink {name!r} ({theirs}), so readers and roll-ups would"
+                " mistake the log's files for rows. Choose a folder that is neither inside nor"
+                " above that one"
             )
             raise BadArgument(argument=argument, value=folder, allowed=allowed)
 
@@ -251,8 +258,8 @@ def _refuse_above(argument: str, folders: Sequence[str], name: str, theirs: Sequ
         for read in theirs:
             if contains_folder(folder, read):
                 allowed = (
-                    f"a folder in which input {name!r} does not read, which has {read}: whoever"
-                    " reads what the sink publishes would find the input's files too"
+                    f"It contains the folder of input {name!r} at {read}: readers of the sink"
+                    " would also read the input's files. Choose a separate folder"
                 )
                 raise BadArgument(argument=argument, value=folder, allowed=allowed)
 
@@ -265,7 +272,7 @@ def check_listeners(listeners: Any) -> tuple[Listener, ...]:
     """A list of Listener objects."""
     for listener in listeners:
         if not isinstance(listener, Listener):
-            allowed = "objects of subclasses of windowed.Listener"
+            allowed = "Pass instances of a subclass of windowed.Listener"
             raise BadArgument(argument="listeners", value=listener, allowed=allowed)
     return tuple(listeners)
 
@@ -273,7 +280,7 @@ def check_listeners(listeners: Any) -> tuple[Listener, ...]:
 def check_spark(spark: Any) -> None:
     """A session, or None for frames without Spark."""
     if spark is not None and not hasattr(spark, "createDataFrame"):
-        allowed = "a SparkSession, or None: frames are pyarrow tables then"
+        allowed = "Pass a SparkSession, or None to work with pyarrow tables"
         raise BadArgument(argument="spark", value=spark, allowed=allowed)
 
 
@@ -281,7 +288,7 @@ def check_until(until: Any) -> Until:
     """What drained(), windows(n) or forever() returned."""
     if not isinstance(until, Until):
         raise BadArgument(
-            argument="until", value=until, allowed="drained(), windows(n) or forever()"
+            argument="until", value=until, allowed="Pass drained(), windows(n) or forever()"
         )
     return until
 
@@ -289,7 +296,7 @@ def check_until(until: Any) -> Until:
 def check_trigger(trigger: Any) -> Trigger:
     """What every(seconds) returned."""
     if not isinstance(trigger, Trigger):
-        allowed = "every(seconds); leave it out for windows as fast as they come"
+        allowed = "Pass every(seconds), or omit trigger= to start each window as soon as possible"
         raise BadArgument(argument="trigger", value=trigger, allowed=allowed)
     return trigger
 

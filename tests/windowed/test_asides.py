@@ -107,9 +107,9 @@ def test_a_transform_takes_it_by_name_or_with_all_others(transform: Any) -> None
 @pytest.mark.parametrize(
     ("transform", "said"),
     [
-        (lambda lines: lines, "lines_rejects: what is set aside"),
-        (lambda lines, rejects: lines, "lines_rejects: what is set aside"),
-        (lambda lines, window: lines, "lines_rejects: what is set aside"),
+        (lambda lines: lines, "Rejected records arrive in lines_rejects"),
+        (lambda lines, rejects: lines, "Rejected records arrive in lines_rejects"),
+        (lambda lines, window: lines, "Rejected records arrive in lines_rejects"),
     ],
 )
 def test_a_transform_that_does_not_is_refused(transform: Any, said: str) -> None:
@@ -133,7 +133,7 @@ def test_a_transform_that_wants_what_is_not_set_aside_is_refused() -> None:
 def test_no_other_input_is_called_as_what_is_set_aside(transform: Any) -> None:
     """Where nothing is set aside, it may be."""
     inputs = {"lines": sorting(), "lines_rejects": rows(["a"])}
-    with pytest.raises(BadArgument, match=r"inputs='lines_rejects'.*what input 'lines' sets aside"):
+    with pytest.raises(BadArgument, match=r"inputs='lines_rejects'.*rejects of input 'lines'"):
         two(inputs=inputs, transform=transform)
     two(inputs={**inputs, "lines": rows(["b"])}, transform=transform)
 

@@ -67,7 +67,7 @@ def test_a_command_that_an_input_prints_can_be_copied(folder: Path) -> None:
     locator = shlex.quote(f"{folder.parent / 'my job.py'}:pipeline")
     start = f"python -m windowed reset {locator} lines --to "
     assert printed == [f"{start}'a b.txt@0'", f"{start}'a b.txt@end'"]
-    assert lines[-1] == f"Run them in {folder}, as this was: relative places are meant from there."
+    assert lines[-1] == f"Run these commands in {folder}: relative paths start there."
     done = subprocess.run(
         [sys.executable, *shlex.split(printed[1])[1:], "--apply"],
         cwd=folder,
@@ -84,7 +84,7 @@ def test_a_pipeline_made_in_a_function_says_how_to_name_it(folder: Path) -> None
     """No command can find it by itself: the message says what to write."""
     lines = _said(folder, "../in_function.py")
     assert "MODULE:PIPELINE" in "".join(line for line in lines if "python -m" in line)
-    assert lines[-1].startswith("MODULE:PIPELINE: this pipeline is no variable of a module.")
+    assert lines[-1].startswith("MODULE:PIPELINE: this pipeline is not a variable of a module")
     assert "Pipeline(..., locator=" in lines[-1]
 
 
@@ -93,7 +93,7 @@ def test_a_program_in_no_file_says_so(folder: Path, words: tuple[str, ...]) -> N
     """Typed, piped or in a notebook: there is nothing that a command could import."""
     lines = _said(folder, *words, stdin=AS_VARIABLE)
     assert not any("<stdin>" in line or "<string>" in line for line in lines)
-    assert lines[-1].startswith("MODULE:PIPELINE: this program is in no file")
+    assert lines[-1].startswith("MODULE:PIPELINE: this program is not in a file")
 
 
 @pytest.mark.parametrize("kind", [KitError, Refused])

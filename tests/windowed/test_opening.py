@@ -57,7 +57,7 @@ def test_a_refusal_is_a_fence_when_the_log_has_moved_between_the_readings() -> N
     storage = MemoryStorage()
     begun(storage, 2)
     sink = _Meanwhile(2, lambda: begun(storage, 3))
-    with pytest.raises(Fenced, match="changed while this start was reading"):
+    with pytest.raises(Fenced, match="changed while this run was reading"):
         lifecycle.decide_start(_parts(WindowLog(storage), sink), "run-b")
 
 

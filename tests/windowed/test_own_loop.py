@@ -118,7 +118,7 @@ def test_next_before_hold_is_out_of_turn() -> None:
     with pipeline(rows(["a"], ["b"]), transform=None).open(None) as run:
         window = run.next()
         assert window is not None
-        with pytest.raises(OutOfTurn, match="Window 1 was given and is not held yet"):
+        with pytest.raises(OutOfTurn, match=r"called before hold\(\) for window 1"):
             run.next()
         run.hold(window, window.frames["lines"])
         assert run.next() is not None

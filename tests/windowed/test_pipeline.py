@@ -39,38 +39,38 @@ def _made(**given: Any) -> Pipeline:
 
 SINKS = "jdbc_sink.JdbcSink(…) or file_sink.FileSink(…)"
 WRONG: list[tuple[str, Any, str]] = [
-    ("name", "", "text of 1 to 200 characters"),
-    ("name", "   ", "text of 1 to 200 characters"),
-    ("name", "n" * 201, "text of 1 to 200 characters"),
-    ("name", None, "text of 1 to 200 characters"),
-    ("name", 7, "text of 1 to 200 characters"),
-    ("name", " counts", "printable text without spaces around it"),
-    ("name", "counts\n", "printable text without spaces around it"),
-    ("name", "a\0b", "printable text without spaces around it"),
+    ("name", "", "a string of 1 to 200 characters"),
+    ("name", "   ", "a string of 1 to 200 characters"),
+    ("name", "n" * 201, "a string of 1 to 200 characters"),
+    ("name", None, "a string of 1 to 200 characters"),
+    ("name", 7, "a string of 1 to 200 characters"),
+    ("name", " counts", "printable characters, without leading or trailing spaces"),
+    ("name", "counts\n", "printable characters, without leading or trailing spaces"),
+    ("name", "a\0b", "printable characters, without leading or trailing spaces"),
     ("inputs", {}, "a dict with at least one entry"),
     ("inputs", [SOURCE], "a dict with at least one entry"),
     ("inputs", None, "a dict with at least one entry"),
     ("inputs", SOURCE, "a dict with at least one entry"),
-    ("inputs", {"2lines": SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {"": SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {"a-b": SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {"é": SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {1: SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {"n" * 201: SOURCE}, "names of ASCII letters, digits and _"),
-    ("inputs", {"window": SOURCE}, "argument 'window' means something else"),
-    ("inputs", {"state": SOURCE}, "argument 'state' means something else"),
-    ("inputs", {"lines": SOURCE, "Lines": rows()}, "differ in more than case from 'lines'"),
-    ("inputs", {"lines": SOURCE, "more": SOURCE}, "'lines' uses the same one"),
+    ("inputs", {"2lines": SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {"": SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {"a-b": SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {"é": SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {1: SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {"n" * 201: SOURCE}, "ASCII letters, digits and underscores"),
+    ("inputs", {"window": SOURCE}, "argument 'window' is reserved"),
+    ("inputs", {"state": SOURCE}, "argument 'state' is reserved"),
+    ("inputs", {"lines": SOURCE, "Lines": rows()}, "differs only in case from 'lines'"),
+    ("inputs", {"lines": SOURCE, "more": SOURCE}, "the same object as 'lines'"),
     ("sinks", {}, "a dict with at least one entry"),
     ("sinks", SINK, "a dict with at least one entry"),
-    ("sinks", {"o ut": SINK}, "names of ASCII letters, digits and _"),
-    ("sinks", {"out": SINK, "OUT": ListSink()}, "differ in more than case from 'out'"),
-    ("sinks", {"out": SINK, "more": SINK}, "'out' uses the same one"),
-    ("keep", -1, "a number of windows from 0"),
-    ("keep", 1.5, "a number of windows from 0"),
-    ("keep", True, "a number of windows from 0"),
-    ("keep", None, "a number of windows from 0"),
-    ("transform", "count", "a function of lines"),
+    ("sinks", {"o ut": SINK}, "ASCII letters, digits and underscores"),
+    ("sinks", {"out": SINK, "OUT": ListSink()}, "differs only in case from 'out'"),
+    ("sinks", {"out": SINK, "more": SINK}, "the same object as 'out'"),
+    ("keep", -1, "a whole number of windows, 0 or more"),
+    ("keep", 1.5, "a whole number of windows, 0 or more"),
+    ("keep", True, "a whole number of windows, 0 or more"),
+    ("keep", None, "a whole number of windows, 0 or more"),
+    ("transform", "count", "a function that takes lines"),
     ("transform", lambda: None, "must take the input lines as keyword arguments"),
     ("transform", lambda words: words, "must take the input lines as keyword arguments"),
     ("transform", lambda lines, /: lines, "must take the input lines as keyword arguments"),
@@ -105,7 +105,7 @@ def test_a_member_of_another_type_is_named(
     with pytest.raises(BadArgument) as caught:
         _made(**{argument: {name: member}})
     what = f"the type of {argument}['{name}']='{found}'"
-    assert str(caught.value) == f"{what} cannot be used. something like {allowed}. [WL1]"
+    assert str(caught.value) == f"{what} cannot be used. Pass an object such as {allowed}. [WL1]"
 
 
 @pytest.mark.parametrize("log", [7, None, "s3a://bucket/log"])
@@ -196,7 +196,7 @@ def test_a_trigger_is_a_number_of_seconds(seconds: Any) -> None:
 @pytest.mark.parametrize("count", [0, -1, True, 1.5, "3", None])
 def test_a_number_of_windows_is_whole(count: Any) -> None:
     """From one."""
-    with pytest.raises(BadArgument, match=r"windows\(count\)=.*whole number from 1"):
+    with pytest.raises(BadArgument, match=r"windows\(count\)=.*whole number of 1 or more"):
         windows(count)
 
 

@@ -28,9 +28,9 @@ def test_a_log_that_the_input_would_read_is_refused(tmp_path: Path, log: str) ->
     """Also on another way to the same folder. Nothing was touched."""
     (tmp_path / "in").mkdir()
     (tmp_path / "link").symlink_to("in")
-    with pytest.raises(BadArgument, match=r"log=.*input 'lines' does not read") as refused:
+    with pytest.raises(BadArgument, match=r"log=.*Input 'lines' would read") as refused:
         _made(tmp_path / "in", log=tmp_path / log)
-    assert "begins with _ or ." in str(refused.value)
+    assert "starts with '_' or '.'" in str(refused.value)
     assert os.listdir(tmp_path / "in") == []
 
 
@@ -77,13 +77,12 @@ def test_nor_may_a_database_or_a_spool_lie_there(
     if not refused:
         _made(tmp_path / "in", pattern=pattern, sinks=sinks)
         return
-    with pytest.raises(BadArgument, match=r"sinks\['out'\]=.*'lines' does not read"):
+    with pytest.raises(BadArgument, match=r"sinks\['out'\]=.*'lines' would read"):
         _made(tmp_path / "in", pattern=pattern, sinks=sinks)
 
 
 def test_what_says_nothing_of_its_files_is_let_through(tmp_path: Path) -> None:
     """The two methods are optional: inputs, sinks and logs of others work without."""
     source = rows(["a"])
-    assert not hasattr(source, "reads")
     log = WindowLog(tmp_path / "state")
     Pipeline("made", inputs={"lines": source}, sinks={"out": ListSink()}, log=log)

@@ -28,13 +28,13 @@ SAID = {
     "[PYTHON_DATA_SOURCE_ERROR] Failed to create Python data source instance: Traceback …\n"
     "pyspark.errors.exceptions.base.PySparkRuntimeError: [PYTHON_VERSION_MISMATCH] Python in worker"
     " has different version: 3.12 than that in driver: 3.11, PySpark cannot run with different"
-    " minor versions.": "they are Python 3.12, the driver is Python 3.11",
+    " minor versions.": "they run Python 3.12, but the driver runs Python 3.11",
     "An error occurred while calling o63.save.\n: java.io.IOException: Cannot run program"
     ' "/nonexistent/python": error=2, No such file or directory\n\tat java.base': (
         "/nonexistent/python cannot be started (No such file or directory)"
     ),
     "ImportError: [PACKAGE_NOT_INSTALLED] PyArrow >= 18.0.0 must be installed; however, it was not"
-    " found.\n": "in them PyArrow >= 18.0.0 must be installed; however, it was not found.",
+    " found.\n": "they report that PyArrow >= 18.0.0 must be installed; however, it was not found",
 }
 
 
@@ -53,7 +53,7 @@ def test_what_workers_lack_is_said_with_the_remedy(
     with pytest.raises(WorkersUnfit) as raised, explaining_worker_errors():
         raise SparksError(text)
     said = str(raised.value)
-    assert f"cannot do their work: {SAID[text]}" in said
+    assert f": {SAID[text]}. " in said
     assert "PYSPARK_PYTHON=/opt/other/python" in said
     assert f"export PYSPARK_PYTHON={sys.executable}" in said
     assert isinstance(raised.value.__cause__, SparksError)
@@ -62,14 +62,14 @@ def test_what_workers_lack_is_said_with_the_remedy(
 def test_without_the_variable_it_is_the_python_of_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
     """That which a job of cron finds."""
     monkeypatch.delenv("PYSPARK_PYTHON", raising=False)
-    said = "PYSPARK_PYTHON is not set, so python3 of each machine's path"
+    said = "python3 from each machine's PATH .* because PYSPARK_PYTHON is not set"
     with pytest.raises(WorkersUnfit, match=said), explaining_worker_errors():
         raise SparksError(next(iter(SAID)))
 
 
 def test_a_module_of_ones_own_may_be_sent() -> None:
     """Another Python would not have it either."""
-    said = "module of your own can be sent with --py-files"
+    said = "your own module, send it with --py-files"
     with pytest.raises(WorkersUnfit, match=said), explaining_worker_errors():
         raise SparksError("ModuleNotFoundError: No module named 'shop.prices'")
 

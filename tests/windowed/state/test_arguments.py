@@ -49,14 +49,14 @@ def _refused(match: str, **given: Any) -> None:
 
 def test_a_transform_must_name_the_state() -> None:
     """By a parameter of that name: else what it returns would say nothing of the state."""
-    said = "with state= it must have an argument named state"
+    said = "The pipeline has state=. Add an argument named state"
     _refused(f"^transform='_without' cannot be used. {said}", transform=_without)
     _refused(f"^transform='_any' cannot be used. {said}", transform=_any)
 
 
 def test_a_transform_may_name_the_state_only_where_there_is_one() -> None:
     """It would get None."""
-    said = r"its argument state needs a Pipeline\(…, state=file_sink\.FileState\(…\)\)"
+    said = r"It takes a state. Pass state=file_sink\.FileState\(…\)"
     _refused(f"^transform='count' cannot be used. {said}", state=None)
     _refused("^transform='_all' cannot be used", state=None, transform=_all)
 
@@ -80,12 +80,15 @@ def test_a_transform_takes_its_inputs_beside_the_state() -> None:
 @pytest.mark.parametrize("every", [0, -1, True, False, 2.0, "10"])
 def test_checkpoints_come_after_a_number_of_windows(every: Any) -> None:
     """From 1 on, and no other type."""
-    _refused("^checkpoint_every=.* cannot be used. a number of windows from 1", every=every)
+    _refused(
+        "^checkpoint_every=.* cannot be used. Pass a whole number of windows, 1 or more",
+        every=every,
+    )
 
 
 def test_checkpoint_every_needs_state() -> None:
     """Left out it is ten windows."""
-    said = "leave it out: there is no state= to make checkpoints of"
+    said = "Only a pipeline with state makes checkpoints. Remove it"
     given: dict[str, Any] = {"state": None, "transform": _without}
     _refused(f"^checkpoint_every=5 cannot be used. {said}", every=5, **given)
     assert World().pipeline(every=None).parts.checkpoint_every == 10
@@ -99,7 +102,7 @@ def test_checkpoint_every_needs_state() -> None:
 def test_a_state_is_an_object_that_keeps_one(state: Any) -> None:
     """A class, a path or a sink is none."""
     kind = type(state).__name__
-    said = f"^the type of state='{kind}' cannot be used. something like file_sink.FileState"
+    said = f"^the type of state='{kind}' cannot be used. Pass .* file_sink.FileState"
     _refused(said, state=state)
 
 
@@ -147,9 +150,7 @@ def test_its_folders_share_nothing_with_others(tmp_path: Path, folder: str, who:
     given = tmp_path / folder
     with pytest.raises(BadArgument) as raised:
         _build(tmp_path, tmp_path / "beside", given)
-    assert f"state='{given}' cannot be used. a folder that shares nothing with {who}" in str(
-        raised.value
-    )
+    assert f"state='{given}' cannot be used. It overlaps the folder of {who}" in str(raised.value)
     assert not (tmp_path / "log").exists()
 
 
@@ -157,7 +158,7 @@ def test_a_link_into_another_folder_is_found(tmp_path: Path) -> None:
     """What counts is where it leads."""
     (tmp_path / "log").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "log")
-    with pytest.raises(BadArgument, match="shares nothing with the log"):
+    with pytest.raises(BadArgument, match="overlaps the folder of the log"):
         _build(tmp_path, tmp_path / "link" / "state")
 
 
@@ -170,5 +171,5 @@ def test_folders_beside_the_others_may_be_its_own(tmp_path: Path) -> None:
 def test_a_mirror_of_the_log_is_one_of_its_folders(tmp_path: Path) -> None:
     """It is named as such."""
     log = WindowLog(tmp_path / "log", mirror=tmp_path / "mirror")
-    with pytest.raises(BadArgument, match="shares nothing with the mirror"):
+    with pytest.raises(BadArgument, match="overlaps the folder of the mirror"):
         World().pipeline(log=log, state=_Placed(str(tmp_path / "mirror" / "state")))

@@ -110,7 +110,7 @@ def test_a_transform_that_keeps_a_state_is_refused() -> None:
         kept.append(state)
         return count(lines, kept[0])
 
-    with pytest.raises(WrongOutputs, match="made from the one after window 0"):
+    with pytest.raises(WrongOutputs, match="derived from the state after window 0"):
         world.run(transform=keeping)
     assert len(world.held()) == 1
     world.run()

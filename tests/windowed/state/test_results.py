@@ -71,7 +71,7 @@ def test_keys_to_delete_need_the_keys_columns() -> None:
 def test_what_is_no_frame_is_named(given: Any) -> None:
     """By its type."""
     state, kind = State(table(("a", 1)), ("word",)), type(given).__name__
-    with pytest.raises(WrongOutputs, match=rf"{kind} for state\.replace; it has to be a DataFrame"):
+    with pytest.raises(WrongOutputs, match=rf"{kind} for state\.replace; pass a DataFrame"):
         state.replace(given)
     if given is None:
         return
@@ -86,7 +86,7 @@ def test_change_needs_a_key() -> None:
     state = State(table(), ())
     changes: list[Callable[[], Any]] = [state.change, lambda: state.change(put=table())]
     for change in changes:
-        with pytest.raises(WrongOutputs, match=r"without a key; give the state a key="):
+        with pytest.raises(WrongOutputs, match=r"without a key; pass key="):
             change()
 
 
@@ -108,9 +108,7 @@ def test_a_transform_returns_two_things(name: str) -> None:
     """Outputs and the state that follows: anything else is named, and nothing is written."""
     transform, found = RESULTS[name]
     world = World("a")
-    with pytest.raises(
-        WrongOutputs, match=rf"returned {found}; with state it has to be two things"
-    ):
+    with pytest.raises(WrongOutputs, match=rf"returned {found}; with state=, return a pair"):
         world.run(transform=transform)
     assert (world.held(), world.records(), world.staged()) == ([], {}, [])
     world.run()
@@ -138,7 +136,7 @@ def test_a_key_that_is_put_twice_fails_the_window() -> None:
             following = state.change(put=table(("a", 1), ("b", 1), ("a", 1)))
         return outputs, following
 
-    with pytest.raises(WrongOutputs, match=r'two rows of one key, {"word": "a"}; group by'):
+    with pytest.raises(WrongOutputs, match=r'more than one row for key {"word": "a"}; group by'):
         world.run(transform=doubled)
     assert (world.held(), list(world.records())) == ([[("a", 1), ("b", 1)]], [(1, 0)])
     assert len(world.staged()) == 1
@@ -156,7 +154,7 @@ def test_a_key_that_is_there_twice_in_a_replacement_fails_the_window() -> None:
             following = state.replace(table(("a", 1), ("b", 1), ("b", 2)))
         return outputs, following
 
-    with pytest.raises(WrongOutputs, match=r'two rows of one key, {"word": "b"}'):
+    with pytest.raises(WrongOutputs, match=r'more than one row for key {"word": "b"}'):
         world.run(transform=doubled)
     assert world.held() == [[("a", 1), ("b", 1)]]
     world.run()
