@@ -28,11 +28,6 @@ if TYPE_CHECKING:
 _REJECTS = "_rejects"
 
 
-def sets_aside(source: Input) -> bool:
-    """Does it give a second frame?"""
-    return bool(getattr(source, "sets_aside", False))
-
-
 def rejects_of(name: str) -> str:
     """What the second frame of input `name` is called."""
     return f"{name}{_REJECTS}"
@@ -43,7 +38,7 @@ def frame_names(inputs: Mapping[str, Input]) -> list[str]:
     return [
         frame
         for name, source in inputs.items()
-        for frame in ([name, rejects_of(name)] if sets_aside(source) else [name])
+        for frame in ([name, rejects_of(name)] if source.sets_aside else [name])
     ]
 
 
@@ -52,9 +47,8 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
     frames: dict[str, Frame] = {}
     for name, source in inputs.items():
         plan = window.plans.get(name, Plan((), None))
-        if sets_aside(source):
-            beside: Any = source
-            frames[name], frames[rejects_of(name)] = beside.read_aside(plan, window.skips)
+        if source.sets_aside:
+            frames[name], frames[rejects_of(name)] = source.read_aside(plan, window.skips)
         else:
             frames[name] = source.read(plan, window.skips)
     return frames
@@ -63,9 +57,8 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
 def count_rejects(inputs: Mapping[str, Input]) -> dict[str, int]:
     """How many records inputs have set aside of the window that was verified last; without those
     that have none."""
-    told = {name: getattr(source, "set_aside_count", None) for name, source in inputs.items()}
-    found = {name: tell() for name, tell in told.items() if tell is not None}
-    return {name: count for name, count in found.items() if count}
+    counts = {name: source.set_aside_count() for name, source in inputs.items()}
+    return {name: count for name, count in counts.items() if count}
 
 
 @contextmanager
@@ -75,8 +68,7 @@ def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
         yield
     except Exception as error:
         for source in inputs.values():
-            explain = getattr(source, "explain", None)
-            meaning: Exception | None = explain(error) if explain is not None else None
+            meaning = source.explain(error)
             if meaning is not None:
                 raise meaning from error
         raise
@@ -103,7 +95,7 @@ def outputs_by_sink(
     else:
         outputs = dict.fromkeys(sinks, result)
     for name, output in outputs.items():
-        tables = getattr(sinks[name], "tables", ())
+        tables = sinks[name].tables
         wrong = _wrong(output, tables)
         if wrong:
             allowed = "provide a DataFrame, or a dict that maps each sink name to a DataFrame"

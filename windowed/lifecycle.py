@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from windowed.errors import InUse, WorkersUnfit
 from windowed.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery import Decision, decide, refusal_error
-from windowlog.contracts import InputContext, SinkContext, StateContext
+from windowlog.contracts import Input, InputContext, Sink, SinkContext, StateContext
 from windowlog.errors import PIPELINE, Fenced, KitError
 from windowlog.storage.mirrored import pair_of
 from windowlog.wiring import Held
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from windowed.facts import Facts
     from windowed.loop import Loop
-    from windowlog.contracts import Input, Sink, StateStore
+    from windowlog.contracts import StateStore
     from windowlog.log import WindowLog
 
 
@@ -175,6 +175,10 @@ class Parts:
     lock: threading.Lock = field(default_factory=threading.Lock, compare=False)
     locator_note: str = ""
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})
+        object.__setattr__(self, "sinks", {n: Sink.adapt(s) for n, s in self.sinks.items()})
 
     def located(self) -> Parts:
         """Return these parts with the locator filled in, if the user gave none.

@@ -361,9 +361,7 @@ class Loop:
     def idle(self) -> None:
         """Before any wait: let go of what locks others out."""
         for sink in self.parts.sinks.values():
-            release = getattr(sink, "idle", None)
-            if release is not None:
-                release()
+            sink.idle()
 
     def close(self) -> None:
         """Release everything; what was durable stays so. Never hides an earlier error."""

@@ -26,7 +26,7 @@ from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.run import OwnRun, Run, Trigger, Until, drained
 from windowed.state import Made, NextState, State, taken_apart
 from windowlog.access.urls import naming_argument
-from windowlog.contracts import STATE
+from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument
 from windowlog.log import WindowLog
 from windowlog.window import Window
@@ -34,7 +34,7 @@ from windowlog.window import Window
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Frame, Input, Output, Sink, StateStore
+    from windowlog.contracts import Frame, Input, Output, StateStore
 
 
 # ----------------------------------------------------------------------------
@@ -196,21 +196,23 @@ class Pipeline:
         validation.check_sinks(sinks)
         validation.check_keep(keep)
         validation.check_state(state, checkpoint_every)
-        self._wants: tuple[str, ...] = ()
-        if transform is not None:
-            self._wants = validation.check_transform(transform, inputs, state=state is not None)
         self.name = name
         self.inputs = dict(inputs)
         self.sinks = dict(sorted(sinks.items()))
         self.transform = transform
         with naming_argument(where="log"):
             self.log = log if isinstance(log, WindowLog) else WindowLog(log)
-        validation.check_places(self.inputs, self.log, self.sinks, state)
         self.state = state
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
         self._in_use = threading.Lock()
         self._locator = locator
+        parts = self.parts
+        self._wants: tuple[str, ...] = ()
+        if transform is not None:
+            has_state = state is not None
+            self._wants = validation.check_transform(transform, parts.inputs, state=has_state)
+        validation.check_places(parts.inputs, self.log, parts.sinks, state)
 
     def __repr__(self) -> str:
         return f"Pipeline({self.name!r}, log={self.log.describe()!r})"
@@ -344,4 +346,5 @@ class Pipeline:
         if state is not None:
             result, following = taken_apart(result, self.name)
             state.check_own(following, "The transform of", "returned")
-        return Made(outputs_by_sink(result, self.sinks, self.name), following)
+        sinks = {name: Sink.adapt(sink) for name, sink in self.sinks.items()}
+        return Made(outputs_by_sink(result, sinks, self.name), following)

@@ -11,12 +11,12 @@ from itertools import combinations
 from typing import TYPE_CHECKING, Any
 
 from windowed.errors import RunsOnImport
-from windowed.frames import frame_names, rejects_of, sets_aside
+from windowed.frames import frame_names, rejects_of
 from windowed.progress import Listener
 from windowed.run import Trigger, Until
 from windowlog import records
 from windowlog.access.hdfs_path import contains_folder, folders_overlap
-from windowlog.contracts import STATE, Input, Sink, StateStore
+from windowlog.contracts import STATE, Input, Sink, StateStore, Storage
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -52,9 +52,8 @@ def check_keep(keep: Any) -> None:
 
 def check_state(state: Any, every: Any) -> None:
     """Where the state is kept, and a number of windows."""
-    if state is not None and (isinstance(state, type) or not isinstance(state, StateStore)):
-        allowed = "Pass a state store such as file_sink.FileState(…), or None"
-        raise BadArgument(argument="the type of state", value=type(state).__name__, allowed=allowed)
+    if state is not None:
+        _check_interface("state", state, StateStore, "file_sink.FileState(…)")
     if every is None:
         return
     if state is None:
@@ -72,13 +71,12 @@ def check_inputs(inputs: Any) -> None:
         if name in RESERVED:
             allowed = f"The transform's argument {name!r} is reserved. Rename this input"
             raise BadArgument(argument="inputs", value=name, allowed=allowed)
-        if sets_aside(inputs[name]) and rejects_of(name) in inputs:
+        if Input.adapt(inputs[name]).sets_aside and rejects_of(name) in inputs:
             allowed = f"The rejects of input {name!r} already have this name. Rename this input"
             raise BadArgument(argument="inputs", value=rejects_of(name), allowed=allowed)
     for name, other in combinations(inputs, 2):
-        clashes = getattr(inputs[other], "clashes", None)
-        if clashes is not None and (allowed := clashes(inputs[name])) is not None:
-            raise BadArgument(argument="inputs", value=other, allowed=allowed)
+        if (remedy := Input.adapt(inputs[other]).clashes(inputs[name])) is not None:
+            raise BadArgument(argument="inputs", value=other, allowed=remedy)
 
 
 def check_sinks(sinks: Any) -> None:
@@ -86,7 +84,7 @@ def check_sinks(sinks: Any) -> None:
     _check_named("sinks", sinks, Sink, "jdbc_sink.JdbcSink(…) or file_sink.FileSink(…)")
 
 
-def _check_named(argument: str, members: Any, contract: type, example: str) -> None:
+def _check_named(argument: str, members: Any, contract: type[Input | Sink], example: str) -> None:
     if not isinstance(members, Mapping) or not members:
         allowed = f"Pass a dict with at least one entry that maps a name to {example}"
         raise BadArgument(argument=argument, value=members, allowed=allowed)
@@ -99,11 +97,7 @@ def _check_named(argument: str, members: Any, contract: type, example: str) -> N
                 " that does not start with a digit"
             )
             raise BadArgument(argument=argument, value=name, allowed=allowed)
-        # A class has the methods too, and is not made yet.
-        if isinstance(member, type) or not isinstance(member, contract):
-            allowed = f"Pass an object such as {example}"
-            what, kind = f"the type of {argument}[{name!r}]", type(member).__name__
-            raise BadArgument(argument=what, value=kind, allowed=allowed)
+        _check_interface(f"{argument}[{name!r}]", member, contract, example)
         if name.lower() in folded:
             # They would share a folder on a file system, and a key in a database, that ignores
             # case.
@@ -114,6 +108,24 @@ def _check_named(argument: str, members: Any, contract: type, example: str) -> N
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         folded[name.lower()] = name
         seen[id(member)] = name
+
+
+def _check_interface(
+    argument: str, member: object, contract: type[Input | Sink | StateStore], example: str
+) -> None:
+    missing = contract.missing_methods(member)
+    if isinstance(member, type):
+        problem = "This is a class, not an instance"
+    elif missing:
+        problem = f"This one lacks these methods: {', '.join(missing)}"
+    else:
+        return
+    # Only the type is shown: the value may be a URL with a password in it.
+    raise BadArgument(
+        argument=f"the type of {argument}",
+        value=type(member).__name__,
+        allowed=f"Pass an object such as {example}. {problem}",
+    )
 
 
 def check_transform(
@@ -153,7 +165,7 @@ def _named(inputs: Mapping[str, Input]) -> str:
 
 def _aside(inputs: Mapping[str, Input]) -> str:
     """Why there are frames that nobody has named; they may not be lost by a slip."""
-    names = [rejects_of(name) for name, source in inputs.items() if sets_aside(source)]
+    names = [rejects_of(name) for name, source in inputs.items() if source.sets_aside]
     if not names:
         return ""
     return f". Rejected records arrive in {', '.join(names)}: write them to a sink, or ignore them"
@@ -183,13 +195,13 @@ def check_places(
         plan = os.path.join(folder, records.WINDOWS, records.record_name(1))
         _refuse_read(argument, folder, [plan], inputs)
         for name, sink in sinks.items():
-            _refuse_shared(argument, folder, name, _folders(sink))
+            _refuse_shared(argument, folder, name, sink.folders())
     for name, sink in sinks.items():
-        files: Sequence[str] = getattr(sink, "files", list)()
-        folders = _folders(sink)
+        files = sink.files()
+        folders = sink.folders()
         _refuse_read(f"sinks[{name!r}]", folders[0] if folders else ", ".join(files), files, inputs)
         for input_name, source in inputs.items():
-            _refuse_above(f"sinks[{name!r}]", folders, input_name, _folders(source))
+            _refuse_above(f"sinks[{name!r}]", folders, input_name, source.folders())
     if state is not None:
         _check_state(state.folders(), inputs, log, sinks)
 
@@ -201,8 +213,8 @@ def _check_state(
     sinks: Mapping[str, Sink],
 ) -> None:
     others = [(f"the {argument}", [folder]) for argument, folder in _log_folders(log)]
-    others += [(f"sink {name!r}", list(_folders(sink))) for name, sink in sinks.items()]
-    others += [(f"input {name!r}", list(_folders(one))) for name, one in inputs.items()]
+    others += [(f"sink {name!r}", list(sink.folders())) for name, sink in sinks.items()]
+    others += [(f"input {name!r}", list(one.folders())) for name, one in inputs.items()]
     for folder in folders:
         for who, theirs in others:
             for one in theirs:
@@ -215,25 +227,18 @@ def _check_state(
 
 
 def _log_folders(log: WindowLog) -> Iterator[tuple[str, str]]:
-    mirror = getattr(log.storage, "mirror", None)
-    for argument, storage in (("log", log.storage), ("mirror", mirror)):
-        folder = getattr(storage, "folder", None)
-        if folder is not None:
+    primary = Storage.adapt(log.storage)
+    for argument, storage in (("log", primary), ("mirror", primary.mirror)):
+        if storage is not None and (folder := Storage.adapt(storage).folder) is not None:
             yield argument, folder
-
-
-def _folders(member: object) -> Sequence[str]:
-    folders: Sequence[str] = getattr(member, "folders", list)()
-    return folders
 
 
 def _refuse_read(
     argument: str, value: str, files: Sequence[str], inputs: Mapping[str, Input]
 ) -> None:
     for name, source in inputs.items():
-        reads = getattr(source, "reads", None)
-        if reads is not None and any(map(reads, files)):
-            where = "".join(f" ({folder})" for folder in _folders(source))
+        if any(map(source.reads, files)):
+            where = "".join(f" ({folder})" for folder in source.folders())
             allowed = (
                 f"Input {name!r} would read these files, so the pipeline would feed itself."
                 f" Choose a path outside the input's folder{where}, or in a subfolder whose name"

@@ -32,7 +32,10 @@ def test_one_frame_goes_to_every_sink() -> None:
 def test_a_dict_must_name_every_sink_and_no_other() -> None:
     """The message says which it names, and which there are."""
     with pytest.raises(
-        WrongOutputs, match=re.escape("frames for ['a', 'c']; the sinks are ['a', 'b']")
+        WrongOutputs,
+        match=re.escape(
+            "frames for ['a', 'c']; provide exactly one frame for each of the sinks ['a', 'b']"
+        ),
     ):
         outputs_by_sink({"a": TABLE, "c": TABLE}, SINKS, "p")
 

@@ -12,6 +12,7 @@ from windowed import loop as loop_module
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
+from windowlog.contracts import Input
 from windowlog.errors import Fenced
 from windowlog.window import Window
 
@@ -154,7 +155,7 @@ def test_an_input_that_joins_reads_nothing_in_older_windows() -> None:
     with made.open(None) as run:
         window = run.next()
         assert window is not None
-        run._loop.parts.inputs["joined"] = joined  # type: ignore[index]
+        run._loop.parts.inputs["joined"] = Input.adapt(joined)
         frames = run._loop.read(window.window)
         run.hold(window, window.frames["lines"])
     assert frames["joined"].num_rows == 0

@@ -52,7 +52,9 @@ def test_what_is_no_session_is_refused_before_anything_is_made(call: str) -> Non
     made = pipeline(rows(["a"]), transform=None if call == "open" else (lambda lines: lines))
     more = [1] if call == "read_window" else []
     with (
-        pytest.raises(BadArgument, match=r"^spark='local\[2\]' cannot be used. a SparkSession"),
+        pytest.raises(
+            BadArgument, match=r"^spark='local\[2\]' cannot be used. Pass a SparkSession"
+        ),
         ExitStack() as stack,
     ):
         stack.push(getattr(made, call)(no_session, *more))

@@ -74,7 +74,7 @@ def test_a_transform_takes_its_inputs_beside_the_state() -> None:
     def transform(other: Any, state: Any) -> Any:
         return other, state.unchanged()
 
-    _refused("it must take the input lines as keyword arguments", transform=transform)
+    _refused("It must take the input lines as keyword arguments", transform=transform)
 
 
 @pytest.mark.parametrize("every", [0, -1, True, False, 2.0, "10"])
@@ -110,7 +110,7 @@ def test_a_state_is_an_object_that_keeps_one(state: Any) -> None:
 def test_no_input_is_called_as_what_a_transform_gets(name: str) -> None:
     """Both would be one argument."""
     inputs = {name: RowsInput([], schema="word string")}
-    _refused(f"^inputs='{name}' cannot be used. another name", inputs=inputs)
+    _refused(f"^inputs='{name}' cannot be used. .* is reserved", inputs=inputs)
 
 
 def test_a_pipeline_without_a_transform_may_have_state() -> None:

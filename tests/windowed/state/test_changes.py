@@ -82,7 +82,7 @@ def test_keys_that_are_null_are_equal_to_each_other() -> None:
     state = _state((None, 1), ("a", 2))
     assert _rows(state.after(state.change(put=table((None, 5))))) == [("a", 2), (None, 5)]
     assert _rows(state.after(state.change(delete=table((None, 0))))) == [("a", 2)]
-    with pytest.raises(ValueError, match="twice"):
+    with pytest.raises(ValueError, match="duplicate key"):
         state.after(state.change(put=table((None, 1), (None, 2))))
 
 
@@ -99,7 +99,7 @@ def test_keys_that_are_not_a_number_are_equal_to_each_other() -> None:
     put = numbers((other_nan, 5), (-0.0, 6))
     after: Any = state.after(state.change(put=put, delete=numbers((None, 0))))
     assert sorted(row["n"] for row in after.to_pylist()) == [4, 5, 6]
-    with pytest.raises(ValueError, match="twice"):
+    with pytest.raises(ValueError, match="duplicate key"):
         state.after(state.change(put=numbers((nan, 1), (other_nan, 2))))
 
 
@@ -121,7 +121,7 @@ def test_a_key_of_several_columns_is_one_key() -> None:
     after: Any = state.after(state.change(put=put, delete=keys_alone))
     expected = {("x", 1, 1), ("x", 2, 20), ("y", 1, 3), ("y", 2, 30), (None, 1, 40)}
     assert {tuple(row.values()) for row in after.to_pylist()} == expected
-    with pytest.raises(ValueError, match="twice"):
+    with pytest.raises(ValueError, match="duplicate key"):
         state.after(state.change(put=rows(("x", 7, 1), ("z", 7, 2), ("x", 7, 1))))
 
 

@@ -95,7 +95,7 @@ def test_a_state_of_another_window_is_refused_by_hold() -> None:
             outputs, following = count(window.frames["lines"], run.state)
             for stale in (early.unchanged(), *told):
                 if window.id > 1:
-                    with pytest.raises(WrongOutputs, match=rf"comes after window {window.id - 1}:"):
+                    with pytest.raises(WrongOutputs, match=rf"current state .after window {window.id - 1}"):
                         run.hold(window, outputs, stale)
             told = [following]
             run.hold(window, outputs, following)
@@ -125,7 +125,7 @@ def test_the_state_can_be_read() -> None:
     world.run(2)
     found: Any = world.pipeline(2).read_state(None)
     assert {row["word"]: row["n"] for row in found.to_pylist()} == {"a": 2}
-    with pytest.raises(BadArgument, match="without state= has none"):
+    with pytest.raises(BadArgument, match="There is no state to read"):
         world.pipeline(None, state=None, transform=None).read_state(None)
 
 
