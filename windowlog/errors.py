@@ -109,7 +109,7 @@ class RecordNotFound(KitError, LookupError):
 
 
 class RecordExists(KitError, FileExistsError):
-    """{name} exists already in {where}; it was not changed."""
+    """{name} already exists in {where}. It was not changed."""
 
     code = "WL3"
 
@@ -121,8 +121,8 @@ class RecordTorn(KitError):
 
 
 class NewerFormat(KitError):
-    """Record {name} has format {version}, this version of windowed-connectors knows formats up to
-    {known}. Run the version that wrote it, or a newer one. Nothing was changed."""
+    """Record {name} has format {version}, but this version of windowed-connectors only reads
+    formats up to {known}. Nothing was changed. Run the version that wrote it, or a newer one."""
 
     code = "WL5"
 
@@ -134,39 +134,40 @@ class LogUnusable(KitError):
 
 
 class WrongPipeline(KitError):
-    """The window log {where} belongs to pipeline {found!r}, not to {wanted!r}. Give each pipeline a
-    log of its own. Nothing was changed."""
+    """The window log {where} belongs to pipeline {found!r}, not to {wanted!r}. Nothing was changed.
+    Give each pipeline its own log= folder, or restore the pipeline's old name."""
 
     code = "WL7"
 
 
 class Fenced(KitError):
-    """Another driver runs pipeline {pipeline!r}: {evidence}. This driver stops; what it had not
-    finished was rolled back, and the other one goes on. Let only one run at a time."""
+    """Another driver runs pipeline {pipeline!r}: {evidence}. This driver has stopped and its
+    unfinished work was rolled back; the other one continues. Run only one driver at a time."""
 
     code = "WL8"
 
 
 class NotHeld(KitError):
     """Sink {sink} could not hold window {window_id}: {reason}. The window was rolled back and is
-    still in the log; it is tried again, in this run or by the next."""
+    still in the log. This run or the next one retries it; if the error repeats, fix its cause and
+    run again."""
 
     code = "WL9"
     passing = True
 
 
 class CommitUnknown(KitError):
-    """Sink {sink} sent the commit of window {window_id}, and whether it took effect cannot be read:
-    {reason}. Start again when it can be: the sink's memory then says which, and nothing is written
-    twice."""
+    """Sink {sink} sent the commit of window {window_id}, but cannot find out whether it took
+    effect: {reason}. Run again when the sink is reachable: its ledger shows the result, and nothing
+    is written twice."""
 
     code = "WL10"
     passing = True
 
 
 class PreviousFailure(KitError):
-    """{what} failed before ({reason}) and does nothing more until it is opened anew. Start the run
-    again."""
+    """{what} failed before ({reason}) and refuses further work until it is reopened. Fix that
+    failure, then start the run again."""
 
     code = "WL11"
     passing = True
@@ -186,16 +187,14 @@ class StorageUnsuitable(KitError):
 
 
 class PlanTooLarge(KitError):
-    """The plan of window {window_id} takes {size} bytes, a record of the window log at most
-    {limit}. Nothing was logged. Let a window list less: max_files_per_window, or a lower
-    max_bytes_per_window."""
+    """The plan of window {window_id} takes {size} bytes, but a record of the window log can have at
+    most {limit}. Nothing was logged. Lower max_files_per_window or max_bytes_per_window."""
 
     code = "WL14"
 
 
 class StorageFailed(KitError, OSError):
-    """{where}: {reason}. What was to be written is there whole or not at all, and nothing was
-    damaged. {remedy}"""
+    """{where}: {reason}. Nothing was damaged or partly written. {remedy}"""
 
     code = "WL15"
     passing = True
@@ -209,15 +208,15 @@ class MirrorMismatch(KitError):
 
 
 class MirrorNotAdopted(KitError):
-    """The mirror {mirror} belongs to the folder {owner}, which may have counted windows while the
-    mirror was away; {now}. Nothing was changed."""
+    """The mirror {mirror} belongs to the folder {owner}, which may have logged windows while the
+    mirror was unavailable; {now}. Nothing was changed."""
 
     code = "WL17"
 
 
 class MirrorUnnamed(KitError):
-    """{where} is one side of a window log whose sides are {sides}, and is opened alone: the two
-    would drift apart. Nothing was changed."""
+    """{where} is one side of a mirrored window log ({sides}), but was opened without the other
+    side, which would fall behind. Nothing was changed."""
 
     code = "WL18"
 

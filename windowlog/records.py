@@ -114,7 +114,7 @@ def check_name(name: object, argument: str = "name") -> None:
         raise BadArgument(
             argument=argument,
             value=name,
-            allowed="a single path component that does not begin with a dot is wanted",
+            allowed="Pass a single path component that does not begin with a dot",
         )
 
 
@@ -159,9 +159,9 @@ def create_once(storage: Storage, name: str, data: bytes) -> bool:
 HEADER_KIND = "header"
 # What to do about a log without one.
 NO_HEADER = (
-    "Restore the folder headers/ from a backup. Without one, `python -m windowed adopt PIPELINE"
-    " --log --from INPUT=beginning` (or =end) begins a new log that goes on behind what the sinks"
-    " hold; it changes nothing until --apply is added."
+    "Restore the folder headers/ from a backup. Without a backup, `python -m windowed adopt "
+    "PIPELINE --log --from INPUT=beginning` (or =end) starts a new log after the last window that"
+    " the sinks hold. It changes nothing until --apply is added."
 )
 
 
@@ -342,7 +342,10 @@ def _read(storage: Storage, kind: str, window_id: int) -> Iterator[tuple[int, An
             body = codec.decode(data, kind=kind, record_id=window_id, name=name)
         except RecordTorn as torn:
             # Not torn for who reads the plan: that is intact, and would be planned again.
-            remedy = f"Restore that {kind} from a backup, or move it away and decide again."
+            remedy = (
+                f"Restore that {kind} from a backup, or move it away and repeat the command that "
+                "recorded it."
+            )
             raise LogUnusable(where=storage.describe(), reason=torn, remedy=remedy) from torn
         yield number, body
 
@@ -537,7 +540,7 @@ class CheckpointRecords:
         try:
             found = self._read(window_id, attempt)
         except RecordNotFound as gone:
-            evidence = f"it has let go of {name} in {self._records.describe()}"
+            evidence = f"it has deleted {name} in {self._records.describe()}"
             raise Fenced(pipeline=self._pipeline, evidence=evidence) from gone
         if found != written:
             raise RecordTorn(name=name, expected="what was written", found="something else")

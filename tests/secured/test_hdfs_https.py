@@ -65,7 +65,7 @@ def test_who_is_not_known_is_not_believed(secured: SecuredHdfs, other: str) -> N
 def test_a_certificate_is_for_its_name_alone(secured: SecuredHdfs) -> None:
     """Naming an authority would not help."""
     url = secured.url.replace("localhost", "127.0.0.1")
-    with pytest.raises(StorageUnsuitable, match=r"mismatch.*Name the machine as its certificate"):
+    with pytest.raises(StorageUnsuitable, match=r"mismatch.*host name that is in the certificate"):
         HdfsStorage(f"{url}/x", token=secured.token, ca_file=secured.ca_file).list()
 
 
@@ -80,7 +80,7 @@ def test_a_file_that_is_no_certificate_is_said(secured: SecuredHdfs, name: str) 
 def test_the_other_scheme_is_told(secured: SecuredHdfs) -> None:
     """Http where https is spoken, and the reverse: no wait makes it right."""
     place = urlsplit(secured.url).netloc
-    with pytest.raises(StorageUnsuitable, match=r"speaks https alone.*swebhdfs:// is https"):
+    with pytest.raises(StorageUnsuitable, match=r"accepts only https.*swebhdfs:// is https"):
         HdfsStorage(f"webhdfs://{place}/x", token=secured.token).list()
     with (
         FakeNameNode("AccessControlException") as plain,

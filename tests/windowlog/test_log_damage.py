@@ -41,7 +41,7 @@ def test_windows_whose_header_came_since_are_another_drivers(storage: MemoryStor
     log.open(PIPELINE, "run-b")
     begun(storage, 1)
     assert log.overtaken()
-    with pytest.raises(Fenced, match="begun the log"):
+    with pytest.raises(Fenced, match="started the log"):
         log.scan()
 
 

@@ -77,7 +77,7 @@ def test_an_optional_mirror_may_be_away(world: World) -> None:
         log.append(draft(41))
     assert (log.low_water_mark(), windows(world.far)) == (40, [1])
     assert windows(world.near()) == list(range(1, 42))
-    with pytest.raises(StorageFailed, match="it is away"):
+    with pytest.raises(StorageFailed, match="the mirror is unavailable"):
         log.storage.within("windows").delete("000000000001.json")
 
 
@@ -136,7 +136,7 @@ def test_a_mirror_that_comes_back_with_another_owner_fences(world: World) -> Non
     with pytest.raises(Fenced, match="pairing 2"):
         log.append(draft(4))
     assert world.driver("two").read(2).run_id == "run of two"
-    with pytest.raises(MirrorMismatch, match="in another folder, memory:/two"):
+    with pytest.raises(MirrorMismatch, match="another folder, memory:/two"):
         world.driver("one")
     assert windows(world.near("one")) == [1, 2, 3]
 

@@ -122,7 +122,7 @@ def test_a_mirror_that_lacks_windows_is_refused(world: World) -> None:
     """An older copy was put back: what counted would be planned a second time."""
     world.run(3)
     world.far.within("windows").delete("000000000003.json")
-    with pytest.raises(MirrorMismatch, match="lacks records that counted"):
+    with pytest.raises(MirrorMismatch, match="lacks records that were written to it"):
         world.driver()
     assert windows(world.near()) == [1, 2, 3]
 
@@ -141,7 +141,7 @@ def test_a_refilled_mirror_is_whole(world: World) -> None:
     assert "inputs/lines/000000000003.json" in far
     assert world.run(4).newest == 4
     world.far = old
-    with pytest.raises(MirrorMismatch, match="of another log"):
+    with pytest.raises(MirrorMismatch, match="belongs to another log"):
         world.driver()
 
 
@@ -151,7 +151,7 @@ def test_another_machine_joins_a_refilled_mirror_with_an_empty_folder(world: Wor
     world.run(3, "one")
     world.lose_mirror()
     world.storage("one").pair.refill()
-    with pytest.raises(MirrorMismatch, match="If it was filled anew, move memory:/two away"):
+    with pytest.raises(MirrorMismatch, match="If the mirror was refilled, move memory:/two away"):
         world.driver("two")
     world.lose("two")
     assert world.run(4, "two").newest == 4

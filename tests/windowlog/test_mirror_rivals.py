@@ -34,7 +34,7 @@ def test_two_machines_begin_at_once(
     slow.pair.start()
     world.run(1, "two")
     if races == 1:
-        with pytest.raises(Fenced, match="it pairs this log's folder and mirror"):
+        with pytest.raises(Fenced, match="it keeps pairing this log's folder and mirror"):
             slow.begin()
         return
     slow.begin()
@@ -47,7 +47,7 @@ def test_two_machines_are_adopted_at_once() -> None:
     world.run(1)
     rival = Interloper("near/pairings.create", lambda: world.storage("three").pair.take_over())
     near = Seam(world.near("two"), "near", STORAGE_VERBS, rival)
-    with pytest.raises(Fenced, match="it has made a pairing meanwhile"):
+    with pytest.raises(Fenced, match="it created a pairing at the same time"):
         MirroredStorage(near, world.far, required=False).pair.take_over()
     assert world.run(2, "three").newest == 2
 
@@ -85,7 +85,7 @@ def test_a_rename_waits_for_the_mirror() -> None:
     world.switch[0] = True
     with pytest.warns(MirrorAway):
         storage.create("a", b"data")
-    with pytest.raises(StorageFailed, match="it is away"):
+    with pytest.raises(StorageFailed, match="the mirror is unavailable"):
         storage.rename("a", "b")
     assert world.near().list() == ["a"]
 
@@ -145,7 +145,7 @@ def test_it_is_said_when_it_is_back() -> None:
         log.append(draft(2))
     world.switch[0] = False
     world.now_s = 1000.0
-    with pytest.warns(MirrorBack, match="is back, and level"):
+    with pytest.warns(MirrorBack, match="is back and in sync"):
         log.append(draft(3))
     log.append(draft(4))
 

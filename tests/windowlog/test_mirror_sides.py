@@ -46,14 +46,14 @@ def test_the_mirror_of_another_log(world: World) -> None:
     other.folders["one"] = MemoryStorage().within("elsewhere")
     other.run(1)
     world.far = other.far
-    with pytest.raises(MirrorMismatch, match="that of another log, memory:/elsewhere"):
+    with pytest.raises(MirrorMismatch, match="belongs to another log, memory:/elsewhere"):
         world.driver()
     world.lose()
     begun(world.near(), 2)
     plain = MemoryStorage().within("far")
     begun(plain, 2)
     world.far = plain
-    with pytest.raises(MirrorMismatch, match="each has a log of its own"):
+    with pytest.raises(MirrorMismatch, match="they contain two different logs"):
         world.driver()
 
 
@@ -84,7 +84,7 @@ def test_a_folder_that_was_left_behind(world: World) -> None:
     world.required = False
     world.run(2)
     world.storage("two").pair.take_over()
-    with pytest.raises(MirrorMismatch, match="move memory:/one away and say"):
+    with pytest.raises(MirrorMismatch, match="move memory:/one away and run"):
         world.driver("one")
     world.lose("one")
     with pytest.raises(MirrorNotAdopted):
@@ -230,10 +230,10 @@ def test_arguments_that_cannot_be(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path)
     for same in (tmp_path, tmp_path / "link"):
         for mirror in (same / "near", same / "near" / "far", same):
-            with pytest.raises(BadArgument, match="another place than the log's own"):
+            with pytest.raises(BadArgument, match="must not be the same folder"):
                 WindowLog(tmp_path / "near", mirror=str(mirror))
     WindowLog(tmp_path / "near", mirror=str(tmp_path / "near2"))
-    with pytest.raises(BadArgument, match="no mirror to do without"):
+    with pytest.raises(BadArgument, match="This log has no mirror"):
         WindowLog(tmp_path, mirror_required=False)
     with pytest.raises(BadArgument, match="True or False"):
         WindowLog(tmp_path, mirror="far", mirror_required="yes")  # type: ignore[arg-type]

@@ -45,7 +45,7 @@ def test_the_mirror_of_another_log_that_was_away(moment: str) -> None:
     behind.append(other.far)
     world.switch[0] = False
     world.now_s = 1000.0
-    with pytest.raises(MirrorMismatch, match="that of another log, memory:/elsewhere"):
+    with pytest.raises(MirrorMismatch, match="belongs to another log, memory:/elsewhere"):
         log.append(draft(3))
     assert everything(other.far) == theirs
     assert windows(world.near()) == [1, 2]
@@ -61,7 +61,7 @@ def test_a_mirror_that_was_paired_anew_under_an_equal_number() -> None:
     world.far = Mounted(behind)  # type: ignore[assignment]
     log = world.run(3)
     behind.append(other.far)
-    with pytest.raises(MirrorMismatch, match="that of another log, memory:/elsewhere"):
+    with pytest.raises(MirrorMismatch, match="belongs to another log, memory:/elsewhere"):
         log.append(draft(4))
     assert windows(world.near()) == [1, 2, 3]
 
@@ -92,7 +92,7 @@ def test_a_given_up_mirror_of_another_log_is_not_offered() -> None:
     give_up_mirror(world.near())
     other.run(1)
     world.far = other.far
-    with pytest.raises(MirrorMismatch, match="given a mirror up") as caught:
+    with pytest.raises(MirrorMismatch, match="mirroring was turned off") as caught:
         world.driver()
     assert caught.value.choices == ()
 
@@ -111,7 +111,7 @@ def test_a_refusal_has_copied_nothing() -> None:
         stranger.within(folder).create(name, data)
     world.far = stranger
     ours, theirs = world.sides()
-    with pytest.raises(MirrorMismatch, match="is another than on the other side"):
+    with pytest.raises(MirrorMismatch, match="differs from its copy on the other side"):
         world.driver()
     assert world.sides() == (ours, theirs)
 
@@ -137,12 +137,12 @@ def test_one_place_under_two_names_is_no_mirror(required: bool) -> None:
     seen. The first start is refused, and one that a version before this paired."""
     world = World(required=required)
     world.folders["one"] = Named(world.far, "near")  # type: ignore[assignment]
-    with pytest.raises(MirrorMismatch, match="it is the same place under another name"):
+    with pytest.raises(MirrorMismatch, match="the same location under another name"):
         world.run(1)
     assert (everything(world.far), world.far.within("pairings").list()) == ({}, [])
     made = Pairing(1, "a pair", folder_id(world.far), required, "near", "far")
     world.far.within("pairings").create(*made.record())
-    with pytest.raises(MirrorMismatch, match="Name another place"):
+    with pytest.raises(MirrorMismatch, match="Set mirror= to another location"):
         world.driver()
 
 

@@ -34,11 +34,11 @@ _OPTIONS = {
     "patience_s": "patience_s",
 }
 _MORE = (
-    "is wanted (swebhdfs:// for https), with a comma between the name nodes if there are several, "
-    f"and after a ? any of {', '.join(_OPTIONS)}"
+    "Use swebhdfs:// for https, and commas between several name nodes. "
+    f"Supported options after a ?: {', '.join(_OPTIONS)}"
 )
-_ALLOWED = f"a folder on HDFS, webhdfs://NAMENODE:9870/FOLDER, {_MORE}"
-NAME_NODES = f"webhdfs://NAMENODE:9870, without a folder, {_MORE}"
+_ALLOWED = f"Pass a folder on HDFS as webhdfs://NAMENODE:9870/FOLDER. {_MORE}"
+NAME_NODES = f"Pass webhdfs://NAMENODE:9870, without a folder. {_MORE}"
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ def _path(text: str, url: object) -> str:
     """The folder, without a slash at its end: "" is the root."""
     parts = [part for part in unquote(text).split("/") if part]
     if any(part in (".", "..") or ":" in part or "\0" in part for part in parts):
-        allowed = "HDFS has no folder whose name is . or .. or has a colon in it"
+        allowed = "Use folder names that HDFS accepts: not '.' or '..', and without a colon"
         raise BadArgument(argument="url", value=shown_place(url), allowed=allowed)
     return "".join(f"/{part}" for part in parts)
 
@@ -118,11 +118,11 @@ def _checked(options: dict[str, object]) -> dict[str, object]:
         value = options.get(name, "x")
         if not isinstance(value, str | os.PathLike) or not os.fspath(value):
             told = "…" if name == "token" else value
-            raise BadArgument(argument=name, value=told, allowed="text is wanted")
+            raise BadArgument(argument=name, value=told, allowed="Pass a non-empty string")
         if name in options:
             options[name] = str(value)
     if options.get("kerberos") and "token" in options:
-        allowed = "log in with a token or with Kerberos, not both"
+        allowed = "Log in with a token or with Kerberos, not both"
         raise BadArgument(argument="kerberos", value=True, allowed=allowed)
     return options
 
@@ -133,14 +133,14 @@ def _seconds(name: str, value: object) -> float:
     except (TypeError, ValueError):
         seconds = math.nan
     if isinstance(value, bool) or not 0 < seconds < math.inf:
-        raise BadArgument(argument=name, value=value, allowed="a number of seconds above 0")
+        raise BadArgument(argument=name, value=value, allowed="Pass a number of seconds above 0")
     return seconds
 
 
 def _truth(value: object) -> bool:
     known = {"true": True, "false": False, True: True, False: False}
     if not isinstance(value, str | bool) or value not in known:
-        raise BadArgument(argument="kerberos", value=value, allowed="true or false")
+        raise BadArgument(argument="kerberos", value=value, allowed="Pass true or false")
     return known[value]
 
 
@@ -149,8 +149,9 @@ def _truth(value: object) -> bool:
 # it, `webhdfs://namenode:9870`. Pure functions.
 
 _PATH = re.compile(r"hdfs://([A-Za-z0-9._-]+(?::[0-9]{1,5})?)/([^\0]*)", re.IGNORECASE)
-_ALLOWED_PATHS = "a folder of an HDFS as Spark sees it, hdfs://NAMENODE:8020/FOLDER"
-WITH_STORAGE = f'{_ALLOWED_PATHS}, with storage="webhdfs://NAMENODE:9870"'
+_SPARK_PATH = "an HDFS folder as Spark sees it, hdfs://NAMENODE:8020/FOLDER"
+_ALLOWED_PATHS = f"Pass {_SPARK_PATH}"
+WITH_STORAGE = f'{_SPARK_PATH}, with storage="webhdfs://NAMENODE:9870"'
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _WEB = ("webhdfs:", "swebhdfs:")
 _RESERVED = frozenset({".snapshot", ".reserved"})
@@ -170,11 +171,14 @@ def hdfs_path(path: Any) -> str:
         raise BadArgument(argument="path", value=shown_place(path), allowed=_ALLOWED_PATHS)
     parts = [part for part in found[2].split("/") if part]
     if not parts or any(part in (".", "..") or ":" in part for part in parts):
-        allowed = f"{_ALLOWED_PATHS}; no name in it is . or .. or has a colon"
+        allowed = f"{_ALLOWED_PATHS}. No name in it may be '.' or '..' or contain a colon"
         raise BadArgument(argument="path", value=path, allowed=allowed)
     if not _RESERVED.isdisjoint(parts):
         # A snapshot keeps the old bytes of a file, and a file's number leads to its newest ones.
-        allowed = f"{_ALLOWED_PATHS}; not in a snapshot, nor below /.reserved: copy what is in it"
+        allowed = (
+            "Folders in a snapshot or below /.reserved are not supported. Copy the files to an "
+            "ordinary folder, hdfs://NAMENODE:8020/FOLDER"
+        )
         raise BadArgument(argument="path", value=path, allowed=allowed)
     return f"hdfs://{found[1]}/{'/'.join(parts)}"
 
@@ -186,8 +190,8 @@ def refuse_here(path: object, storage: object) -> None:
     here = isinstance(path, str) and bool(path.strip()) and not _SCHEME.match(path)
     if here and isinstance(storage, str) and storage.lower().startswith(_WEB):
         allowed = (
-            f"None for the folder {path!r} of this machine; webhdfs:// goes with a path of HDFS,"
-            " hdfs://NAMENODE:8020/FOLDER"
+            f"Leave out storage= for the local folder {path!r}, or pass the path as "
+            "hdfs://NAMENODE:8020/FOLDER"
         )
         raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
 
@@ -199,8 +203,8 @@ def webhdfs_of(path: str) -> str:
     host, _, port = authority.partition(":")
     if port != _RPC_PORT:
         allowed = (
-            f'"webhdfs://NAMENODE:{_HTTP_PORT}", where the driver reaches the name node of'
-            f" {authority} (with a comma between several; dfs.namenode.http-address says where)"
+            f'Pass storage="webhdfs://NAMENODE:{_HTTP_PORT}" with the web address of the name node'
+            f" of {authority} (see dfs.namenode.http-address; put commas between several)"
         )
         raise BadArgument(argument="storage", value=None, allowed=allowed)
     return f"webhdfs://{host}:{_HTTP_PORT}"
@@ -216,7 +220,7 @@ def name_nodes(url: object, given: Mapping[str, object]) -> HdfsPlace:
     made so is taken as it is. BadArgument also where the URL names a folder."""
     place = url if isinstance(url, HdfsPlace) else _parsed(url, given)
     if place.path:
-        allowed = f"{NAME_NODES}; the folder stands in path="
+        allowed = f"{NAME_NODES}. The folder belongs in path="
         raise BadArgument(argument="url", value=place.text, allowed=allowed)
     return place
 

@@ -53,8 +53,8 @@ def refuse_bare_address(argument: str, value: object, scheme: str) -> None:
     folder of that name here. `scheme` is that of the URL."""
     if isinstance(value, str) and _HOST_AND_PORT.fullmatch(value):
         allowed = (
-            f"it reads as a host and a port; write {scheme}://{value} for a folder of HDFS, or "
-            f"./{value} for a folder of that name here"
+            f"It looks like a host and a port. Write {scheme}://{value} for a folder on HDFS, or "
+            f"./{value} for a local folder of that name"
         )
         raise BadArgument(argument=argument, value=value, allowed=allowed)
 
@@ -64,7 +64,7 @@ def refuse_bare_address(argument: str, value: object, scheme: str) -> None:
 # in a message.
 
 _ALLOWED = (
-    "a database URL such as duckdb:///counts.duckdb, sqlite:///counts.db or duckdb:///:memory:"
+    "Pass a database URL such as duckdb:///counts.duckdb, sqlite:///counts.db or duckdb:///:memory:"
 )
 # Dialects whose URL names a file, and so may be written without slashes after `jdbc:`.
 _FILES = "duckdb|sqlite"
@@ -117,7 +117,7 @@ def _named(text: str) -> str:
 
 def misread_url_error(url: str, meant: str) -> BadArgument:
     """The error for a URL that is not what its writer thinks; `meant` has no password in it."""
-    allowed = f"did you mean {meant}? A file's name stands behind three slashes"
+    allowed = f"Did you mean {meant}? The file name comes after three slashes"
     return BadArgument(argument="database", value=redacted(url), allowed=allowed)
 
 

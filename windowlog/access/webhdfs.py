@@ -40,7 +40,7 @@ def tls_reason(cause: BaseException, node: str) -> tuple[str, str] | None:
     if isinstance(cause, ssl.SSLError) and getattr(cause, "reason", None) in _PLAIN:
         return "SSL scheme", f"{node} does not speak https"
     if isinstance(cause, http.client.BadStatusLine) and str(cause).startswith(_ALERT):
-        return "SSL scheme", f"{node} speaks https alone"
+        return "SSL scheme", f"{node} accepts only https"
     return None
 
 
@@ -78,8 +78,8 @@ _LENGTH_MAX = 500
 # What a name node's other port says to whoever speaks HTTP.
 _IPC = "Hadoop IPC port"
 # Parts of reasons, by which a person is told what to look at.
-NAME_UNKNOWN = "its name is not known"
-NOT_WEBHDFS = "without a word of WebHDFS"
+NAME_UNKNOWN = "its host name cannot be resolved"
+NOT_WEBHDFS = "that is not a WebHDFS response"
 
 
 class _Outcome(Exception):
@@ -118,7 +118,7 @@ def outcome_of_response(response: Any, node: str) -> Exception | None:
             reason = f"{node} is the port for Spark's hdfs://, not the web port"
             return Refusal("IPC port", reason)
         # A web server that is starting, or stopping, or is none of HDFS.
-        return Unanswered(f"{node} answers HTTP {response.status_code} {NOT_WEBHDFS}")
+        return Unanswered(f"{node} sent an HTTP {response.status_code} {NOT_WEBHDFS}")
     kind, message = said
     if kind in _GARBLED and "delegation=" in (response.url or ""):
         return Refusal("InvalidToken", f"{node} cannot read the delegation token ({kind})")
@@ -131,8 +131,8 @@ def outcome_of_response(response: Any, node: str) -> Exception | None:
 
 def _shut_out(response: Any, node: str) -> str:
     if "negotiate" in response.headers.get("www-authenticate", "").lower():
-        return f"{node} lets in whoever has a Kerberos ticket or a delegation token; none was valid"
-    return f"{node} does not let this user in"
+        return f"{node} requires a valid Kerberos ticket or a delegation token"
+    return f"{node} denies access to this user"
 
 
 def _remote_exception(response: Any) -> tuple[str, str] | None:
@@ -263,7 +263,7 @@ def _need_package(package: str, place: HdfsPlace, extra: str) -> None:
 def proxy_refusal(node: str) -> Refusal:
     """HttpFS, or whatever else carries files itself: it does not know `renameoptions`, and says
     200 where it has not renamed."""
-    return Refusal("proxy", f"{node} is no name node, but HttpFS or another proxy")
+    return Refusal("proxy", f"{node} is not a name node, but HttpFS or another proxy")
 
 
 def is_proxy_response(response: Any, verb: str) -> bool:
@@ -457,7 +457,7 @@ class WebHdfs:
             raise proxy_refusal(self._place.name_nodes[number])
         location: str = response.headers.get("location", "")
         if not location:
-            raise Unavailable(f"{self._place.name_nodes[number]} names no data node")
+            raise Unavailable(f"{self._place.name_nodes[number]} offers no data node")
         return location
 
     def _at_data_node(
@@ -506,7 +506,7 @@ def _body(response: Any, node: str) -> Any:
     try:
         return response.json()
     except ValueError:
-        raise Unanswered(f"the answer of {node} is not whole") from None
+        raise Unanswered(f"the response of {node} is incomplete") from None
 
 
 def _addresses(node: str) -> list[str]:
@@ -552,7 +552,7 @@ def move_surely(web: WebHdfs, path: str, new_path: str, number: int) -> Refusal 
             return None
         if there is not None and refused is None:
             # Of a file and a folder HDFS says so in words that may as well mean a fault.
-            refused = Refusal(TAKEN, f"{new_path} is there")
+            refused = Refusal(TAKEN, f"{new_path} already exists")
         if refused is not None:
             return refused
     raise last

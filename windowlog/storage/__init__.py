@@ -30,8 +30,8 @@ Place: TypeAlias = "str | os.PathLike[str] | Storage"
 # Also with too few slashes: nobody means a folder `webhdfs:` beside his program.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:[A-Za-z0-9+.-]+:)?/")
 _ALLOWED = (
-    "the path of a folder on this machine, webhdfs://NAMENODE:9870/FOLDER, or a Storage object "
-    "such as MemoryStorage(), is wanted"
+    "Pass the path of a local folder, webhdfs://NAMENODE:9870/FOLDER, or a Storage object such as"
+    " MemoryStorage()"
 )
 
 
@@ -59,13 +59,14 @@ def open_storage(where: Place) -> Storage:
 def open_sides(where: Place, mirror: Place | None, *, required: bool) -> Storage:
     """The storage of a log at `where`, with a mirror if one is named. Touches nothing."""
     if not isinstance(required, bool):
-        raise BadArgument(argument="mirror_required", value=required, allowed="True or False")
+        allowed = "Pass True or False"
+        raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
     if mirror is not None:
         first = open_storage(where)
         with naming_argument(where="mirror"):
             second = open_storage(mirror)
         return MirroredStorage(first, second, required=required)
     if not required:
-        allowed = "there is no mirror to do without: name one, mirror="
+        allowed = "This log has no mirror. Add mirror=, or leave out mirror_required="
         raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
     return open_storage(where)

@@ -34,31 +34,31 @@ from windowlog.records import check_name
 # ----------------------------------------------------------------------------
 # What an outcome of WebHDFS means for a storage, and what a person can do about it. Pure.
 
-_FOLDER = "A file stands where a folder is wanted: name a folder."
+_FOLDER = "Part of the path is a file, not a folder. Use another path."
 _RIGHTS = (
-    "Let this user read, write and enter the folder (hdfs dfs -chown, -chmod), or name another "
-    "user or folder."
+    "Give this user read, write and execute permission on the folder (hdfs dfs -chown, -chmod), "
+    "or use another user or folder."
 )
 _LOGIN = (
-    "Log in: ?user.name=… where the cluster trusts names, a fresh ?delegation=…, or "
-    "?kerberos=true after kinit."
+    "Add credentials to the URL: ?user.name=… for simple authentication, a fresh ?delegation=… "
+    "token, or ?kerberos=true after kinit."
 )
-_NAME = "HDFS takes no such name, of a user, a folder or a record: name another one."
-_TRUST = "Name the file of the authority that signed it: ?ca_file=…."
-_FILE = "Let ?ca_file=… name a file of certificates (PEM) that this process can read."
-_MACHINE = "Name the machine as its certificate does, or let it have one for this name."
-_DATES = "Let the certificate be renewed, if this machine's clock is right."
+_NAME = "HDFS does not accept this user, folder or record name. Use another name."
+_TRUST = "Pass the certificate of the authority that signed it: ?ca_file=…."
+_FILE = "Set ?ca_file=… to a certificate file (PEM) that this process can read."
+_MACHINE = "Use the host name that is in the certificate, or get a certificate for this name."
+_DATES = "Check this machine's clock. If it is right, have the certificate renewed."
 _SCHEME = (
-    "webhdfs:// is http, on port 9870 unless said, and swebhdfs:// is https, on 9871: name the one "
-    "that this port is for. Spark's hdfs:// has a port of its own, 8020, which is neither."
+    "Use the scheme that matches the port: webhdfs:// is http (default port 9870) and swebhdfs://"
+    " is https (9871). The port of Spark's hdfs:// (8020) works with neither."
 )
 _WEB_PORT = (
-    "Name the web port: it is 9870 unless it was changed (hdfs getconf -confKey "
+    "Use the name node's web port, 9870 by default (hdfs getconf -confKey "
     "dfs.namenode.http-address)."
 )
 _PROXY = (
-    "Name the name nodes themselves (dfs.namenode.http-address): a proxy may rename over what is "
-    "there, and not say so."
+    "Connect to the name nodes directly (dfs.namenode.http-address): a rename through a proxy can"
+    " silently overwrite a file."
 )
 # Trying again cannot help before a person has changed something.
 _UNSUITABLE = {
@@ -82,23 +82,21 @@ _UNSUITABLE = {
     "proxy": _PROXY,
 }
 _QUOTA = (
-    "Free some of it, or let an administrator raise it (hdfs dfsadmin -setQuota, -setSpaceQuota); "
-    "the next run goes on from where this one was."
+    "Delete files or ask an administrator to raise the quota (hdfs dfsadmin -setQuota, "
+    "-setSpaceQuota), then run again."
 )
 _SAFE_MODE = (
-    "It leaves safe mode when its data nodes have reported (hdfs dfsadmin -safemode get); the next "
-    "run goes on from what is durable."
+    "HDFS leaves safe mode when its data nodes have reported (hdfs dfsadmin -safemode get). Run "
+    "again after that."
 )
-_CLUSTER = (
-    "See whether HDFS is well (hdfs dfsadmin -report); the next run goes on from what is durable."
-)
+_CLUSTER = "Check the health of HDFS (hdfs dfsadmin -report), then run again."
 _HOST = (
-    "See whether the host name is right, and known on this machine (getent hosts NAME); if it is, "
-    "the next run goes on from what is durable."
+    "Check that the host name is correct and resolves on this machine (getent hosts NAME), then "
+    "run again."
 )
 _NO_NAME_NODE = (
-    "See whether that is the web port of a name node (dfs.namenode.http-address), and HDFS well "
-    "(hdfs dfsadmin -report); if so, the next run goes on from what is durable."
+    "Check that this is the web port of a name node (dfs.namenode.http-address) and that HDFS is "
+    "healthy (hdfs dfsadmin -report), then run again."
 )
 
 
@@ -152,7 +150,7 @@ STALE_S = 3600.0
 
 _TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}\.tmp")
 _MISSING = "FileNotFoundException"
-_UNSURE = "whether it is there cannot be told: the name nodes do not answer any more"
+_UNSURE = "the response was lost, and too much time has passed to find out the result"
 
 
 class HdfsStorage:
@@ -218,7 +216,7 @@ class HdfsStorage:
                 if self._show(f"{self._folder}/{temporary}", name, path):
                     self._sweep()
                     return
-                last = Unanswered("its temporary file was removed by somebody")
+                last = Unanswered("another process deleted its temporary file")
             raise last
 
     def list(self) -> list[str]:
@@ -344,7 +342,7 @@ class HdfsStorage:
         """True: a temporary file that is gone was renamed, by us. Unless so much time has passed
         that another process may have swept it."""
         if abs(time.time() - began) > STALE_S / 2:
-            remedy = "The next run looks for it."
+            remedy = "Run again: the next run checks whether the record exists."
             reason = f"creating {name} failed ({_UNSURE})"
             raise StorageFailed(where=self.describe(), reason=reason, remedy=remedy)
         return True

@@ -26,17 +26,17 @@ from windowlog.records import check_name
 
 # The place is wrong: trying again cannot help before a person has changed something.
 _UNSUITABLE = {
-    errno.ENOTDIR: "A file stands where a folder is wanted: name a folder.",
-    errno.EACCES: "Let this user read, write and enter the folder, or name another one.",
-    errno.EPERM: "Let this user write in the folder, or name another one.",
-    errno.EROFS: "Mount it writable, or name another folder.",
+    errno.ENOTDIR: "Part of the path is a file, not a folder. Use another path.",
+    errno.EACCES: "Give this user read, write and execute permission, or use another folder.",
+    errno.EPERM: "Give this user write permission, or use another folder.",
+    errno.EROFS: "Mount the file system writable, or use another folder.",
     errno.ENAMETOOLONG: "Use a shorter path.",
-    errno.ELOOP: "Its symbolic links lead in a circle: name a folder.",
+    errno.ELOOP: "The symbolic links in the path form a loop. Fix them, or use another path.",
 }
 # The place is right, and the fault may pass.
-_FULL = "Free some space there; the next run goes on from where this one was."
+_FULL = "Free some space on that disk, then run again."
 _FAILED = {errno.ENOSPC: _FULL, errno.EDQUOT: _FULL}
-_CHECK = "Check the disk and its mount; the next run goes on from what is durable."
+_CHECK = "Check the disk and its mount, then run again."
 
 _NO_LINKS = {errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS}
 
@@ -56,8 +56,8 @@ def lacks_links(error: OSError, where: str) -> StorageUnsuitable | None:
         return None
     return StorageUnsuitable(
         where=where,
-        reason=f"its file system makes no hard links ({error.strerror})",
-        remedy="Name a folder on ext4, XFS, Btrfs, APFS or NFS. Nothing was left behind.",
+        reason=f"its file system does not support hard links ({error.strerror})",
+        remedy="Use a folder on ext4, XFS, Btrfs, APFS or NFS. Nothing was left behind.",
     )
 
 
@@ -378,10 +378,10 @@ class LocalStorage:
 def _absolute(path: object) -> str:
     text = os.fspath(path) if isinstance(path, str | os.PathLike) else None
     if not isinstance(text, str) or not text or "\0" in text:
-        raise BadArgument(argument="path", value=path, allowed="the path of a folder is wanted")
+        raise BadArgument(argument="path", value=path, allowed="Pass the path of a folder")
     expanded = os.path.expanduser(text)
     if expanded[0] == "~":
-        allowed = "there is no such user; a folder of this name is written ./~name"
+        allowed = "There is no such user. For a folder whose name starts with ~, write ./~name"
         raise BadArgument(argument="path", value=path, allowed=allowed)
     return os.path.abspath(expanded)
 

@@ -186,7 +186,7 @@ class Meaning(Enum):
         if self is Meaning.JOIN:
             return "the local folder is empty: the next start fills it from the mirror"
         if self is Meaning.FILL:
-            return "the mirror has not got all yet: the next start fills it from the local folder"
+            return "the mirror is incomplete: the next start fills it from the local folder"
         return "level" if self is Meaning.KEPT else "not paired yet: the first window does it"
 
 
@@ -203,16 +203,16 @@ def judge_sides(local: Side, mirror: Side) -> Meaning:
     if ours is not None and ours.number > theirs.number:
         raise older_mirror_error(local, mirror)
     if local.gave_up(theirs):
-        reason = "this folder has given a mirror up, and its log may have gone on without it since"
-        remedy = "Name no mirror, or an empty place; or let this one be given what it lacks."
+        reason = "mirroring was turned off for this folder, and its log may have advanced since"
+        remedy = "Remove mirror=, set it to an empty location, or bring this mirror up to date."
         raise mismatch_error(local, mirror, reason, remedy, fill=local.same_log(mirror))
     if theirs.folder == local.folder:
         return Meaning.KEPT
     if ours is not None and ours.number < theirs.number:
-        reason = f"the log has gone on from the mirror in another folder, {theirs.place}"
+        reason = f"another folder, {theirs.place}, has taken over the log from the mirror"
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
     if ours is None and local.header not in (None, mirror.header):
-        reason = "the folder has a log that was never a part of what the mirror has"
+        reason = "the folder contains a different log than the mirror"
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
     if not theirs.required:
         raise _not_adopted(local, mirror, theirs)
@@ -220,20 +220,22 @@ def judge_sides(local: Side, mirror: Side) -> Meaning:
 
 
 def _another_log(local: Side, mirror: Side, theirs: Pairing) -> MirrorMismatch:
-    reason = f"the mirror is that of another log, {theirs.place}, or was filled anew from there"
+    reason = f"the mirror belongs to another log, {theirs.place}, or was refilled from there"
     if theirs.was_at(local.where):
         reason = (
-            "the mirror is that of another log, or was filled anew: from another folder, that"
-            f" had this path ({theirs.place})"
+            "the mirror belongs to another log, or was refilled from another folder that had this"
+            f" path ({theirs.place})"
         )
-    remedy = f"Is mirror= right? If it was filled anew, move {local.where} away."
+    remedy = f"Check mirror=. If the mirror was refilled, move {local.where} away and run again."
     return mismatch_error(local, mirror, reason, remedy)
 
 
 def _unpaired(local: Side, mirror: Side) -> Meaning:
     if local.pairing is not None:
-        reason = "the mirror has no record of this log: it is empty, not mounted, or another place"
-        remedy = "Is mirror= right? If the mirror is lost, another one can be filled."
+        reason = (
+            "the mirror has no record of this log (it is empty, not mounted, or the wrong location)"
+        )
+        remedy = "Check mirror=. If the mirror is lost, fill a new one from this folder."
         raise mismatch_error(local, mirror, reason, remedy, fill=True)
     if mirror.header is None:
         return Meaning.NEW if local.header is None else Meaning.FILL
@@ -241,31 +243,37 @@ def _unpaired(local: Side, mirror: Side) -> Meaning:
         return Meaning.JOIN
     if local.header == mirror.header:
         return Meaning.FILL
-    reason = "each has a log of its own, and these are not the same"
-    raise mismatch_error(local, mirror, reason, "Is mirror= right? Name an empty place.")
+    reason = "they contain two different logs"
+    raise mismatch_error(local, mirror, reason, "Check mirror=. A new mirror must be empty.")
 
 
 def _one_place(local: Side, mirror: Side) -> MirrorMismatch:
     """An id is made in the folder itself, and never copied to a mirror."""
     reason = (
-        "the mirror has this very folder's id: it is the same place under another name (a second"
-        " mount, another name of the machine), which dies with it, or a copy of the folder"
+        "the mirror has this folder's own id, so it is either the same location under another "
+        "name (a second mount or host name), which is no backup, or a copy of the folder"
     )
     record = f"{records.PAIRINGS}/{records.record_name(0)}"
-    remedy = f"Name another place. In a copy, which may be a mirror, remove {record}."
+    remedy = (
+        f"Set mirror= to another location. To use a copy as the mirror, remove {record} from the "
+        "copy."
+    )
     return mismatch_error(local, mirror, reason, remedy)
 
 
 def _move_away(local: Side, theirs: Pairing) -> str:
-    then = "" if theirs.required else f" and say `{_FOLDER_COMMAND}`"
-    return f"To go on here, move {local.where} away{then}; else start where the log has gone on."
+    then = "" if theirs.required else f" and run `{_FOLDER_COMMAND}`"
+    return (
+        f"To continue here, move {local.where} away{then}. Otherwise start the job in the folder "
+        "that has the log now."
+    )
 
 
 def mismatch_error(
     local: Side, mirror: Side, reason: str, remedy: str, *, fill: bool = False
 ) -> MirrorMismatch:
     """The error; `fill`: with the command that fills the mirror from the folder."""
-    fills = ("the mirror is to get what this folder has", _MIRROR_COMMAND)
+    fills = ("Copy this folder's records to the mirror", _MIRROR_COMMAND)
     return MirrorMismatch(
         where=local.where,
         mirror=mirror.where,
@@ -277,22 +285,22 @@ def mismatch_error(
 
 def older_mirror_error(local: Side, mirror: Side) -> MirrorMismatch:
     """The error for a mirror that lacks what it had."""
-    reason = "the mirror lacks records that counted: it is an older copy, or has lost them"
-    remedy = "Restore the newest copy, or let it be given what it lacks."
+    reason = (
+        "the mirror lacks records that were written to it (it is an older copy, or has lost them)"
+    )
+    remedy = "Restore the newest copy of the mirror, or refill it from this folder."
     return mismatch_error(local, mirror, reason, remedy, fill=True)
 
 
 def _not_adopted(local: Side, mirror: Side, theirs: Pairing) -> MirrorNotAdopted:
-    there = f"that folder is whole: start there ({theirs.place})"
-    lost = "it is lost: go on from the mirror in this one"
+    there = f"If that folder is intact, start the job there ({theirs.place})"
+    lost = "If that folder is lost, continue from the mirror in this one"
     owner, empty = theirs.place, local.header is None
-    now = f"{local.where} is another one{', and empty' if empty else ''}"
+    now = f"{local.where} is a different folder{', and is empty' if empty else ''}"
     if theirs.was_at(local.where):
         owner = f"that was at {theirs.place}"
-        now = "it is not there any more: at that path there is " + (
-            "nothing" if empty else "another one now"
-        )
-        there = "that folder was moved, or is not mounted: put it back there, and start"
+        now = f"that path now {'is empty' if empty else 'contains a different folder'}"
+        there = "If that folder was moved or is not mounted, put it back and run again"
     return MirrorNotAdopted(
         mirror=mirror.where,
         owner=owner,
@@ -317,8 +325,8 @@ def check_alone(storage: Storage) -> None:
         return
     found = newest_pairing(storage.within(records.PAIRINGS))
     if found is not None and found.pair:
-        named = f"name both: WindowLog({found.local!r}, mirror={found.mirror!r})"
-        given_up = "the log is to have no mirror any more, and goes on here"
+        named = f"Pass both sides: WindowLog({found.local!r}, mirror={found.mirror!r})"
+        given_up = "Turn mirroring off and continue with this side only"
         raise MirrorUnnamed(
             where=storage.describe(),
             sides=f"{found.local} and {found.mirror}",
@@ -448,8 +456,8 @@ class Absence:
         self._retry_s = now_s + max(RETRY_S, RETRY_SHARE * (now_s - began_s))
         if new:
             text = (
-                f"the mirror {self._mirror} is away: windows count in"
-                f" {self._local} alone until it is back ({self.why})"
+                f"the mirror {self._mirror} is unavailable: windows are logged only in "
+                f"{self._local} until it is back ({self.why})"
             )
             warn(MirrorAway(text))
 
@@ -459,12 +467,12 @@ class Absence:
 
     def end(self) -> None:
         """It is back, and level."""
-        warn(MirrorBack(f"the mirror {self._mirror} is back, and level"))
+        warn(MirrorBack(f"the mirror {self._mirror} is back and in sync"))
 
     def error(self) -> StorageFailed:
         """For what cannot be done meanwhile."""
-        reason = f"it is away ({self.why})"
-        return StorageFailed(where=self._mirror, reason=reason, remedy="Wait until it is back.")
+        reason = f"the mirror is unavailable ({self.why})"
+        return StorageFailed(where=self._mirror, reason=reason, remedy="Try again when it is back.")
 
 
 def _reason(error: Exception) -> str:

@@ -150,7 +150,7 @@ class Pair:
             if self.kept:
                 # What was read before was read of one side, by another judgement.
                 self.level_all()
-        raise taken_over_error(*self._seen(), "it pairs this log's folder and mirror")
+        raise taken_over_error(*self._seen(), "it keeps pairing this log's folder and mirror")
 
     def _settled(self) -> bool:
         made = self._pairing
@@ -209,7 +209,7 @@ class Pair:
     def _adopt(self) -> None:
         made = self._pairing
         if not self._pair(made.pair if made is not None else str(uuid.uuid4())):
-            raise taken_over_error(*self._seen(), "it has made a pairing meanwhile")
+            raise taken_over_error(*self._seen(), "it created a pairing at the same time")
         self._begun = True
 
     def sides(self) -> tuple[Side, Side]:
@@ -248,7 +248,10 @@ class Pair:
             return
         if theirs is not None and (ours is None or _follows(ours, theirs)):
             known = ours.number if ours is not None else 0
-            evidence = f"pairing {theirs.number} of folder and mirror was made after ours, {known}"
+            evidence = (
+                f"pairing {theirs.number} of folder and mirror has replaced this driver's pairing "
+                f"{known}"
+            )
             raise taken_over_error(*self._seen(), evidence)
         local, mirror = self.sides()
         judge_sides(local, mirror)
@@ -295,8 +298,11 @@ class Pair:
             yield
         except Differs as found:
             self.check()  # where somebody has taken over, that is why
-            reason = f"record {found.name} in {found.where} is another than on the other side"
-            remedy = "Find out which one is the log's; move the other one, or its folder, away."
+            reason = f"record {found.name} in {found.where} differs from its copy on the other side"
+            remedy = (
+                "Find out which copy belongs to the log, and move the other one (or its folder) "
+                "away."
+            )
             raise mismatch_error(*self._seen(), reason, remedy) from None
         except Lacks:
             raise older_mirror_error(*self._seen()) from None
@@ -350,7 +356,10 @@ class MirroredStorage:
         clock_s: Callable[[], float] = time.monotonic,
     ) -> None:
         if _overlap(local.describe(), mirror.describe()):
-            allowed = "another place than the log's own, not in it, which dies with something else"
+            allowed = (
+                "The log and its mirror must not be the same folder or contain each other. Pass a"
+                " location on another disk or cluster"
+            )
             raise BadArgument(argument="mirror", value=mirror.describe(), allowed=allowed)
         self.local: Storage = local
         self.mirror: Storage = FarStorage(mirror)

@@ -68,7 +68,7 @@ def test_a_database_in_memory_is_never_meant_by_mistake(url: str, meant: str) ->
     run would say that all is well."""
     with pytest.raises(BadArgument) as refused:
         map_url(url)
-    assert f"did you mean {meant}?" in str(refused.value)
+    assert f"Did you mean {meant}?" in str(refused.value)
 
 
 def test_the_url_that_was_meant_shows_no_password() -> None:

@@ -69,7 +69,7 @@ def test_a_host_and_a_port_without_a_scheme_are_no_folder_here(argument: str) ->
             ARGUMENTS[argument](text)
         said = str(raised.value)
         assert said.startswith(f"{argument.partition(' ')[0]}='{text}' cannot be used")
-        assert f"hdfs://{text} for a folder of HDFS, or ./{text} for" in said
+        assert f"hdfs://{text} for a folder on HDFS, or ./{text} for" in said
 
 
 def test_a_folder_with_such_a_name_is_had_by_a_dot(

@@ -90,12 +90,12 @@ def test_what_must_not_be_done_twice_is_asked_once() -> None:
         assert (standby.asked, silent.asked) == (1, 1)
 
 
-def test_what_was_surely_not_sent_may_be_sent_again(deaf: str) -> None:
+def test_what_was_surely_not_sent_may_be_sent_again(deaf, closed_port, unknown_host) -> None:
     """Nobody was reached; but a server that was reached may have done it, whatever came after."""
     with FakeNameNode("nothing") as fake:
         outcomes = {
-            "127.0.0.1:9": Unavailable,
-            "no-such-host.invalid:1": Unavailable,
+            closed_port: Unavailable,
+            unknown_host: Unavailable,
             deaf: Unanswered,
             fake.authority: Unanswered,
         }
@@ -105,28 +105,29 @@ def test_what_was_surely_not_sent_may_be_sent_again(deaf: str) -> None:
                 WebHdfs(parse_place(url, {})).ask("RENAME", "/x", repeat=False)
 
 
-def test_a_data_node_that_is_gone_is_not_asked_for_again() -> None:
+def test_a_data_node_that_is_gone_is_not_asked_for_again(closed_port) -> None:
     """Name nodes take some minutes to miss one, and would send us there again."""
     clock = [0.0]
 
     def pause(seconds: float) -> None:
         clock[0] += seconds
 
-    with FakeNameNode("elsewhere") as fake:
+    data_node = closed_port.replace("127.0.0.1", "localhost")
+    with FakeNameNode("elsewhere", data_node) as fake:
         place = parse_place(f"webhdfs://{fake.authority}/x?patience_s=0.1", {})
         web = WebHdfs(place, lambda: clock[0], pause)
         for work in (lambda: web.read("/x"), lambda: web.write("/x", b"")):
             fake.paths.clear()
-            with pytest.raises(Unavailable, match="localhost:9 cannot be reached"):
+            with pytest.raises(Unavailable, match=f"{data_node} cannot be reached"):
                 work()
             first, *later = [parse_qs(urlsplit(path).query) for path in fake.paths]
             assert "excludedatanodes" not in first
             assert later[0]["excludedatanodes"] == ["127.0.0.1"]
 
 
-def test_a_data_node_whose_name_is_not_known_has_no_address() -> None:
+def test_a_data_node_whose_name_is_not_known_has_no_address(unknown_host) -> None:
     """It cannot be left out, then."""
-    assert _addresses("no-such-host.invalid:9864") == []
+    assert _addresses(f"{unknown_host}:9864") == []
     assert _addresses("127.0.0.1:9864") == ["127.0.0.1"]
 
 
@@ -143,10 +144,10 @@ def test_a_no_is_a_no(kind: str) -> None:
     assert str(raised.value) == "Operation category READ is not supported in state standby"
 
 
-def test_no_message_and_no_traceback_has_the_token(deaf: str) -> None:
+def test_no_message_and_no_traceback_has_the_token(deaf, closed_port, unknown_host) -> None:
     """It is part of each URL, and so of each exception of the HTTP library."""
     with FakeNameNode("nothing") as fake, FakeNameNode("IOException") as failing:
-        nodes = (deaf, "127.0.0.1:9", "no-such-host.invalid", fake.authority, failing.authority)
+        nodes = (deaf, closed_port, unknown_host, fake.authority, failing.authority)
         for node in nodes:
             url = f"webhdfs://{node}/x?delegation={HIDDEN}&timeout_s=0.2&patience_s=0.1"
             with pytest.raises(StorageFailed) as raised:
@@ -252,7 +253,7 @@ def test_a_name_node_that_names_no_data_node_is_not_believed() -> None:
     """A creation that leads nowhere has created nothing."""
     with FakeNameNode("") as fake:
         url = f"webhdfs://{fake.authority}/x?patience_s=0.1"
-        with pytest.raises(StorageFailed, match=f"{fake.authority} names no data node"):
+        with pytest.raises(StorageFailed, match=f"{fake.authority} offers no data node"):
             HdfsStorage(url).create("record", b"")
 
 
@@ -260,7 +261,7 @@ def test_half_an_answer_is_none() -> None:
     """A listing that ends too early would lack records."""
     with FakeNameNode("half") as fake:
         url = f"webhdfs://{fake.authority}/x?patience_s=0.1"
-        with pytest.raises(StorageFailed, match=f"answer of {fake.authority} is not whole"):
+        with pytest.raises(StorageFailed, match=f"response of {fake.authority} is incomplete"):
             HdfsStorage(url).list()
 
 

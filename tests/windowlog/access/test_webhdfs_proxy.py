@@ -61,5 +61,5 @@ def test_a_rename_that_was_not_done_is_not_believed(url: str) -> None:
 )
 def test_httpfs_is_refused_at_once(url: str, work: Callable[[HdfsStorage], object]) -> None:
     """Before anything is written; not taken for a cluster without data nodes."""
-    with pytest.raises(StorageUnsuitable, match=r"HttpFS.*Name the name nodes themselves"):
+    with pytest.raises(StorageUnsuitable, match=r"HttpFS.*Connect to the name nodes directly"):
         work(HdfsStorage(f"{url}/x"))

@@ -26,7 +26,7 @@ def test_the_port_for_spark_is_told_at_once() -> None:
     assert "9870" in said
 
 
-def test_a_long_wait_is_told_once_and_a_short_one_never() -> None:
+def test_a_long_wait_is_told_once_and_a_short_one_never(unknown_host) -> None:
     """With what is waited for, and how long at most."""
     for patience_s, told in ((30, 1), (2, 0)):
         clock = [0.0]
@@ -35,12 +35,12 @@ def test_a_long_wait_is_told_once_and_a_short_one_never() -> None:
         def pause(seconds: float, clock: list[float] = clock) -> None:
             clock[0] += seconds
 
-        place = parse_place(f"webhdfs://no-such-host.invalid/x?patience_s={patience_s}", {})
+        place = parse_place(f"webhdfs://{unknown_host}/x?patience_s={patience_s}", {})
         web = WebHdfs(place, lambda clock=clock: clock[0], pause, said.append)  # type: ignore[misc]
         with pytest.raises(Unavailable):
             web.ask("LISTSTATUS", "/x")
         assert len(said) == told
-        assert all("up to 30 s for HDFS: no-such-host.invalid:9870 cannot" in each for each in said)
+        assert all(f"up to 30 s for HDFS: {unknown_host}:9870 cannot" in each for each in said)
 
 
 def test_a_wait_is_told_on_standard_error_whatever_that_is(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -30,10 +30,11 @@ def nobody() -> Iterator[str]:
 class FakeNameNode(Served):
     """`says`: the short name of an exception of Hadoop's; HTML: a page; rpc: what the port for
     Spark says to a browser; nothing: it hangs up;
-    half: the beginning of an answer; elsewhere: that a closed port knows; empty: that all is well,
+    half: the beginning of an answer; elsewhere: a redirect to `data_node`; empty: that all is well,
     and no more."""
 
-    def __init__(self, says: str) -> None:
+    def __init__(self, says: str, data_node: str = "") -> None:
+        self.data_node = data_node
         self.asked = 0
         self.paths: list[str] = []
         self.encodings: list[str | None] = []
@@ -65,7 +66,7 @@ def _handler(node: FakeNameNode, says: str) -> type[BaseHTTPRequestHandler]:
                 body, kind = json.dumps({"RemoteException": told}).encode(), "application/json"
             self.send_response(_STATUS.get(says, 403))
             if says == "elsewhere":
-                self.send_header("Location", f"http://localhost:9{self.path}")
+                self.send_header("Location", f"http://{node.data_node}{self.path}")
             self.send_header("Content-Type", kind)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

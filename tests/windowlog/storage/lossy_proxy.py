@@ -109,6 +109,8 @@ def verbs(verb: str, loss: Loss, times: int = 1) -> Callable[[Request], Loss | N
 def _handler(proxy: LossyProxy) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        # Otherwise each response body waits some 40 ms for the headers to be acknowledged.
+        disable_nagle_algorithm = True
 
         def handle_any(self) -> None:
             url = urlsplit(self.path)

@@ -65,7 +65,7 @@ def test_odd_names_are_names(on_hdfs: str, name: str) -> None:
 @pytest.mark.parametrize("name", ["a:b", "x" * 250])
 def test_a_name_that_hdfs_does_not_take_is_refused_in_words(on_hdfs: str, name: str) -> None:
     """Before anything is there."""
-    with pytest.raises(StorageUnsuitable, match="HDFS takes no such name"):
+    with pytest.raises(StorageUnsuitable, match="HDFS does not accept this user, folder or record"):
         HdfsStorage(on_hdfs).create(name, b"data")
     assert HdfsStorage(on_hdfs).list() == []
 
@@ -94,7 +94,7 @@ def test_a_file_is_no_folder(on_hdfs: str) -> None:
     HdfsStorage(on_hdfs).create("file", b"data")
     storage = HdfsStorage(on_hdfs).within("file")
     for verb in (storage.list, lambda: storage.create("record", b"")):
-        with pytest.raises(StorageUnsuitable, match="A file stands where a folder is wanted"):
+        with pytest.raises(StorageUnsuitable, match="is a file, not a folder"):
             verb()
 
 

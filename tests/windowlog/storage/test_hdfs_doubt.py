@@ -151,7 +151,7 @@ def test_a_driver_that_slept_for_an_hour_does_not_trust_what_is_gone(
     clock = SimpleNamespace(time=lambda: next(moments))
     monkeypatch.setattr("windowlog.storage.hdfs.time", clock)
     proxy.lose = verbs("RENAME at the name node", "after")
-    with pytest.raises(StorageFailed, match="whether it is there cannot be told"):
+    with pytest.raises(StorageFailed, match="too much time has passed to find out"):
         reached_by(proxy, folder).create("one", b"ours")
 
 

@@ -152,7 +152,7 @@ def test_a_safe_mode_is_waited_for(hdfs: HdfsService, on_hdfs: str) -> None:
     try:
         assert (hasty.list(), hasty.read("record")) == (["record"], b"data")
         for verb in changes(hasty):
-            with pytest.raises(StorageFailed, match="It leaves safe mode when"):
+            with pytest.raises(StorageFailed, match="HDFS leaves safe mode when"):
                 verb()
     finally:
         with meanwhile(lambda: hdfs.safe_mode(False)):
@@ -167,7 +167,7 @@ def test_a_quota_that_is_used_up_is_said_at_once(on_hdfs: str, quota: dict[str, 
     storage.create("record", b"data")
     ask(on_hdfs, "PUT", "SETQUOTA", **quota)
     began = time.monotonic()
-    with pytest.raises(StorageFailed, match="raise it"):
+    with pytest.raises(StorageFailed, match="raise the quota"):
         storage.create("another", b"data")
     assert time.monotonic() - began < SOON_S
     assert (storage.list(), storage.read("record")) == (["record"], b"data")
@@ -202,13 +202,13 @@ def test_the_name_node_that_can_is_found_and_asked_first_from_then_on(
         assert fake.asked == 1
 
 
-def test_a_name_node_that_is_not_there_is_passed_over(on_hdfs: str) -> None:
+def test_a_name_node_that_is_not_there_is_passed_over(on_hdfs, closed_port, unknown_host) -> None:
     """A closed port, and a name that nobody knows; both are named if no other one answers."""
-    place, absent = urlsplit(on_hdfs), "127.0.0.1:9,no-such-host.invalid:9870"
+    place, absent = urlsplit(on_hdfs), f"{closed_port},{unknown_host}:9870"
     HdfsStorage(f"webhdfs://{absent},{place.netloc}{place.path}").create("record", b"data")
     assert HdfsStorage(on_hdfs).list() == ["record"]
     alone = HdfsStorage(f"webhdfs://{absent}{place.path}", patience_s=0.1)
-    with pytest.raises(StorageFailed, match=r"127\.0\.0\.1:9 cannot.*no-such-host\.invalid:9870"):
+    with pytest.raises(StorageFailed, match=f"{closed_port} cannot.*{unknown_host}:9870"):
         alone.list()
 
 

@@ -95,7 +95,7 @@ def test_a_file_in_the_place_of_a_folder_is_refused(tmp_path: Path, path: str) -
         lambda: storage.delete("1"),
         lambda: storage.sync(),
     ):
-        with pytest.raises(StorageUnsuitable, match="name a folder"):
+        with pytest.raises(StorageUnsuitable, match="is a file, not a folder"):
             act()
     assert (tmp_path / "file").read_bytes() == b"not a folder"
 

@@ -88,7 +88,7 @@ def test_the_first_creation_that_fails_leaves_no_folder(quick_folder: Path) -> N
         base = quick_folder / f"{number}"
         with watched(base) as fake:
             fake.before = fail_all("link", number)
-            with pytest.raises(StorageUnsuitable, match="makes no hard links"):
+            with pytest.raises(StorageUnsuitable, match="does not support hard links"):
                 root(base).create("record", b"data")
         assert list(base.iterdir()) == []
 
