@@ -1,32 +1,33 @@
-# Each target does all its own set-up: a virtual environment in .venv, the dependencies, Java.
-# `make` alone says what there is.
+# Each target sets up what it needs: a virtual environment in .venv, the dependencies and Java.
+# `make` without a target lists them.
 
 BIN := .venv/bin
-# Spark needs Java: the wrapper finds it, installs it or says what to do.
+# Spark needs Java. The wrapper finds it, installs it, or explains how to install it.
 PYTHON_WITH_JAVA := .ci/with_java $(BIN)/python
 ROUNDS ?= 200
 SEED ?= 1
-# Tests wait for disks and Java half of their time: three at once keep two cores busy.
-SIDE_BY_SIDE := -n 3 --dist loadgroup
-# Which Python .venv is made of: make PYTHON=/path/to/python3.12 test. Empty: the newest that is here.
+# Tests often wait for servers, so three workers keep two cores busy. tests/conftest.py sets the order.
+WORKERS ?= 3
+PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+# The Python for .venv: make PYTHON=/path/to/python3.12 test. The default is the newest one installed.
 PYTHON ?=
 
 .PHONY: help wordcount kafka-wordcount demo test cover check kill bench soak services services-stop wheel clean
 
 help:
-	@echo "make wordcount   count words of the Python standard library into DuckDB, exactly once"
-	@echo "make demo        the same, killed again and again, and compared with an independent count"
-	@echo "make kafka-wordcount  starts a real Kafka, counts words that come through it, killed and compared in the same way"
-	@echo "make test        all tests (a few minutes)"
-	@echo "make cover       the tests once more: log, recovery and ledger are covered to the last branch"
-	@echo "make check       format, lint, types, imports"
-	@echo "make kill        SIGKILL drivers at named and random moments: ROUNDS=$(ROUNDS) SEED=$(SEED)"
-	@echo "make bench       benchmarks against named rivals"
-	@echo "make soak        what is larger than make test: sizes, long kills, whole searches"
-	@echo "make services    start the real services of the tests; their addresses are in .services/env"
-	@echo "make services-stop  end them"
-	@echo "make wheel       the wheel, into dist/"
-	@echo "make clean       remove .venv, .run and all caches"
+	@echo "make wordcount        count the words of the Python standard library into DuckDB, exactly once"
+	@echo "make demo             kill that job repeatedly, then compare its result with an independent count"
+	@echo "make kafka-wordcount  run the same demo with input from a local Kafka broker"
+	@echo "make test             run the tests: WORKERS=$(WORKERS)"
+	@echo "make cover            check that tests cover every branch of the log, recovery and the ledger"
+	@echo "make check            check formatting, lint, types and imports"
+	@echo "make kill             kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
+	@echo "make bench            run the benchmarks"
+	@echo "make soak             run the long tests too, on a real disk: all variants, large sizes, many kills"
+	@echo "make services         start a local HDFS and Kafka and write their addresses to .services/env"
+	@echo "make services-stop    stop them"
+	@echo "make wheel            build the wheel into dist/"
+	@echo "make clean            delete .venv, .run and all caches"
 
 wordcount: .venv/ready
 	@folder=$$($(BIN)/python -m samples.wordcount.stdlib) && \
@@ -39,7 +40,7 @@ kafka-wordcount: .venv/ready
 	@$(PYTHON_WITH_JAVA) -m samples.wordcount.kafka_demo
 
 test: .venv/ready
-	$(PYTHON_WITH_JAVA) -m pytest -q $(SIDE_BY_SIDE)
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL)
 
 cover: .venv/ready
 	$(PYTHON_WITH_JAVA) -m coverage run -m pytest -q -m "not soak and not kill"

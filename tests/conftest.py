@@ -1,7 +1,8 @@
-"""What every test may use: the fixture `spark`, repeatable random examples, a count of skips."""
+"""Shared fixtures (Spark, HDFS, Kafka), grouping for parallel runs, and the report of skips."""
 
 from __future__ import annotations
 
+import gc
 import os
 import secrets
 import signal
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import speed
 from tests.machine import absent, need_java, on_ci
 
 if TYPE_CHECKING:
@@ -38,15 +40,50 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ["PYSPARK_PYTHON"] = os.environ["PYSPARK_DRIVER_PYTHON"] = sys.executable
 os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
 
-# Each Spark of the tests lives for a short time, also those that they start and kill: Java's better
-# compiler and its parallel collector take more than half of the processor then, and give nothing.
-# Spark's launcher is one more Java.
-_SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
-os.environ.setdefault("SPARK_LAUNCHER_OPTS", _SHORT_LIVED)
-os.environ.setdefault(
-    "PYSPARK_SUBMIT_ARGS",
-    f'--conf "spark.driver.defaultJavaOptions={_SHORT_LIVED}" pyspark-shell',
-)
+speed.tune_python()
+speed.tune_spark()
+
+# Groups of tests that stay on one worker, longest first. All other tests are grouped by file.
+_GROUPS = ("spark", "hdfs", "kafka", "secured")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--in-memory", action="store_true", help="keep temporary files in /dev/shm if it has space"
+    )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--in-memory"):
+        speed.keep_temporary_files_in_memory(config)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keep the tests of one Spark session or server on one worker, and start long groups first."""
+    if not hasattr(config, "workerinput"):
+        return
+    for item in items:
+        item.add_marker(pytest.mark.xdist_group(_group(item)))
+    # A file whose tests start their own Spark is slow too, and must not be left for the end.
+    slow = [*_GROUPS, *(_group(item) for item in items if item.get_closest_marker("spark"))]
+    rank = {group: number for number, group in enumerate(dict.fromkeys(slow))}
+    items.sort(key=lambda item: rank.get(_group(item), len(rank)))
+
+
+def _group(item: pytest.Item) -> str:
+    if item.path.parent.name == "secured":
+        return "secured"
+    fixtures = getattr(item, "fixturenames", [])
+    shared = (name for name in ("hdfs", "spark", "kafka") if name in fixtures)
+    return next(shared, item.nodeid.partition("::")[0])
+
+
+def pytest_collection_finish() -> None:
+    """Spare the garbage collector the modules and test items, which live for the whole run."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
@@ -83,7 +120,7 @@ def _start(folder: Path) -> SparkSession:
 
 
 def _kafka_jars() -> str:
-    """Spark's own Kafka source. Nothing where it cannot be had."""
+    """Return the jars of Spark's Kafka source, or an empty string if they are unavailable."""
     from windowed.testing.services import ServiceUnavailable
     from windowed.testing.services.kafka import jars_of_spark_kafka
 
@@ -95,32 +132,14 @@ def _kafka_jars() -> str:
 
 @pytest.fixture(scope="session")
 def spark_jars() -> str:
-    """What a session of a test's own has on its class path."""
+    """The extra jars for a test that starts its own Spark session."""
     return _kafka_jars()
 
 
 @pytest.fixture(scope="session")
 def windowed_spark(spark: SparkSession) -> SparkSession:
-    """The pages for users name the kit's own fixture. Here all tests share one session."""
+    """Let examples from the manual, which use the kit's fixture, run on the shared session."""
     return spark
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """What runs side by side (`-n 3 --dist loadgroup`): files, and all tests of one Spark session
-    or one server together, so that there is one of each. Sparks that tests start come one by one,
-    beside the session."""
-    for item in items:
-        names: list[str] = getattr(item, "fixturenames", [])
-        group = str(item.path)
-        if "hdfs" in names or "services" in group or "secured" in names:
-            group = "services"
-        elif "spark" in names:
-            group = "spark"
-        elif "kafka" in names:
-            group = "kafka"
-        elif item.get_closest_marker("spark") is not None:
-            group = "sparks"
-        item.add_marker(pytest.mark.xdist_group(group))
 
 
 @pytest.fixture(scope="session")
@@ -146,7 +165,7 @@ def on_hdfs(hdfs: HdfsService) -> str:
 
 @pytest.fixture(scope="session")
 def listeners(tmp_path_factory: pytest.TempPathFactory) -> Listeners:
-    """The secured ways into the tests' Kafka."""
+    """The TLS and SASL listeners of the shared Kafka."""
     from tests.listeners import Listeners
 
     return Listeners(tmp_path_factory.mktemp("listeners"))
