@@ -1,15 +1,24 @@
-"""windowed: the loop. It knows the other rooms only by windowlog.contracts."""
+"""Run pipelines one window at a time, so that each input record takes effect exactly once.
+
+This package knows inputs, sinks and state stores only through `windowlog.contracts`.
+"""
+
+import logging
 
 from windowed.errors import Refused
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary
 from windowed.run import Run, drained, every, forever, windows
 from windowed.state import State
+from windowlog.retry import RetryPolicy
+
+logging.getLogger(__name__).addHandler(logging.NullHandler())
 
 __all__ = [
     "Listener",
     "Pipeline",
     "Refused",
+    "RetryPolicy",
     "Run",
     "State",
     "Summary",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _thread
 import ctypes
+import logging
 import os
 import re
 import shutil
@@ -22,6 +23,7 @@ from windowed.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery import Decision, decide, refusal_error
 from windowlog.contracts import Input, InputContext, Sink, SinkContext, StateContext
 from windowlog.errors import PIPELINE, Fenced, KitError
+from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
 from windowlog.wiring import Held
 
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
     from windowed.loop import Loop
     from windowlog.contracts import StateStore
     from windowlog.log import WindowLog
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -172,6 +176,7 @@ class Parts:
     # Where the state is kept, if there is one, and every how many windows a checkpoint is made.
     store: StateStore | None = None
     checkpoint_every: int = 1
+    retry: RetryPolicy = field(default_factory=RetryPolicy)
     lock: threading.Lock = field(default_factory=threading.Lock, compare=False)
     locator_note: str = ""
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
@@ -239,8 +244,16 @@ def close(parts: Parts) -> None:
 def close_quietly(parts: Parts) -> None:
     """Close after a failure: what is raised here must not hide it."""
     for action in _closings(parts):
-        with suppress(Exception):
+        try:
             action()
+        except Exception as error:  # noqa: BLE001 (it must not hide the original failure)
+            logger.warning("%s: ignored %s while closing", parts.pipeline, error_name(error))
+
+
+def error_name(error: BaseException) -> str:
+    """Return an error's class and code for logging. Its message may quote rows or secrets."""
+    name = type(error).__name__
+    return f"{name} [{error.code}]" if isinstance(error, KitError) else name
 
 
 def _closings(parts: Parts) -> list[Callable[[], None]]:
@@ -370,19 +383,28 @@ def opened_loop(loop: Loop) -> Iterator[Loop]:
 
 
 def _opened(loop: Loop) -> Iterator[Loop]:
+    parts = loop.parts
+    logger.info("%s: run %s started with log %s", parts.pipeline, loop.run_id, parts.log.describe())
+    # The retry policy is not applied across the `yield`: a user's own loop may interleave several
+    # pipelines, or leave its `with` block in another thread.
     try:
         with explaining_worker_errors():
-            loop.open()
+            with parts.retry.applied():
+                loop.open()
             yield loop
-            # With nothing in flight, another driver that has purged further takes nothing from us.
-            with suppress(Fenced):
+            # No window is in flight, so being overtaken by another driver loses nothing.
+            with parts.retry.applied(), suppress(Fenced):
                 loop.checkpoint()
                 loop.purge()
     except BaseException as error:
+        logger.warning("%s: run %s ended with %s", parts.pipeline, loop.run_id, error_name(error))
         loop.listener.failed(error)
-        close_quietly(loop.parts)
+        with parts.retry.applied():
+            close_quietly(parts)
         raise
     else:
-        loop.close()
+        with parts.retry.applied():
+            close(parts)
+        logger.info("%s: run %s ended", parts.pipeline, loop.run_id)
     finally:
         loop.listener.ended()

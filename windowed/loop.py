@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -18,7 +19,7 @@ from windowed.frames import (
     read_all,
     schema_of,
 )
-from windowed.lifecycle import close
+from windowed.progress import count_text, size_text
 from windowed.state import Keeper
 from windowlog.errors import Fenced, NotHeld, SourceChanged
 from windowlog.values import Bounds, Json, Plan
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from windowed.recovery import Decision
     from windowed.state import Made, State
     from windowlog.contracts import Frame, Sink
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -113,11 +116,6 @@ def _evidence(parts: Parts, held: Mapping[str, int], keeper: Keeper | None) -> s
 # plan min(Hmin, the older checkpoint, what inputs have folded) itself and every later one. I6 one
 # window in flight. The others are kept by the log (I1, I2, I8) and by the sinks (I3, I7).
 
-# A sink that surely did not hold may be tried again: a reader's lock goes by. More often, a person
-# should look.
-HOLD_ATTEMPTS = 3
-HOLD_PAUSE_S = 0.5
-
 # The mark and each deletion cost a sync: every window they took a third of the overhead
 # (benchmarks/overhead.py).
 PURGE_EVERY = 32
@@ -160,10 +158,24 @@ class Loop:
             lifecycle.open_inputs(self.parts, self.spark)
             self.start_at(facts.positions())
             self.open_state(facts)
+        self._log_recovery(decision.replay)
         self._told = min(self._held.values())
         if self._told >= facts.log.oldest:
             self._tell(self.parts.log.read(self._told))
         return decision
+
+    def _log_recovery(self, replay: range) -> None:
+        held = ", ".join(
+            f"sink {name} at window {window_id}" for name, window_id in self._held.items()
+        )
+        if replay:
+            action = f"replaying {count_text(len(replay), 'window')} from window {replay[0]}"
+        else:
+            action = f"continuing with window {self.parts.log.newest + 1}"
+        self._log(logging.INFO, "recovery found %s; %s", held, action)
+
+    def _log(self, level: int, message: str, *values: object) -> None:
+        logger.log(level, f"%s: {message}", self.parts.pipeline, *values, stacklevel=2)
 
     def next(self, bounds: Callable[[], Mapping[str, Bounds]]) -> Window | None:
         """Steps 1 and 2, or the next window to replay. None when there is nothing new inside
@@ -171,9 +183,12 @@ class Loop:
         for window_id in self._replay:
             window = self.parts.log.read(window_id)
             self.replayed += 1
+            self._log(logging.INFO, "replaying window %d (%s)", window.id, _describe(window))
             self.listener.planned(window, replay=True)
             uneven = self._facts.uneven(window)
             if uneven:
+                message = "window %d has skipped parts, whose rows may already be in: %s"
+                self._log(logging.WARNING, message, window.id, ", ".join(uneven))
                 self.listener.uneven(window, uneven)
             return window
         with self.timing.step("plan"):
@@ -186,6 +201,7 @@ class Loop:
                 lifecycle.create_ledgers(self.parts, self._facts, self.run_id)
             window = self.parts.log.append(self.draft(plans))
         self._positions = window.positions
+        self._log(logging.INFO, "planned window %d (%s)", window.id, _describe(window))
         self.listener.planned(window, replay=False)
         return window
 
@@ -262,22 +278,11 @@ class Loop:
     def work(self, window: Window, make: Callable[[], Made]) -> None:
         """Steps 3 to 10. `make` reads and transforms; it is called again when a sink could not
         hold."""
-        for attempt in range(1, HOLD_ATTEMPTS + 1):
-            try:
-                with (
-                    explaining_input_errors(self.parts.inputs),
-                    fencing(self.parts, self._held, self.keeper),
-                ):
-                    self._stage(window, make())
-                    self._verify(window)
-                self._hold(window)
-                break
-            except NotHeld:
-                if attempt == HOLD_ATTEMPTS:
-                    raise
-                self._abandon(window)
-                self.clock.wait(HOLD_PAUSE_S * attempt, self.stop)
+        started_s = self.clock.monotonic_s()
+        self._write(window, make)
         self._tell(window)
+        elapsed_s = self.clock.monotonic_s() - started_s
+        self._log(logging.INFO, "committed window %d in %.2f s", window.id, elapsed_s)
         if self.keeper is not None and self.keeper.is_due:
             self.checkpoint()
         self._since_purge += 1
@@ -286,6 +291,29 @@ class Loop:
         else:
             with self.timing.step("purge"):
                 self.parts.log.sweep(DELETIONS_AT_ONCE)
+
+    def _write(self, window: Window, make: Callable[[], Made]) -> None:
+        """Steps 3 to 7, repeated under the retry policy if a sink certainly did not commit."""
+        attempts = self.parts.retry.window_attempts
+        for attempt in range(1, attempts + 1):
+            try:
+                with (
+                    explaining_input_errors(self.parts.inputs),
+                    fencing(self.parts, self._held, self.keeper),
+                ):
+                    self._stage(window, make())
+                    self._verify(window)
+                self._hold(window)
+                return
+            except NotHeld as error:
+                if attempt == attempts:
+                    raise
+                self._abandon(window)
+                pause_s = self.parts.retry.pause_s(attempt)
+                message = "window %d failed with %s (attempt %d of %d); retrying in %g s"
+                cause = f"{lifecycle.error_name(error)} in sink {error.values.get('sink')}"
+                self._log(logging.WARNING, message, window.id, cause, attempt, attempts, pause_s)
+                self.clock.wait(pause_s, self.stop)
 
     def _lacking(self, window: Window) -> list[tuple[str, Sink]]:
         return [(n, s) for n, s in sorted(self.parts.sinks.items()) if self._held[n] < window.id]
@@ -308,6 +336,9 @@ class Loop:
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
         self.aside = count_rejects(self.parts.inputs)
+        for name, count in self.aside.items():
+            rejects = count_text(count, "record")
+            self._log(logging.WARNING, "window %d: input %s set aside %s", window.id, name, rejects)
         if self.aside:
             self.listener.set_aside(window, self.aside)
 
@@ -316,6 +347,7 @@ class Loop:
             for name, sink in self._lacking(window):
                 sink.hold(window)
                 self._held[name] = window.id
+                self._log(logging.DEBUG, "sink %s holds window %d", name, window.id)
                 self.listener.held(window, name)
         if self.keeper is not None:
             self.keeper.held(window)
@@ -363,6 +395,12 @@ class Loop:
         for sink in self.parts.sinks.values():
             sink.idle()
 
-    def close(self) -> None:
-        """Release everything; what was durable stays so. Never hides an earlier error."""
-        close(self.parts)
+
+def _describe(window: Window) -> str:
+    """Return the size of each input's plan, such as `lines: 2 parts, 21.0 MB`."""
+    return "; ".join(
+        f"{name}: {count_text(len(plan.parts), 'part')}"
+        + (f", {count_text(plan.records, 'record')}" if plan.records else "")
+        + (f", {size_text(plan.bytes)}" if plan.bytes else "")
+        for name, plan in window.plans.items()
+    )

@@ -29,6 +29,7 @@ from windowlog.access.urls import naming_argument
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument
 from windowlog.log import WindowLog
+from windowlog.retry import RetryPolicy
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -88,63 +89,38 @@ def _import_name(module: object) -> str | None:
 # ----------------------------------------------------------------------------
 # Looking without touching: what the next window would hold, and the rows of a window that was.
 
-Make = Callable[[Window, Mapping[str, Any], "State | None"], "Made"]
+
+@contextmanager
+def _inspecting(parts: Parts) -> Iterator[None]:
+    """Reserve the pipeline for one read-only call, and close whatever that call opens."""
+    with parts.exclusively(), parts.retry.applied():
+        try:
+            yield
+        finally:
+            close_quietly(parts)
 
 
-def preview(loop: Loop, make: Make) -> dict[str, Output]:
-    """Sink -> frame of the next window, or of the next replay. Raises what a start would raise."""
+def _peek(loop: Loop) -> Window:
+    """Open the loop read-only and return the window that a run would process next."""
     parts = loop.parts
-    try:
-        facts, decision = lifecycle.decide_start(parts, loop.run_id, loop.spark)
-        lifecycle.open_inputs(parts, loop.spark, read_only=True)
-        loop.open_state(facts)
-        if decision.replay:
-            window = parts.log.read(decision.replay[0])
-        else:
-            loop.start_at(facts.positions())
-            draft = loop.draft(loop.plan(loop.bounds()))
-            window = Window(
-                id=draft.window_id,
-                planned_at=draft.planned_at,
-                plans=draft.plans,
-                inputs=draft.inputs,
-                sinks=draft.sinks,
-                run_id=draft.run_id,
-                log_id=parts.log.header.log_id,
-                previous="",
-                digest="",
-            )
-        with explaining_worker_errors(), explaining_input_errors(parts.inputs):
-            return dict(make(window, loop.read(window), loop.state).outputs)
-    finally:
-        close_quietly(parts)
-
-
-def read_state(loop: Loop) -> Frame:
-    """The state that a start would load. Raises what a start would raise."""
-    try:
-        facts, _ = lifecycle.decide_start(loop.parts, loop.run_id, loop.spark)
-        loop.open_state(facts)
-        assert loop.state is not None, "the pipeline has one"
-        return loop.state.frame
-    finally:
-        close_quietly(loop.parts)
-
-
-def read_window(
-    parts: Parts, spark: SparkSession | None, run_id: str, window_id: int
-) -> dict[str, Frame]:
-    """Input -> frame of a window whose plan is kept. RecordNotFound if it is not."""
-    try:
-        parts.log.open(parts.pipeline, run_id)
-        parts.log.scan()
-        window = parts.log.read(window_id)
-        lifecycle.open_inputs(parts, spark, read_only=True)
-        with explaining_worker_errors():
-            there = {name: one for name, one in parts.inputs.items() if name in window.plans}
-            return read_all(there, window)
-    finally:
-        close_quietly(parts)
+    facts, decision = lifecycle.decide_start(parts, loop.run_id, loop.spark)
+    lifecycle.open_inputs(parts, loop.spark, read_only=True)
+    loop.open_state(facts)
+    if decision.replay:
+        return parts.log.read(decision.replay[0])
+    loop.start_at(facts.positions())
+    draft = loop.draft(loop.plan(loop.bounds()))
+    return Window(
+        id=draft.window_id,
+        planned_at=draft.planned_at,
+        plans=draft.plans,
+        inputs=draft.inputs,
+        sinks=draft.sinks,
+        run_id=draft.run_id,
+        log_id=parts.log.header.log_id,
+        previous="",
+        digest="",
+    )
 
 
 # ----------------------------------------------------------------------------
@@ -190,11 +166,13 @@ class Pipeline:
         checkpoint_every: int | None = None,
         keep: int = 0,
         locator: str | None = None,
+        retry: RetryPolicy | None = None,
     ) -> None:
         validation.check_name(name)
         validation.check_inputs(inputs)
         validation.check_sinks(sinks)
         validation.check_keep(keep)
+        validation.check_retry(retry)
         validation.check_state(state, checkpoint_every)
         self.name = name
         self.inputs = dict(inputs)
@@ -205,6 +183,7 @@ class Pipeline:
         self.state = state
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
+        self.retry = retry or RetryPolicy()
         self._in_use = threading.Lock()
         self._locator = locator
         parts = self.parts
@@ -227,6 +206,7 @@ class Pipeline:
             log=self.log,
             locator=self._locator or PIPELINE,
             keep=self.keep,
+            retry=self.retry,
             store=self.state,
             checkpoint_every=self.checkpoint_every,
             lock=self._in_use,
@@ -312,15 +292,24 @@ class Pipeline:
             raise BadArgument(argument="transform", value=None, allowed=allowed)
         validation.check_spark(spark)
         loop = self._loop(spark, None, [])
-        with loop.parts.exclusively():
-            return preview(loop, self._make)
+        with _inspecting(loop.parts):
+            window = _peek(loop)
+            with explaining_worker_errors(), explaining_input_errors(loop.parts.inputs):
+                return dict(self._make(window, loop.read(window), loop.state).outputs)
 
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
         """Input -> frame of the rows of a window whose plan is kept, and NAME_rejects where an
         input sets records aside. Changes nothing; needs no sink."""
         validation.check_spark(spark)
-        with self.parts.exclusively():
-            return read_window(self.parts, spark, str(uuid4()), window_id)
+        parts = self.parts
+        with _inspecting(parts):
+            parts.log.open(parts.pipeline, str(uuid4()))
+            parts.log.scan()
+            window = parts.log.read(window_id)
+            lifecycle.open_inputs(parts, spark, read_only=True)
+            planned = {name: one for name, one in parts.inputs.items() if name in window.plans}
+            with explaining_worker_errors():
+                return read_all(planned, window)
 
     def read_state(self, spark: SparkSession | None) -> Frame:
         """The state as the next start would go on from it, before any replay. Changes nothing."""
@@ -328,8 +317,12 @@ class Pipeline:
             allowed = "There is no state to read. Pass state= to the Pipeline"
             raise BadArgument(argument="state", value=None, allowed=allowed)
         validation.check_spark(spark)
-        with self.parts.exclusively():
-            return read_state(self._loop(spark, None, []))
+        loop = self._loop(spark, None, [])
+        with _inspecting(loop.parts):
+            facts, _ = lifecycle.decide_start(loop.parts, loop.run_id, spark)
+            loop.open_state(facts)
+            assert loop.state is not None, "the pipeline has a state store"
+            return loop.state.frame
 
     def _loop(
         self, spark: SparkSession | None, clock: Clock | None, listeners: Sequence[Listener]

@@ -4,6 +4,7 @@ own.
 
 from __future__ import annotations
 
+import logging
 import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -15,7 +16,14 @@ from typing import TYPE_CHECKING, Any
 
 from windowed.errors import OutOfTurn, TimedOut
 from windowed.frames import outputs_by_sink
-from windowed.lifecycle import CutShort, StopFlag, interrupting, opened_loop, spark_is_gone
+from windowed.lifecycle import (
+    CutShort,
+    StopFlag,
+    error_name,
+    interrupting,
+    opened_loop,
+    spark_is_gone,
+)
 from windowed.loop import Loop, Timing
 from windowed.progress import Summary
 from windowed.state import Made, NextState, State, check_next
@@ -25,6 +33,8 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame
     from windowlog.values import Bounds
     from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -93,10 +103,6 @@ POLL_S = 0.5
 # A backlog is planned from one look at the source; what arrived since is seen at the latest after
 # this.
 BOUNDS_AGE_S = 5.0
-# Pauses between retries of passing faults: 1, 2, 4 … s. Ten failures without a window held are not
-# passing.
-RETRY_PAUSE_MAX_S = 60.0
-FAILURES_IN_A_ROW_MAX = 10
 _STOPPING = (signal.SIGTERM, signal.SIGINT)
 # How late a signal may be seen that another thread took.
 SIGNAL_LOOK_S = 0.5
@@ -170,12 +176,21 @@ class Run:
             self._ended.set()
 
     def _work(self) -> None:
+        try:
+            self._run_with_retries()
+        except Exception as error:
+            logger.error("%s: failed with %s", self.progress.pipeline, error_name(error))
+            raise
+        logger.info("%s", self.progress)
+
+    def _run_with_retries(self) -> None:
         failures, held_before = 0, 0
         while True:
             loop = self._make_loop()
             loop.stop, loop.timing = self._stop, self._timing
+            retry = loop.parts.retry
             try:
-                with opened_loop(loop), self._cut_short(loop):
+                with opened_loop(loop), retry.applied(), self._cut_short(loop):
                     self._windows(loop)
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
@@ -188,9 +203,11 @@ class Run:
                     raise
                 failures = failures + 1 if self.progress.windows_run == held_before else 1
                 held_before = self.progress.windows_run
-                if not self._until.retry or failures >= FAILURES_IN_A_ROW_MAX:
+                if not self._until.retry or failures == retry.run_attempts:
                     raise
-                pause_s = min(2.0 ** (failures - 1), RETRY_PAUSE_MAX_S)
+                pause_s = retry.pause_s(failures)
+                message = "%s: restarting in %g s after %s (failure %d in a row)"
+                logger.warning(message, loop.parts.pipeline, pause_s, error_name(error), failures)
                 loop.listener.retrying(error, pause_s)
             loop.clock.wait(pause_s, self._stop)
             if self._stop.is_set():
@@ -392,11 +409,12 @@ class OwnRun:
         this moment."""
         if self._flight is not None:
             raise OutOfTurn(what=f"next() was called before hold() for window {self._flight.id}")
-        window = self._loop.next(self._loop.bounds)
-        if window is None:
-            self._loop.idle()
-            return None
-        self._flight = OpenWindow(window, self._loop.read(window))
+        with self._loop.parts.retry.applied():
+            window = self._loop.next(self._loop.bounds)
+            if window is None:
+                self._loop.idle()
+                return None
+            self._flight = OpenWindow(window, self._loop.read(window))
         return self._flight
 
     @property
@@ -421,5 +439,6 @@ class OwnRun:
         parts = self._loop.parts
         frames = outputs_by_sink(outputs, parts.sinks, parts.pipeline, own_loop=True)
         check_next(state, self._loop.state, parts.pipeline)
-        self._loop.work(window.window, lambda: Made(frames, state))
+        with parts.retry.applied():
+            self._loop.work(window.window, lambda: Made(frames, state))
         self._flight = None

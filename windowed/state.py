@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import math
 import re
 from collections import Counter
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from windowed.lifecycle import Parts
     from windowlog.contracts import Frame, Output, Staged, StateStore
     from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -367,6 +370,11 @@ class Keeper:
         self._known = {(one.window_id, one.attempt) for one in facts.state.checkpoints}
         # A driver that died may have left what it had let go of.
         self._is_tidy = False
+        for checkpoint in facts.state.checkpoints:
+            if checkpoint.problem:
+                message = "%s: the checkpoint of window %d cannot be used: %s"
+                logger.warning(message, self._pipeline, checkpoint.window_id, checkpoint.problem)
+        logger.info("%s: loaded the state after window %d", self._pipeline, self._at)
 
     @property
     def floor(self) -> int:
@@ -437,6 +445,7 @@ class Keeper:
             evidence = f"the low-water mark is {mark}, past our checkpoint of window {self._at}"
             raise Fenced(pipeline=self._pipeline, evidence=evidence)
         self._points.append((self._at, self._now.folder))
+        logger.info("%s: saved a checkpoint after window %d", self._pipeline, self._at)
 
     def others(self) -> int | None:
         """The newest window whose state another driver has saved since our start, past our own."""

@@ -18,6 +18,7 @@ from windowlog import records
 from windowlog.access.hdfs_path import contains_folder, folders_overlap
 from windowlog.contracts import STATE, Input, Sink, StateStore, Storage
 from windowlog.errors import BadArgument
+from windowlog.retry import RetryPolicy
 
 if TYPE_CHECKING:
     from windowlog.log import WindowLog
@@ -48,6 +49,13 @@ def check_keep(keep: Any) -> None:
     if isinstance(keep, bool) or not isinstance(keep, int) or keep < 0:
         allowed = "Pass a whole number of windows, 0 or more"
         raise BadArgument(argument="keep", value=keep, allowed=allowed)
+
+
+def check_retry(retry: Any) -> None:
+    """Require a RetryPolicy or None."""
+    if retry is not None and not isinstance(retry, RetryPolicy):
+        allowed = "Pass a policy such as windowed.RetryPolicy(window_attempts=5), or None"
+        raise BadArgument(argument="retry", value=retry, allowed=allowed)
 
 
 def check_state(state: Any, every: Any) -> None:

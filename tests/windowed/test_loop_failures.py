@@ -45,7 +45,7 @@ def test_a_window_that_was_surely_not_held_is_tried_again() -> None:
         "b abandon 1",
         "b hold 1",
     ]
-    assert clock.waits == [0.5, 1.0]
+    assert clock.waits == [1.0, 2.0]
 
 
 def test_after_three_tries_a_person_should_look() -> None:

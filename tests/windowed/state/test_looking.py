@@ -95,7 +95,9 @@ def test_a_state_of_another_window_is_refused_by_hold() -> None:
             outputs, following = count(window.frames["lines"], run.state)
             for stale in (early.unchanged(), *told):
                 if window.id > 1:
-                    with pytest.raises(WrongOutputs, match=rf"current state .after window {window.id - 1}"):
+                    with pytest.raises(
+                        WrongOutputs, match=rf"current state .after window {window.id - 1}"
+                    ):
                         run.hold(window, outputs, stale)
             told = [following]
             run.hold(window, outputs, following)
