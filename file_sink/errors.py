@@ -24,7 +24,7 @@ class FolderTaken(KitError):
 
 
 class FolderUnsuitable(KitError):
-    """{path} cannot be the folder of sink {sink}: {reason}. Nothing was written. {remedy}"""
+    """Sink {sink} cannot use the folder {path}: {reason}. Nothing was written. {remedy}"""
 
     code = "FS2"
 
@@ -37,16 +37,18 @@ class FrameUnsuitable(KitError):
 
 
 class RowsLost(KitError):
-    """Sink {sink} holds window {window_id}, and its files are not those that its manifest names:
-    {finding}. Nothing was moved or removed, and nothing newer is published. {remedy}"""
+    """Sink {sink} cannot publish window {window_id}, because its files do not match the manifest:
+    {finding}. No rows were deleted, and later windows wait until this is fixed. {remedy}
+    """
 
     code = "FS4"
 
 
 class CountsDiffer(KitError):
-    """Sink {sink}: Spark wrote {counted} rows of window {window_id}, and the driver finds {found}
-    of them in {place}. Nothing was published. Driver and executors must see that folder under the
-    same path: name a folder that they share. The window is then replayed."""
+    """Sink {sink}: Spark wrote {counted} rows of window {window_id}, but the driver finds {found}
+    of them in {place}. Nothing was published. Use a folder that the driver and all executors see
+    under the same path, then run again to replay the window.
+    """
 
     code = "FS5"
 
@@ -58,17 +60,20 @@ class FormatUnavailable(KitError):
 
 
 class ManifestDamaged(KitError):
-    """The memory of sink {sink} in {where} is damaged: {reason}. It was left as it is. Restore the
-    folder from a backup together with the one that it publishes to; or move it away, and start: the
-    refusal has the `adopt` that lets the sink go on after the newest window that readers see."""
+    """The manifest of sink {sink} in {where} is damaged: {reason}. Nothing was changed. Restore
+    this folder and the published folder from the same backup. Without a backup, move this folder
+    away and start the pipeline: it prints the `adopt` command that continues after the newest
+    published window.
+    """
 
     code = "FS7"
 
 
 class TooManyFiles(KitError):
-    """Sink {sink}: window {window_id} has {count} files, a manifest lists at most {limit}. Nothing
-    was published. Let fewer tasks write (target_file_bytes), or partition by columns with fewer
-    values; the window is then replayed."""
+    """Sink {sink}: window {window_id} has {count} files, but a manifest lists at most {limit}.
+    Nothing was published. Set target_file_bytes= so that fewer tasks write, or choose partition_by=
+    columns with fewer distinct values, then run again to replay the window.
+    """
 
     code = "FS8"
 

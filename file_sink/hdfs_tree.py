@@ -140,7 +140,7 @@ class HdfsTree:
 
     def kind(self, path: str) -> Kind | None:
         """As the name node says."""
-        with self._asking(path, "looking at it") as web:
+        with self._asking(path, "reading its status") as web:
             status = web.status(inside(path))
         return None if status is None else _kind(status)
 
@@ -161,7 +161,7 @@ class HdfsTree:
 
     def make(self, folder: str, *, durable: bool = True) -> None:
         """By MKDIRS."""
-        with self._asking(folder, "making it") as web:
+        with self._asking(folder, "creating it") as web:
             try:
                 web.ask("MKDIRS", inside(folder))
             except Refusal as refusal:

@@ -49,7 +49,7 @@ def refuse_file(tree: Tree, places: Places, sink: str) -> None:
                 sink=sink,
                 path=places.path,
                 reason=f"{path} is a file",
-                remedy="Name a folder, or one that is yet to be made.",
+                remedy="Move the file away, or pass a path that is a folder or does not exist yet.",
             )
 
 
@@ -67,13 +67,13 @@ def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> N
     if found is None:
         return
     more = f" and {len(others) - 1} more" if len(others) > 1 else ""
-    rows = f"the sink's folders {ours}=…" if ours else "the sink's files"
+    rows = f"the sink's {ours}=… folders" if ours else "the sink's files"
     raise FolderUnsuitable(
         sink=sink,
         path=places.path,
-        reason=f"the folder {found}{more} is in it, which is none of layout"
-        f" {settings.layout!r}{_by(settings.partition_by)}, and no reader could read both that and"
-        f" {rows}",
+        reason=f"it contains the folder {found}{more}, which layout"
+        f" {settings.layout!r}{_by(settings.partition_by)} does not use, and readers"
+        f" cannot read that together with {rows}",
         remedy=_beside(settings, {_column(name) for name in others}),
     )
 
@@ -106,16 +106,16 @@ def _by(columns: Sequence[str]) -> str:
 
 
 def _beside(settings: Settings, columns: set[str]) -> str:
-    move = "or move them away"
+    move = "Choose another path, or move those folders away"
     if {column.lower() for column in columns} == {WINDOW_COLUMN}:
-        return f"Choose another folder; or stay with layout={WINDOWS!r}; {move}."
+        return f"{move}, or keep layout={WINDOWS!r}."
     if len(columns) > 1 or "" in columns:
-        return f"Choose another folder; {move}."
+        return f"{move}."
     [column] = columns
     same = settings.partition_by and settings.partition_by[0].lower() == column.lower()
     by = list(settings.partition_by) if same else [column]
-    stands = "which stands well beside them if they have no folders but these"
-    return f"Choose another folder; or layout={FILES!r} with partition_by={by!r}, {stands}; {move}."
+    alternative = "If the existing data has no other partition columns, you can also use"
+    return f"{move}. {alternative} layout={FILES!r} with partition_by={by!r}."
 
 
 def newest_window(tree: Tree, places: Places, layout: str) -> int:
@@ -135,8 +135,8 @@ def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_
         raise FolderTaken(
             sink=sink,
             path=places.path,
-            reason=f"windows up to {newest} are in it, and the sink would go on with window"
-            f" {window_id + 1}",
+            reason=f"it already contains windows up to {newest}, but the sink would continue"
+            f" with window {window_id + 1} and duplicate rows",
             remedy=_remedy(_joined_files(tree, places, layout, window_id + 1), window_id),
             choices=[_go_on(sink, newest)],
         )
@@ -161,7 +161,7 @@ def _joined_files(tree: Tree, places: Places, layout: str, window_id: int) -> li
 
 
 def _go_on(sink: str, newest: int) -> Choice:
-    why = f"the log has these windows: let {sink} go on after them"
+    why = f"if the log has these windows, let {sink} continue after them"
     return why, pipeline_command("adopt", sink, "--from", str(newest + 1))
 
 
@@ -171,14 +171,14 @@ def _remedy(joined: Sequence[PublishedFile], window_id: int) -> str:
     while cut := [file for file in joined if file.first <= before < file.last]:
         before = min(file.first for file in cut) - 1
     if before == window_id:
-        return "Move away what is to be written again, or let the sink go on after them."
+        return "Move away the windows that you want rewritten, or let the sink continue after them."
     file = next(file for file in joined if file.first <= window_id < file.last)
     return (
-        f"Let the sink go on after them. {file.path} has the rows of windows {file.first} to"
-        f" {file.last}, joined: whoever moves it away takes away windows before {window_id + 1}"
-        f" too. To write again from there on, either put the files of single windows back from a"
-        f" backup; or move away all from window {before + 1} on, and let the sink go on with window"
-        f" {before + 1}, if its plan is kept."
+        f"Let the sink continue after them. The joined file {file.path} has the rows of"
+        f" windows {file.first} to {file.last}, so moving it away also removes windows before"
+        f" {window_id + 1}. To rewrite windows, either restore the unjoined files from a"
+        f" backup, or move away all files from window {before + 1} on and run `adopt` with"
+        f" `--from {before + 1}`, provided that the log still has that window's plan."
     )
 
 
@@ -189,15 +189,16 @@ def _remedy(joined: Sequence[PublishedFile], window_id: int) -> str:
 # finds what is published already, and goes on with the rest.
 
 _RESTORE = (
-    "Restore both folders from one backup; or move the staging folder away: the next start then"
-    " asks from where on the sink is to write, and that is from this window, if its plan is kept."
+    "Restore the published folder and the staging folder from the same backup. Or move the"
+    " staging folder away and start the pipeline: it prints the `adopt` command that rewrites"
+    " this window, provided that the log still has its plan."
 )
 _OLDER = (
-    "The staging folder is older than the published one. Restore both folders from one backup; or"
-    " move the staging folder away: the next start then asks from where on the sink is to write,"
-    " and that is after the windows that are there."
+    "The staging folder is older than the published folder. Restore both from the same"
+    " backup. Or move the staging folder away and start the pipeline: it prints the `adopt`"
+    " command that continues after the published windows."
 )
-_MOVE = "Move it away, and start again: the window is then published."
+_MOVE = "Move it away and start the pipeline again to publish the window."
 
 
 class Publishing:
@@ -255,7 +256,7 @@ class Publishing:
         for file in found:
             place = layout.join_path(self._places.path, file.path)
             if place not in names:
-                raise self._lost(manifest, f"{place} has rows of it already", _OLDER)
+                raise self._lost(manifest, f"{place} already contains rows of this window", _OLDER)
 
     def _show_folder(self, manifest: Manifest) -> None:
         source = self._places.staged(manifest.staged.folder)
@@ -290,7 +291,7 @@ class Publishing:
     def _refuse_gone(self, manifest: Manifest) -> None:
         """Never made anew here: whoever took the published folder away took windows away."""
         if self._tree.kind(self._places.path) != "folder":
-            raise self._lost(manifest, f"{self._places.path} is gone", _RESTORE)
+            raise self._lost(manifest, f"{self._places.path} is missing", _RESTORE)
 
     def _show_files(self, manifest: Manifest) -> None:
         source = self._places.staged(manifest.staged.folder)
@@ -341,9 +342,9 @@ class Publishing:
         try:
             same = self._tree.fingerprint(path) == file.fingerprint
         except RecordNotFound:
-            raise self._lost(manifest, f"{path} is not there", remedy) from None
+            raise self._lost(manifest, f"{path} is missing", remedy) from None
         if not same:
-            raise self._lost(manifest, f"{path} has other bytes", remedy)
+            raise self._lost(manifest, f"{path} has different content", remedy)
 
     def _lost(self, manifest: Manifest, finding: str, remedy: str) -> RowsLost:
         return RowsLost(
@@ -460,12 +461,12 @@ class Committing:
         up_to = min([newest.held.window_id, *held])
         look = self._rolling.look(up_to)
         if not look.joins:
-            return ["there are no small files to be joined", *look.left_lines()], None
+            return ["there are no small files to join", *look.left_lines()], None
         lines = look.lines()
         if rest_s := self._rolling.rest_s():
             lines.append(
-                "the last roll-up was just now, and readers may still be listing the folder before:"
-                f" this one begins in {math.ceil(rest_s)} s"
+                "readers may still be listing the folder that the last roll-up replaced, so"
+                f" this roll-up starts in {math.ceil(rest_s)} s"
             )
         return lines, partial(self._roll_up, self._rolling, look, up_to)
 
@@ -492,6 +493,6 @@ class Committing:
             if rolling.is_switched(rolled):
                 return
         raise rolling.refused(
-            "windows are held that are not published",
-            "Start the pipeline, which publishes them; and say it again.",
+            "the sink holds windows that are not published yet",
+            "Run the pipeline to publish them, then run `rollup --apply` again.",
         )

@@ -220,13 +220,15 @@ class Look:
         """In words."""
         sources = sum(len(join.sources) for join in self.joins)
         rows = sum(self.rows[source] for join in self.joins for source in join.sources)
-        more = ["there are more: say it again then"] if self.more else []
+        more = (
+            ["more small files remain: run `rollup --apply` again afterwards"] if self.more else []
+        )
         said = f"{sources} files become {len(self.joins)} ({rows} rows)"
         return [said, *more, *self.left_lines()]
 
     def left_lines(self) -> list[str]:
         """In words, what stays as it is."""
-        return [f"{count} files stay as they are: {why}" for why, count in self.left.items()]
+        return [f"{count} files are skipped: {why}" for why, count in self.left.items()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,8 +266,8 @@ class RollUp:
         if foreign:
             more = f" and {len(foreign) - 1} more" if foreign[1:] else ""
             raise self.refused(
-                f"{foreign[0]}{more} in it is not this sink's, and would not stay as it is",
-                "Move it out of the folder, and say it again.",
+                f"it contains {foreign[0]}{more}, which this sink did not write",
+                "Move such files out of the folder, then run `rollup --apply` again.",
             )
         joiner = rollup_files.joiner(self._settings, self._tree.open)
         kinds = _Kinds(joiner, self._settings, self._path, check)
@@ -385,14 +387,14 @@ class RollUp:
             raise  # of the file system, and not of these files
         except unreadable as error:
             raise self.refused(
-                f"the parts of {join.target} cannot be read, or it cannot be written ({error})",
-                "Look whether they are damaged, and restore them, or move them away.",
+                f"{join.target} cannot be written, or its source files cannot be read ({error})",
+                "Check the source files, and restore or move away any that are damaged.",
             ) from error
         expected = sum(look.rows[source] for source in join.sources)
         if rows != expected:
             raise self.refused(
-                f"{join.target} has {rows} rows, and its parts have {expected}",
-                "Leave the files as they are, and report it.",
+                f"{join.target} has {rows} rows, but its source files have {expected}",
+                "The published files are intact. Please report this as a bug.",
             )
         with self._tree.open(path) as stream:
             size = stream.seek(0, 2)
@@ -431,7 +433,7 @@ class _Kinds:
             self._leave(unit, str(left))
             return None
         if len(kinds) > 1:
-            self._leave(unit, "those of one window are not of one kind")
+            self._leave(unit, "files of the same window differ in schema or compression")
             return None
         return next(iter(kinds))
 
@@ -441,11 +443,11 @@ class _Kinds:
     def _kind(self, file: PublishedFile) -> object:
         self._check()
         if self._ending not in file.ending:
-            raise LeftAlone("they are of another format")
+            raise LeftAlone("they have a different format")
         try:
             inspected = self._joiner.inspect(self._path_of(file.path))
         except RecordNotFound:
-            raise LeftAlone("they were taken away meanwhile") from None
+            raise LeftAlone("they were removed during the roll-up") from None
         except _unreadable() as error:
             raise LeftAlone(f"they cannot be read ({error})") from error
         self.rows[file.path] = inspected.rows
@@ -458,7 +460,7 @@ class _Kinds:
 # In a run the slow part is done by a thread beside it. What is left for the run itself, once all
 # that is held is published: to add what was published since, the manifest, and the switch.
 
-_AGAIN = "Say it again."
+_AGAIN = "Run `rollup --apply` again."
 
 
 class Stopped(Exception):
@@ -508,13 +510,15 @@ class Rolling:
         sweeping = self._sweeping_apart
         sweeping.sweep(sorted(set(sweeping.there()) - _named(unsettled)))
         if sweeping.rest_s():
-            raise self.refused("readers may still be listing the folder before", _AGAIN)
+            raise self.refused("readers may still be listing the previous folder", _AGAIN)
         self._own = self._rollup.name(up_to)
         try:
             self._probe(self._apart, up_to)
             return self._rollup.build(look, self._own, self._check)
         except (RecordNotFound, RecordExists) as changed:
-            raise self.refused("files came or went meanwhile", _AGAIN) from changed
+            raise self.refused(
+                "files were added or removed during the roll-up", _AGAIN
+            ) from changed
 
     def rest_s(self) -> float:
         """How long a roll-up has to wait for readers that may still list the folder before."""
@@ -561,8 +565,8 @@ class Rolling:
         self._told = True
         reason = str(failure).partition("\n")[0] or "no reason given"
         text = (
-            f"files of sink {self._sink} are not rolled up; no window and no row is missing, and it"
-            f" is tried again later. {type(failure).__name__}: {reason}"
+            f"Small files of sink {self._sink} were not rolled up. No rows are missing, and"
+            f" the next roll-up tries again. {type(failure).__name__}: {reason}"
         )
         warn(NotRolledUp(text))
 
@@ -612,9 +616,9 @@ class Rolling:
             tree.remove(scratch)
         if reason is not None:
             raise self.refused(
-                f"its folder cannot be exchanged with another one in one step ({reason})",
-                "Name a folder on ext4, XFS or Btrfs of Linux, in a folder in which this user may"
-                " write; or do without roll-ups.",
+                f"the folder cannot be exchanged atomically with another one ({reason})",
+                "Use a folder on ext4, XFS or Btrfs on Linux whose parent folder this user"
+                " can write to, or do not use roll-ups (rollup=None).",
             )
 
     def refused(self, reason: str, remedy: str) -> RollUpRefused:
@@ -630,10 +634,10 @@ class Rolling:
         """The error for a roll-up that was begun, and that readers do not have."""
         failure = self._switching.failure
         if failure is None:
-            return self.refused("files came or went meanwhile", _AGAIN)
+            return self.refused("files were added or removed during the roll-up", _AGAIN)
         reason = str(failure).partition("\n")[0]
         return self.refused(
-            f"its folder could not be exchanged ({reason})", f"Put that in order. {_AGAIN}"
+            f"its folder could not be exchanged ({reason})", f"Fix the cause. {_AGAIN}"
         )
 
     def is_switched(self, rolled: Rolled) -> bool:

@@ -64,10 +64,10 @@ def cannot_join(settings: Settings) -> str | None:
     """Why files of this format, with these options, are not joined; None if they are."""
     if settings.format == "avro":
         others = ", ".join(name for name in FORMATS if name != "avro")
-        return f"avro files are joined by Spark only; files of {others} are joined without it"
+        return f"avro files cannot be joined without Spark (supported formats: {others})"
     unusual = other_lines(settings)
     if settings.format in LINES and unusual:
-        return f"with option {unusual[0]} files are not lines that could be put together"
+        return f"files written with the option {unusual[0]} cannot be joined line by line"
     return None
 
 
@@ -77,9 +77,9 @@ def check_rollup(settings: Settings, tree: object) -> None:
         return
     reason = cannot_join(settings)
     if not isinstance(tree, ExchangingTree):
-        reason = "this file system cannot exchange two folders in one step"
+        reason = "this file system cannot exchange two folders atomically"
     if reason is not None:
-        allowed = f"a sink without roll-up is wanted, as {reason}"
+        allowed = f"Leave out rollup=, because {reason}"
         raise BadArgument(argument="rollup", value=settings.rollup, allowed=allowed)
 
 
@@ -106,16 +106,16 @@ class _Lines:
         """By its lines, and its header."""
         packed = path.endswith(f"{self._ending}.gz")
         if not packed and not path.endswith(self._ending):
-            raise LeftAlone("their compression cannot be joined")
+            raise LeftAlone("roll-ups do not support their compression")
         if packed and self._header:
-            raise LeftAlone("they are compressed, each with a header")
+            raise LeftAlone("they are compressed and each has a header")
         lines, last = 0, b"\n"
         with self._opens(path) as stream, _unpacked(stream, packed) as text:
             header = text.readline() if self._header else b""
             while piece := text.read(_PIECE_BYTES):
                 lines, last = lines + piece.count(b"\n"), piece[-1:]
         if last != b"\n" or header[-1:] not in (b"", b"\n"):
-            raise LeftAlone("they do not end with a line's end")
+            raise LeftAlone("they do not end with a newline")
         if header.count(b'"') % 2:
             raise LeftAlone("their header has more than one line")
         return Inspected((packed, header), lines)
@@ -162,7 +162,7 @@ class ParquetJoiner:
             if kind not in self._faithful:
                 self._faithful[kind] = _is_faithful(file)
             if not self._faithful[kind]:
-                raise LeftAlone("pyarrow would store their columns in another way")
+                raise LeftAlone("pyarrow would change how their columns are stored")
             return Inspected(kind, int(file.metadata.num_rows))
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
@@ -250,7 +250,7 @@ class OrcJoiner:
         with self._opens(path) as stream:
             file = pyarrow.orc.ORCFile(stream)
             if any(map(_has_moment, (field.type for field in file.schema))):
-                raise LeftAlone("they have columns of moments, which depend on a time zone in ORC")
+                raise LeftAlone("they have timestamp columns, which depend on a time zone in ORC")
             return Inspected((str(file.schema), str(file.compression)), int(file.nrows))
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
@@ -346,8 +346,8 @@ class Switching:
                 return
         raise StorageFailed(
             where=place,
-            reason="it changes its name all the time",
-            remedy="Look who works there; the next start goes on.",
+            reason="another process keeps renaming the roll-up's folder",
+            remedy="Stop other drivers and `rollup` commands on this folder, then start again.",
         )
 
     def _take(self, rolled: Rolled, place: str, name: str) -> None:

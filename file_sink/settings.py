@@ -40,19 +40,21 @@ _OBJECT_STORES = {
     **dict.fromkeys(("s3", "s3a", "s3n"), "Amazon S3"),
     **dict.fromkeys(("gs", "gcs"), "Google Cloud Storage"),
     **dict.fromkeys(("abfs", "abfss", "wasb", "wasbs", "adl", "az"), "Azure storage"),
-    **dict.fromkeys(("oss", "cosn", "obs", "swift", "http", "https", "dbfs"), "this store"),
+    **dict.fromkeys(
+        ("oss", "cosn", "obs", "swift", "http", "https", "dbfs"), "This storage service"
+    ),
 }
 _PLACES = (
-    "a folder of this machine, or of a file system that driver and executors have mounted; or "
-    f"{WITH_STORAGE}"
+    "Pass a local folder, a folder that the driver and all executors have mounted, or"
+    f" {WITH_STORAGE}"
 )
 # What has an argument of its own, or would write elsewhere.
 _OWN = {
-    "path": "path=",
-    "compression": "compression=",
-    "codec": "compression=",
-    "maxrecordsperfile": "max_records_per_file=",
-    "partitionoverwritemode": "nothing, as a window's files are never overwritten,",
+    "path": "Use FileSink's argument path= instead",
+    "compression": "Use FileSink's argument compression= instead",
+    "codec": "Use FileSink's argument compression= instead",
+    "maxrecordsperfile": "Use FileSink's argument max_records_per_file= instead",
+    "partitionoverwritemode": "Leave it out, because FileSink never overwrites files",
 }
 
 
@@ -92,10 +94,12 @@ def checked_settings(**given: Any) -> Settings:
     for argument in ("target_file_bytes", "max_records_per_file"):
         value = given[argument]
         if value is not None and (type(value) is not int or value < 1):
-            raise BadArgument(argument=argument, value=value, allowed="a whole number from 1")
+            raise BadArgument(
+                argument=argument, value=value, allowed="Pass a whole number of 1 or more, or None"
+            )
     rollup = given["rollup"]
     if rollup is not None and (type(rollup) is not int or rollup < 2):
-        allowed = "a whole number of windows from 2, or None"
+        allowed = "Pass a whole number of windows (2 or more), or None to turn roll-ups off"
         raise BadArgument(argument="rollup", value=rollup, allowed=allowed)
     compression = _codec(given["format"], given["compression"])
     return Settings(
@@ -124,7 +128,7 @@ def local_path(path: str | PathLike[str]) -> str:
     rest = text[len(scheme[1]) + 1 :]
     if name == "file" and not re.match(r"//[^/]", rest):
         return _folder(path, re.sub(r"^/+", "/", rest))
-    why = f"{_OBJECT_STORES[name]} has no atomic rename; " if name in _OBJECT_STORES else ""
+    why = f"{_OBJECT_STORES[name]} has no atomic rename. " if name in _OBJECT_STORES else ""
     raise BadArgument(argument="path", value=shown_place(path), allowed=f"{why}{_PLACES}")
 
 
@@ -132,20 +136,24 @@ def _folder(path: Any, text: str) -> str:
     stripped = text.rstrip("/")
     # Spark leaves out what begins so, and `..` has no name to stand beside.
     if stripped.rpartition("/")[2] in ("", ".", ".."):
-        allowed = f"{_PLACES}, by its name: {text!r} has none"
+        allowed = f"The path must end with the folder's name. {_PLACES}"
         raise BadArgument(argument="path", value=path, allowed=allowed)
     return stripped
 
 
 def _one_of(argument: str, value: Any, allowed: Sequence[str]) -> None:
     if value not in allowed:
-        raise BadArgument(argument=argument, value=value, allowed=" or ".join(map(repr, allowed)))
+        supported = f"Supported {argument}s: {', '.join(map(repr, allowed))}"
+        raise BadArgument(argument=argument, value=value, allowed=supported)
 
 
 def _codec(name: str, given: Any) -> str | None:
     codec = given.lower() if isinstance(given, str) else given
     if codec is not None and codec not in _CODECS[name]:
-        allowed = f"{', '.join(map(repr, _CODECS[name]))} for {name}, or None for Spark's default"
+        allowed = (
+            f"Supported codecs for {name}: {', '.join(map(repr, _CODECS[name]))}. Pass None for"
+            " Spark's default"
+        )
         raise BadArgument(argument="compression", value=given, allowed=allowed)
     return cast("str | None", codec)
 
@@ -154,14 +162,18 @@ def _columns(argument: str, value: Any) -> tuple[str, ...]:
     columns = (value,) if isinstance(value, str) else value
     good = isinstance(columns, Sequence) and all(isinstance(c, str) and c for c in columns)
     if not good or len({c.lower() for c in columns}) < len(columns):
-        raise BadArgument(argument=argument, value=value, allowed="names of columns, each once")
+        raise BadArgument(
+            argument=argument,
+            value=value,
+            allowed="Pass a column name or a list of distinct column names",
+        )
     return tuple(columns)
 
 
 def _options(given: Any) -> dict[str, str]:
     if given is None:
         return {}
-    allowed = "a dict of option -> text, number or bool"
+    allowed = "Pass a dict that maps option names to strings, numbers or booleans"
     if not isinstance(given, Mapping):
         raise BadArgument(argument="options", value=given, allowed=allowed)
     for name, value in given.items():
@@ -171,7 +183,7 @@ def _options(given: Any) -> dict[str, str]:
             raise BadArgument(
                 argument=f"options[{name!r}]",
                 value=value if name.lower() != "path" else shown_place(value),
-                allowed=f"leave it out; FileSink has {_OWN[name.lower()]} for that",
+                allowed=_OWN[name.lower()],
             )
     return {n: str(v).lower() if isinstance(v, bool) else str(v) for n, v in given.items()}
 
@@ -237,11 +249,11 @@ def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
     for name in names:
         if settings.layout == WINDOWS and name.lower() == WINDOW_COLUMN:
             yield (
-                f"column {name} is there twice for a reader, who takes the folders"
-                f" {WINDOW_COLUMN}=… for a column: rename it"
+                f"column {name} clashes with the column that readers derive from the"
+                f" {WINDOW_COLUMN}=… folders"
             )
         if name.lower() in folded:
-            yield f"columns {folded[name.lower()]} and {name} differ in case only, or not at all"
+            yield f"columns {folded[name.lower()]} and {name} have the same name, ignoring case"
         folded[name.lower()] = name
     for argument in ("partition_by", "sort_by"):
         for column in getattr(settings, argument):
@@ -252,8 +264,8 @@ def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
     for column in settings.partition_by:
         if column.startswith(("_", ".")):
             yield (
-                f"column {column} of partition_by would be hidden from readers, who pass over"
-                f" folders whose names begin so ({column}=…): rename it"
+                f"column {column} of partition_by would be hidden, because readers skip"
+                f" folders whose names start with {column[0]!r}"
             )
     if set(names) <= set(settings.partition_by):
         yield "all columns are in partition_by, and none is left for the files"
@@ -267,14 +279,17 @@ def _type_findings(settings: Settings, schema: pyarrow.Schema) -> Iterator[str]:
         nested = types.is_nested(field.type)
         nameless = nested or types.is_interval(field.type) or _is_binary(field.type)
         if field.name in settings.partition_by and nameless:
-            yield f"column {field.name} ({field.type}) cannot be a folder's name"
+            yield f"column {field.name} ({field.type}) has a type that partition_by does not support"
         elif nested and settings.format == "csv":
-            yield f"column {field.name} ({field.type}) is nested, and csv has no such thing"
+            yield f"column {field.name} ({field.type}) is nested, which csv does not support"
     if settings.format == "text":
         texts = [f for f in inner if types.is_string(f.type) or types.is_large_string(f.type)]
         if len(inner) != 1 or len(texts) != 1:
             found = ", ".join(f"{field.name} {field.type}" for field in inner)
-            yield f"text takes exactly one column of type string, and here are: {found or 'none'}"
+            yield (
+                "format 'text' needs exactly one string column, but the columns are:"
+                f" {found or 'none'}"
+            )
 
 
 def _is_binary(kind: pyarrow.DataType) -> bool:
@@ -308,6 +323,6 @@ def tree_of(path: str | PathLike[str], storage: Tree | str | None) -> tuple[str,
     if storage is None:
         return local_path(path), LocalTree()
     if not isinstance(cast(object, storage), Tree):
-        allowed = '"webhdfs://NAMENODE:9870" for a path hdfs://…, or a file_sink.tree.Tree'
+        allowed = 'Pass "webhdfs://NAMENODE:9870" for an hdfs:// path, or a file_sink.tree.Tree'
         raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
     return str(path).rstrip("/"), storage

@@ -87,7 +87,7 @@ def check_not_shared(sink: object) -> None:
                 sink=context.sink,
                 path=places.path,
                 reason=f"sink {theirs.sink} of this pipeline writes to {where}",
-                remedy="Give each sink a folder of its own, none inside another.",
+                remedy="Give each sink a folder of its own, and do not nest them.",
             )
 
 
@@ -101,8 +101,8 @@ def check_not_shared(sink: object) -> None:
 _Answer = TypeVar("_Answer")
 
 _NO_ROLL_UP = (
-    "Its files stay as they are, and readers see them as before. Windows of more rows (a"
-    " longer trigger, larger limits of the input) and target_file_bytes= make fewer files."
+    "To get fewer files without a roll-up, set target_file_bytes= or make windows larger (a"
+    " longer trigger, or higher limits on the input)."
 )
 
 
@@ -173,7 +173,7 @@ class SinkRun:
             refuse_published(self._tree, self._places, layout, sink, after.window_id)
         except FolderTaken as refused:
             if self._newest() != newest:
-                evidence = "it has moved the memory while the folder was looked at"
+                evidence = "it changed the sink's ledger while this driver was checking the folder"
                 raise self._fenced(evidence) from refused
             raise
         self._move(newest, after, Staged())
@@ -196,9 +196,9 @@ class SinkRun:
             raise FolderUnsuitable(
                 sink=self._context.sink,
                 path=self._places.path,
-                reason=f"{self._places.staging} is on another file system, and a rename from there"
-                " is not one step",
-                remedy="Name a folder inside this file system, not the mount point itself.",
+                reason=f"{self._places.staging} is on another file system, so renames from"
+                " there are not atomic",
+                remedy="Use a folder below the mount point, not the mount point itself.",
             )
         if self._settings.rollup is not None and self._rolling is not None:
             held = self.held()
@@ -233,7 +233,7 @@ class SinkRun:
             raise self._fenced(f"{self._at(held)}, not window {window.id - 1}")
         # After the memory was read: who sweeps later has moved it, and taken our number.
         if not self._staging.is_there(staged):
-            raise self._not_held(window, "what was staged has been swept")
+            raise self._not_held(window, "its staged files were deleted by another process")
         after = Held(
             window.log_id,
             window.id,
@@ -251,7 +251,7 @@ class SinkRun:
             self._resolve(window, error)
         except BaseException:
             # Stopped from outside: whether the manifest is there, only a new start finds out (I7).
-            self._failure, self._staged = f"window {window.id}: it was stopped", None
+            self._failure, self._staged = f"window {window.id}: the commit was interrupted", None
             raise
         self._staged = None
 
@@ -271,7 +271,7 @@ class SinkRun:
         self._usable()
         reason = rollup_files.cannot_join(self._settings)
         if self._rolling is None:
-            reason = "its file system cannot exchange two folders in one step"
+            reason = "its file system cannot exchange two folders atomically"
         if reason is not None:
             raise RollUpRefused(
                 sink=self._context.sink, path=self._places.path, reason=reason, remedy=_NO_ROLL_UP
@@ -339,7 +339,7 @@ class SinkRun:
         )
 
     def _at(self, held: Held | None) -> str:
-        return f"the memory of sink {self._context.sink} is at {_position(held)}"
+        return f"the ledger of sink {self._context.sink} is at {_position(held)}"
 
     def _not_held(self, window: Window, reason: object) -> NotHeld:
         return NotHeld(sink=self._context.sink, window_id=window.id, reason=reason)
@@ -350,7 +350,7 @@ class SinkRun:
 
 def _position(held: Held | None) -> str:
     if held is None:
-        return "nothing"
+        return "no window"
     identity = f"{held.identity.target}, {held.identity.mode}"
     return f"window {held.window_id} of run {held.run_id} ({identity})"
 

@@ -182,8 +182,9 @@ class Staging:
                 raise FormatUnavailable(
                     sink=self._sink,
                     format=self._settings.format,
-                    reason=f"Spark calls a file {file}, which is not as its writers name theirs",
-                    remedy="Leave mapreduce.output.basename and the commit protocol as they are.",
+                    reason=f"Spark wrote a file with the unexpected name {file}",
+                    remedy="Use the defaults for mapreduce.output.basename and Spark's"
+                    " commit protocol.",
                 )
             if ours is None or not size:
                 continue

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 # ----------------------------------------------------------------------------
 # The columns of a state: as they are given, as Spark and Arrow call them, as records keep them.
 
-_SCHEMA = 'columns in Spark\'s DDL, as "word string, n long", or a pyarrow.Schema'
+_SCHEMA = 'Pass a Spark DDL string such as "word string, n long", or a pyarrow.Schema'
 _TIMESTAMPS = "spark.sql.parquet.outputTimestampType"
 # Of Spark's error: stacks of Java follow.
 _MAX_TOLD = 300
@@ -77,7 +77,7 @@ class Columns:
         """A frame without rows. BadArgument for DDL without a session, or that Spark refuses."""
         if spark is None:
             if self._known is None:
-                allowed = "a pyarrow.Schema, where a pipeline runs without Spark"
+                allowed = "Pass a pyarrow.Schema when the pipeline runs without Spark"
                 raise BadArgument(argument="schema", value=self._given, allowed=allowed)
             return self._known.empty_table()
         given = self._given if isinstance(self._given, str) else self._given.empty_table()
@@ -88,7 +88,10 @@ class Columns:
             raise self._refused(error) from error
 
     def _refused(self, error: Exception) -> BadArgument:
-        allowed = f"{_SCHEMA}, of types that Spark takes and hands over ({str(error)[:_MAX_TOLD]})"
+        allowed = (
+            f"{_SCHEMA}, with types that Spark can convert to Arrow. Spark reported:"
+            f" {str(error)[:_MAX_TOLD]}"
+        )
         return BadArgument(argument="schema", value=self._given, allowed=allowed)
 
     def recorded(self, spark: SparkSession | None) -> dict[str, str] | None:
@@ -112,8 +115,8 @@ class Columns:
         cut = [name for name, kind in kinds.items() if "timestamp[us, tz=" in kind]
         if cut and str(frame.sparkSession.conf.get(_TIMESTAMPS)).upper() == "TIMESTAMP_MILLIS":
             findings = (
-                f"{_TIMESTAMPS}=TIMESTAMP_MILLIS would cut microseconds of {', '.join(cut)}:"
-                " set it to TIMESTAMP_MICROS"
+                f"{_TIMESTAMPS}=TIMESTAMP_MILLIS would drop the microseconds of"
+                f" {', '.join(cut)}: set it to TIMESTAMP_MICROS"
             )
             raise FrameUnsuitable(sink="(the state)", path=where, findings=findings)
 
@@ -144,11 +147,15 @@ def key_of(key: Any, columns: Columns) -> tuple[str, ...]:
     names = (key,) if isinstance(key, str) else () if key is None else key
     good = isinstance(names, Sequence) and all(isinstance(name, str) and name for name in names)
     if not good or len(set(names)) < len(names):
-        raise BadArgument(argument="key", value=key, allowed="names of columns, each once")
+        raise BadArgument(
+            argument="key",
+            value=key,
+            allowed="Pass a column name or a list of distinct column names",
+        )
     known = columns.names
     for name in names if known is not None else ():
         if name not in (known or ()):
-            allowed = f"columns of the schema: {', '.join(known or ())}"
+            allowed = f"Choose among the columns of the schema: {', '.join(known or ())}"
             raise BadArgument(argument="key", value=name, allowed=allowed)
     return tuple(names)
 
@@ -208,7 +215,7 @@ class StateFiles:
         found, all_saved = [], self.records.all()
         size = sum(file.bytes for saved in all_saved for file in saved.files)
         if size > TOLD_BYTES and not isinstance(self._tree, HdfsTree):
-            tell(f"reading {size / 2**30:,.1f} GiB of saved states in {self._path}, to check them")
+            tell(f"verifying {size / 2**30:,.1f} GiB of state checkpoints in {self._path}")
         for saved in all_saved:
             problem = saved.checkpoint.problem or self._problem(saved)
             if not problem:

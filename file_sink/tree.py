@@ -283,7 +283,7 @@ class LocalTree:
 
     def kind(self, path: str) -> Kind | None:
         """By stat, links followed."""
-        with self._explaining(path, "looking at it"):
+        with self._explaining(path, "reading its status"):
             try:
                 mode_is_folder = os.path.isdir(path)
                 if not mode_is_folder:
@@ -304,7 +304,7 @@ class LocalTree:
 
     def make(self, folder: str, *, durable: bool = True) -> None:
         """By mkdir, and fsync of the folders above."""
-        with self._explaining(folder, "making it"):
+        with self._explaining(folder, "creating it"):
             try:
                 os.mkdir(folder)
             except FileNotFoundError:
@@ -384,7 +384,7 @@ class LocalTree:
         """Tried with two folders and a file."""
         above, (one, other) = _above(folder), (f"{scratch}/one", f"{scratch}/other")
         if not os.access(above, os.R_OK | os.W_OK | os.X_OK):
-            return f"this user may not write in {above}"
+            return f"this user has no permission to write to {above}"
         try:
             for path in (one, other):
                 self.make(path, durable=False)
@@ -410,7 +410,7 @@ class LocalTree:
 
     def age_s(self, folder: str) -> float | None:
         """By stat."""
-        with self._explaining(folder, "looking at it"):
+        with self._explaining(folder, "reading its status"):
             try:
                 return time.time() - os.stat(folder).st_mtime
             except FileNotFoundError:
@@ -429,7 +429,7 @@ class LocalTree:
 
     def like(self, source: str, target: str) -> None:
         """Owner, mode and access lists."""
-        with self._explaining(target, f"giving it the rights of {source}"):
+        with self._explaining(target, f"copying the permissions of {source} to it"):
             try:
                 copy_rights(source, target)
             except FileNotFoundError:
@@ -437,7 +437,7 @@ class LocalTree:
 
     def one_system(self, path: str, other: str) -> bool:
         """By device number."""
-        with self._explaining(path, "looking at it"):
+        with self._explaining(path, "reading its status"):
             return os.stat(path).st_dev == os.stat(other).st_dev
 
     def records(self, folder: str) -> LocalStorage:

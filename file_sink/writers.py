@@ -105,9 +105,9 @@ def refuse_no_line(count: int, column: str) -> None:
     """NoLine, unless `count` is 0: rows whose only column in the files is this one, empty."""
     if count:
         raise NoLine(
-            f"{count} rows have nothing in {column}, the only column of the files, and csv has no"
-            f" line for such a row: fill it, or write another format (Spark's writer: or"
-            f" options={{'nullValue': 'NULL'}})"
+            f"{count} rows have no value in {column}, the only column of the files, and would"
+            " be lost as blank csv lines; fill in a value, use another format or, with Spark,"
+            f" pass options={{'nullValue': 'NULL'}}"
         )
 
 
@@ -180,9 +180,9 @@ def _writer(
     known = _CSV_OPTIONS if settings.format == "csv" else ()
     unknown = sorted(set(settings.options) - set(known))
     if unknown:
-        raise _unavailable(settings, sink, f"only Spark knows the options {', '.join(unknown)}")
+        raise _unavailable(settings, sink, f"only Spark supports the options {', '.join(unknown)}")
     if settings.format == "avro":
-        raise _unavailable(settings, sink, "only Spark writes it")
+        raise _unavailable(settings, sink, "only Spark can write this format")
     if settings.format == "parquet":
         return lambda rows, stream: _parquet(rows, stream, codec)
     if settings.format == "orc":
@@ -191,7 +191,7 @@ def _writer(
 
 
 def _unavailable(settings: Settings, sink: str, reason: str) -> FormatUnavailable:
-    remedy = "Run the pipeline with a Spark session, or leave it out."
+    remedy = "Run the pipeline with a Spark session, or change format=, compression= or options=."
     reason = f"the frame is a pyarrow.Table, and {reason}"
     return FormatUnavailable(sink=sink, format=settings.format, reason=reason, remedy=remedy)
 
@@ -242,7 +242,10 @@ def _text_line(row: dict[str, Any]) -> str:
 # ----------------------------------------------------------------------------
 # What Spark says of a write that failed, as errors that a person can act on. Pure.
 
-_PORT = "It is the port of fs.defaultFS (8020), not the web port that storage= names (9870)."
+_PORT = (
+    "The path needs the port of fs.defaultFS (usually 8020), not the web port that storage= uses"
+    " (usually 9870)."
+)
 # A web server's answer, taken for a length. (Hadoop 3.4)
 _NO_RPC = "RPC response has a length of"
 
@@ -262,16 +265,17 @@ def unreached_error(error: Exception, folder: str, sink: str) -> KitError | None
     where, text = f"hdfs://{place.netloc}", str(error)
     refused = f":{place.port} failed on connection exception: java.net.ConnectException"
     if refused in text:
-        remedy = f"Is the name node up? {_PORT} The window is then replayed."
-        return StorageFailed(
-            where=where, reason="Spark finds nobody who listens there", remedy=remedy
-        )
+        remedy = f"Check that the name node is running. {_PORT} The next run replays the window."
+        return StorageFailed(where=where, reason="Spark's connection was refused", remedy=remedy)
     if _NO_RPC in text:
-        reason = f"Spark does not find a name node's RPC port at {where}"
+        reason = f"Spark did not find a name node's RPC port at {where}"
         return FolderUnsuitable(path=folder, sink=sink, reason=reason, remedy=_PORT)
     if f"UnknownHostException: {place.hostname}" in text:
-        remedy = "Take the name of fs.defaultFS; for a name service, give Spark Hadoop's settings."
-        reason = f"Spark does not know the name {place.hostname}"
+        remedy = (
+            "Use the host name from fs.defaultFS. For a name service, give Spark the Hadoop"
+            " configuration (HADOOP_CONF_DIR)."
+        )
+        reason = f"Spark cannot resolve the host name {place.hostname}"
         return FolderUnsuitable(path=folder, sink=sink, reason=reason, remedy=remedy)
     return None
 
@@ -288,8 +292,8 @@ def name_too_long_error(
             size = len(f"{column}={value}".encode())
             if size > _NAME_BYTES_MAX:
                 told = (
-                    f"a value of the partition column {column} makes a folder's name of"
-                    f" {size} bytes, of {_NAME_BYTES_MAX} at most: {value[:_SHOWN]}…"
+                    f"a value of the partition column {column} needs a folder name of {size}"
+                    f" bytes, but the limit is {_NAME_BYTES_MAX}: {value[:_SHOWN]}…"
                 )
                 return FrameUnsuitable(sink=sink, path=folder, findings=told)
     return None
@@ -393,6 +397,7 @@ def _missing_format(settings: Settings, sink: str) -> FormatUnavailable:
     return FormatUnavailable(
         sink=sink,
         format=settings.format,
-        reason="Spark does not find it on its class path",
-        remedy=f"Start the session with spark.jars.packages={package}:VERSION, of Spark's version.",
+        reason="the spark-avro package is not on Spark's class path",
+        remedy=f"Start the session with spark.jars.packages={package}:VERSION, where VERSION"
+        " is your Spark version.",
     )

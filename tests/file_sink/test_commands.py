@@ -139,7 +139,7 @@ def test_another_layout_is_for_a_person_to_decide(
     place.arguments = {"layout": "files"}
     refused(place, errors.TargetChanged, "out --from now")
     assert place.command("adopt WHERE out --from now") != 0
-    assert "window_id=00000001 and 1 more is in it" in capsys.readouterr().err
+    assert "contains the folder window_id=00000001 and 1 more" in capsys.readouterr().err
     (place.root / "before").mkdir()
     for window in list((place.root / "out").iterdir()):
         window.rename(place.root / "before" / window.name)
@@ -211,6 +211,6 @@ def test_a_folder_of_a_deleted_pipeline_is_refused(place: Place) -> None:
     """Log and memory are gone, and the windows are there: to begin at 1 would double them."""
     shutil.rmtree(place.root / "log")
     shutil.rmtree(place.root / "out.staging")
-    with pytest.raises(FolderTaken, match=r"(?s)windows up to 2 are in it.* out --from 3"):
+    with pytest.raises(FolderTaken, match=r"(?s)already contains windows up to 2.* out --from 3"):
         place.run()
     assert place.seen() == place.expected()

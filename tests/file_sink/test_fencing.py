@@ -132,7 +132,7 @@ def test_rows_that_were_swept_are_never_held(bench: Bench, tmp_path: Path) -> No
     (tmp_path / "out" / "window_id=00000001").rename(tmp_path / "away")
     assert before is not None
     command.adopt(command.held(), before)
-    with pytest.raises(NotHeld, match="swept"):
+    with pytest.raises(NotHeld, match="staged files were deleted"):
         bench.sink.hold(window)
     bench.sink.stage(window, words(("again", 1)))
     bench.sink.hold(window)

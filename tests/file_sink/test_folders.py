@@ -65,7 +65,7 @@ def test_a_foreign_file_where_a_file_goes_is_refused(tmp_path: Path) -> None:
     bench.hold(words(("a", 1)).select(["word"]))
     foreign = bench.path / "part-00000001-00000-000.txt"
     foreign.write_text("foreign\n")
-    with pytest.raises(RowsLost, match="other bytes"):
+    with pytest.raises(RowsLost, match="different content"):
         bench.sink.committed(1)
     assert foreign.read_text() == "foreign\n"
     foreign.unlink()
@@ -127,7 +127,7 @@ def test_a_window_that_is_there_is_not_adopted_again(tmp_path: Path, layout: str
     bench.die()
     assert bench.sink.held() is None
     for window_id in (0, 1):
-        with pytest.raises(FolderTaken, match="windows up to 2 are in it"):
+        with pytest.raises(FolderTaken, match="already contains windows up to 2"):
             bench.sink.adopt(None, replace(bench.story.beginning, window_id=window_id))
     bench.sink.adopt(None, replace(bench.story.beginning, window_id=2))
 
@@ -151,7 +151,7 @@ def test_a_foreign_file_that_goes_while_the_folder_is_listed_hides_no_window(
 
     foreign.write_text("soon gone")
     monkeypatch.setattr(os, "scandir", listed)
-    with pytest.raises(FolderTaken, match="windows up to 1 are in it"):
+    with pytest.raises(FolderTaken, match="already contains windows up to 1"):
         bench.sink.adopt(None, bench.story.beginning)
 
 
@@ -233,7 +233,7 @@ def test_a_folder_that_goes_in_a_run_is_named(tmp_path: Path, layout: str) -> No
     bench.publish(words(("a", 1)))
     window = bench.hold(words(("b", 2)))
     bench.path.rename(tmp_path / "elsewhere")
-    with pytest.raises(RowsLost, match="out is gone"):
+    with pytest.raises(RowsLost, match="out is missing"):
         bench.sink.committed(window.id)
     (tmp_path / "elsewhere").rename(bench.path)
     bench.sink.committed(window.id)

@@ -220,9 +220,9 @@ def test_an_hdfs_that_spark_does_not_reach_is_said(
     """The driver reaches it by its web port, and can look at all; the path is Spark's alone."""
     folder, web = urlsplit(on_hdfs).path, urlsplit(hdfs.webhdfs_url).netloc
     cases: list[tuple[str, type[Exception], str]] = [
-        (f"127.0.0.1:{free_port()}", StorageFailed, r"nobody who listens.*fs\.defaultFS"),
+        (f"127.0.0.1:{free_port()}", StorageFailed, r"connection was refused.*fs\.defaultFS"),
         (web, FolderUnsuitable, r"RPC port at hdfs://.*fs\.defaultFS"),
-        ("no-such-host.invalid:8020", FolderUnsuitable, r"the name no-such-host\.invalid"),
+        ("no-such-host.invalid:8020", FolderUnsuitable, r"host name no-such-host\.invalid"),
     ]
     for number, (address, kind, told) in enumerate(cases):
         path: Any = f"hdfs://{address}{folder}/{number}"
@@ -239,6 +239,6 @@ def test_a_value_that_is_too_long_for_a_name_of_hdfs_is_named(
     """As on a disk: what the name node says of it is Java's stack."""
     path: Any = f"{hdfs.hdfs_url}{urlsplit(on_hdfs).path}/out"
     bench = Bench(path, storage=hdfs.webhdfs_url, partition_by=["k"])
-    with pytest.raises(FrameUnsuitable, match=r"column k makes .* of 302 bytes, of 255 .*: xxx"):
+    with pytest.raises(FrameUnsuitable, match=r"column k needs .* 302 bytes, but .* 255: xxx"):
         bench.hold(spark.range(1).selectExpr("id", "repeat('x', 300) AS k"))
     assert files_of(f"{on_hdfs}/out") == []

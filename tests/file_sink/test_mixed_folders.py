@@ -28,15 +28,15 @@ def fill(folder: Path) -> None:
     ("arguments", "there", "said"),
     [
         ({"partition_by": ["word"]}, ["word=a", "word=b"],
-         r"word=a and 1 more .*another folder; or layout='files' with partition_by=\['word'\]"),
-        ({}, ["day=1"], r"day=1 .*another folder; or layout='files' with partition_by=\['day'\]"),
-        ({}, ["_day=1"], r"_day=1 .*layout 'windows'"),
-        ({}, ["archive"], r"archive .*Choose another folder; or move them away"),
-        ({}, ["day=1", "hour=1"], r"day=1 and 1 more .*Choose another folder; or move them away"),
+         r"word=a and 1 more, .*another path.*use layout='files' with partition_by=\['word'\]"),
+        ({}, ["day=1"], r"day=1, .*another path.*use layout='files' with partition_by=\['day'\]"),
+        ({}, ["_day=1"], r"_day=1, .*layout 'windows'"),
+        ({}, ["archive"], r"archive, .*Choose another path, or move those folders"),
+        ({}, ["day=1", "hour=1"], r"day=1 and 1 more, .*Choose another path, or move those folders"),
         (FILES_BY_WORD, ["window_id=00000001"],
-         r"window_id=00000001 .*layout 'files' with .*stay with layout='windows'"),
-        (FILES_BY_WORD, ["word=a", "day=1"], r"the folder day=1 is in it"),
-        ({"layout": "files"}, ["window_id=00000001"], r"stay with layout='windows'"),
+         r"window_id=00000001, .*layout 'files' with .*keep layout='windows'"),
+        (FILES_BY_WORD, ["word=a", "day=1"], r"contains the folder day=1,"),
+        ({"layout": "files"}, ["window_id=00000001"], r"keep layout='windows'"),
         ({"layout": "files"}, ["day=1"], r"with partition_by=\['day'\]"),
     ],
 )  # fmt: skip
@@ -57,7 +57,7 @@ def test_folders_that_readers_cannot_read_beside_the_sinks_are_refused(
         pipeline(tmp_path, windows, out=sink).run(None, progress=False)
     fill(tmp_path / "out" / there[-1])
     windows.append([("b", 2)])
-    with pytest.raises(FolderUnsuitable, match=f"{there[-1]} is in it"):
+    with pytest.raises(FolderUnsuitable, match=f"contains the folder {there[-1]},"):
         pipeline(tmp_path, windows, out=sink).run(None, progress=False)
     (tmp_path / "out" / there[-1] / "x").unlink()  # an empty folder disturbs nobody
     pipeline(tmp_path, windows, out=sink).run(None, progress=False)
@@ -93,7 +93,7 @@ def test_another_layout_is_not_adopted_beside_the_windows_before(tmp_path: Path)
     assert before is not None
     bench.arguments = FILES_BY_WORD
     bench.die()
-    with pytest.raises(FolderUnsuitable, match=r"window_id=00000001 is in it.*stay with layout"):
+    with pytest.raises(FolderUnsuitable, match=r"the folder window_id=00000001,.*keep layout"):
         bench.sink.adopt(before, replace(before, identity=bench.sink.identity()))
     assert bench.sink.held() == before
     bench.arguments = {}

@@ -21,7 +21,7 @@ def test_a_row_for_which_csv_has_no_line_is_refused(tmp_path: Path) -> None:
         bench = Bench(tmp_path / f"{len(days)}", format="csv", partition_by=[*days])
         window, table = bench.story.window(), pyarrow.table({"word": ["a", None], **days})
         bench.sink.prepare(table.schema)
-        with pytest.raises(FrameUnsuitable, match="1 rows have nothing in word, the only column"):
+        with pytest.raises(FrameUnsuitable, match="1 rows have no value in word, the only column"):
             bench.sink.stage(window, table)
         bench.sink.stage(window, pyarrow.table({"word": ["a", ""], **days}))
         bench.sink.hold(window)
@@ -51,7 +51,7 @@ def test_a_row_of_which_spark_makes_no_line_is_refused(
         bench = Bench(tmp_path / f"{at}", format="csv", options=options, compression="gzip")
         frame = spark.createDataFrame([("a\nb",), (value,)], "t string").coalesce(1)
         if value in lost:
-            with pytest.raises(FrameUnsuitable, match="1 rows have nothing in t, the only column"):
+            with pytest.raises(FrameUnsuitable, match="1 rows have no value in t, the only column"):
                 bench.publish(frame)
             continue
         bench.publish(frame)

@@ -43,7 +43,7 @@ def test_a_partition_that_readers_pass_over_is_refused(
 def test_what_has_no_words_is_no_folders_name(tmp_path: Path, kind: pyarrow.DataType) -> None:
     """They would be called b'…', as Python shows them."""
     bench = Bench(tmp_path / "out", partition_by=["x"])
-    with pytest.raises(FrameUnsuitable, match=r"column x \(.*\) cannot be a folder's name"):
+    with pytest.raises(FrameUnsuitable, match=r"column x \(.*\) has a type that partition_by"):
         bench.sink.prepare(pyarrow.schema([("x", kind), ("n", pyarrow.int64())]))
 
 

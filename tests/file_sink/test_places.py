@@ -113,6 +113,6 @@ def test_a_folder_that_may_not_be_written_is_refused(tmp_path: Path) -> None:
 )  # fmt: skip
 def test_object_stores_are_refused_on_construction(path: str) -> None:
     """They have no rename in one step; the message says what works, and repeats no credentials."""
-    with pytest.raises(BadArgument, match=r"(?s)has no atomic rename; a folder of this") as caught:
+    with pytest.raises(BadArgument, match=r"(?s)has no atomic rename\. Pass a local") as caught:
         FileSink(path)
     assert "hidden" not in str(caught.value)

@@ -166,7 +166,7 @@ def test_what_is_large_is_left_alone(tmp_path: Path) -> None:
         "part-00000003-00000-000.txt",
         "part-00000004-to-00000005-000.txt",
     ]
-    assert roll_up(bench) == ["there are no small files to be joined"]
+    assert roll_up(bench) == ["there are no small files to join"]
 
 
 def test_no_file_gets_more_rows_than_it_may(tmp_path: Path) -> None:
@@ -215,7 +215,7 @@ def test_moments_in_orc_are_left_alone(tmp_path: Path) -> None:
     bench = Bench(tmp_path / "out", format="orc")
     for _ in range(2):
         bench.publish(pyarrow.table({"at": [datetime(2024, 5, 1, tzinfo=UTC)]}))
-    assert any("moments" in line for line in roll_up(bench))
+    assert any("timestamp columns" in line for line in roll_up(bench))
     assert len(bench.published()) == 2
 
 
@@ -225,14 +225,14 @@ def test_a_damaged_file_is_left_alone(tmp_path: Path) -> None:
     (bench.path / bench.published()[2]).write_bytes(b"PAR1 and no more")
     said = roll_up(bench)
     assert said[0] == "4 files become 2 (4 rows)"
-    assert "1 files stay as they are: they cannot be read" in said[1]
+    assert "1 files are skipped: they cannot be read" in said[1]
     assert len(bench.published()) == 3
 
 
 def test_other_codecs_are_left_alone(tmp_path: Path) -> None:
     """bzip2: not every reader knows more than one member."""
     bench = filled(tmp_path / "out", 2, format="json", compression="bzip2")
-    assert roll_up(bench)[1] == "2 files stay as they are: their compression cannot be joined"
+    assert roll_up(bench)[1] == "2 files are skipped: roll-ups do not support their compression"
 
 
 def test_each_row_is_written_again_only_as_all_of_it_doubles(tmp_path: Path) -> None:

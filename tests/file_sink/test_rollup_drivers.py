@@ -99,7 +99,7 @@ def test_a_driver_that_sweeps_the_trial_of_an_exchange_refuses_nothing_for_ever(
         driver.publish(words(("w2", 5)))
 
     tree.at("exchange staged", publish)
-    with pytest.raises(RollUpRefused, match="Say it again"):
+    with pytest.raises(RollUpRefused, match="Run `rollup --apply` again"):
         roll_up(bench)
     assert roll_up(bench) == ["5 files become 1 (5 rows)"]
     assert Counter(rows_by_pyarrow(bench.path)) == rows(5)

@@ -51,7 +51,7 @@ def test_a_foreign_file_that_was_moved_away_as_told_stays_away(tmp_path: Path) -
     foreign = bench.path / "README"
     foreign.write_text("ours")
     assert deed is not None
-    with pytest.raises(RollUpRefused, match="came or went"):
+    with pytest.raises(RollUpRefused, match="added or removed"):
         deed()
     foreign.rename(tmp_path / "README")
     assert roll_up(bench) == ["3 files become 1 (3 rows)"]
@@ -231,8 +231,11 @@ def test_a_roll_up_of_too_many_files_says_that_there_are_more(
     monkeypatch.setattr(rollup, "REPLACED_MAX", 4)
     bench = filled(tmp_path / "out", 9, layout="files")
     said = roll_up(bench)
-    assert said == ["4 files become 1 (4 rows)", "there are more: say it again then"]
+    assert said == [
+        "4 files become 1 (4 rows)",
+        "more small files remain: run `rollup --apply` again afterwards",
+    ]
     assert Counter(rows_by_pyarrow(bench.path)) == rows(9)
-    while roll_up(bench) != ["there are no small files to be joined"]:
+    while roll_up(bench) != ["there are no small files to join"]:
         assert Counter(rows_by_pyarrow(bench.path)) == rows(9)
     assert len(bench.published()) < 5

@@ -184,7 +184,7 @@ def test_the_command_says_that_it_waits_for_readers(
 
     instead_of_sleep(monkeypatch, sleep)
     _, said = roll_up(bench)
-    assert said.endswith("readers may still be listing the folder before: this one begins in 60 s")
+    assert said.endswith("that the last roll-up replaced, so this roll-up starts in 60 s")
     assert slept == [pytest.approx(LISTING_S, abs=20)]
     assert len(old_trees(bench)) == 1
     assert len(bench.published()) == 1
@@ -209,7 +209,7 @@ def test_the_command_says_so_before_it_waits(
     instead_of_sleep(monkeypatch, sleep)
     assert place.command("rollup WHERE") == 0
     assert len(said) == 1
-    assert re.search(r"this one begins in [56]\d s\n$", said[0])
+    assert re.search(r"this roll-up starts in [56]\d s\n$", said[0])
     assert capsys.readouterr().out == "Done.\n"
     assert place.seen() == place.expected()
 

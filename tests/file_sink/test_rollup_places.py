@@ -40,7 +40,7 @@ def test_foreign_files_are_named_and_nothing_is_joined(tmp_path: Path) -> None:
     bench = filled(tmp_path / "out", 3)
     (bench.path / "README").write_text("ours")
     before = bench.published()
-    with pytest.raises(RollUpRefused, match="README in it is not this sink's"):
+    with pytest.raises(RollUpRefused, match="README, which this sink did not write"):
         roll_up(bench)
     assert bench.published() == before
 
@@ -112,7 +112,7 @@ def test_windows_that_are_taken_away_meanwhile_do_not_come_back(
             gone.parent.rmdir()
 
     tree.at(moment, take)
-    with pytest.raises(RollUpRefused, match="came or went"):
+    with pytest.raises(RollUpRefused, match="added or removed"):
         roll_up(bench)
     assert sorted(n for _, n in rows_by_pyarrow(bench.path)) == [1, 3, 4, 5]
     assert roll_up(bench) == ["4 files become 1 (4 rows)"]
@@ -158,7 +158,7 @@ def test_a_window_that_was_joined_is_not_adopted_again(tmp_path: Path, layout: s
     early = bench.story.beginning
     roll_up(bench)
     bench.die()
-    with pytest.raises(FolderTaken, match="windows up to 4 are in it"):
+    with pytest.raises(FolderTaken, match="already contains windows up to 4"):
         bench.sink.adopt(bench.sink.held(), early)
 
 

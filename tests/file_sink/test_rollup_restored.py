@@ -37,7 +37,7 @@ def test_a_held_window_of_an_older_staging_folder_is_not_published_beside_joined
     bench.publish(words(("w0", 3)))
     roll_up(bench)
     put_back(bench, tmp_path / "backup")
-    with pytest.raises(RowsLost, match=r"-to-00000003-000\S* has rows of it already"):
+    with pytest.raises(RowsLost, match=r"-to-00000003-000\S* already contains rows"):
         bench.sink.committed(99)
     assert Counter(rows_by_pyarrow(bench.path)) == rows(3)
 
@@ -57,7 +57,7 @@ def test_a_window_that_is_replayed_is_not_published_beside_joined_rows(
     window = bench.story.log.read(window_id)
     bench.sink.stage(window, words((f"w{window_id % 3}", window_id)))
     bench.sink.hold(window)
-    with pytest.raises(RowsLost, match="has rows of it already"):
+    with pytest.raises(RowsLost, match="already contains rows"):
         bench.sink.committed(window_id)
     assert Counter(rows_by_pyarrow(bench.path)) == rows(4)
 
@@ -76,7 +76,7 @@ def test_a_window_that_is_replayed_is_not_published_beside_rows_of_its_own(
     window = bench.story.log.read(2)
     bench.sink.stage(window, words(("c", 3)))
     bench.sink.hold(window)
-    with pytest.raises(RowsLost, match=r"word=b/part-00000002\S* has rows of it already"):
+    with pytest.raises(RowsLost, match=r"word=b/part-00000002\S* already contains rows"):
         bench.sink.committed(2)
     assert sorted(path.rpartition("word=")[2][0] for path in bench.published()) == ["a", "b"]
 
@@ -92,7 +92,7 @@ def test_the_advice_about_joined_windows_loses_no_row(tmp_path: Path, layout: st
         bench.publish(words((f"w{number % 3}", number)))
     roll_up(bench)
     bench.die()
-    with pytest.raises(FolderTaken, match="move away all from window 1 on") as refused:
+    with pytest.raises(FolderTaken, match="move away all files from window 1 on") as refused:
         bench.sink.adopt(bench.sink.held(), middle)
     assert "-to-00000004-000.snappy.parquet has the rows of windows 1 to 4" in str(refused.value)
     for path in bench.path.iterdir():
@@ -109,5 +109,5 @@ def test_the_advice_looks_at_every_partition(tmp_path: Path) -> None:
         bench.publish(words((f"w{number % 3}", number)))
     roll_up(bench)
     bench.die()
-    with pytest.raises(FolderTaken, match="move away all from window 1 on"):
+    with pytest.raises(FolderTaken, match="move away all files from window 1 on"):
         bench.sink.adopt(bench.sink.held(), middle)

@@ -116,7 +116,7 @@ def test_a_roll_up_that_cannot_be_hinders_no_window(
     publish(bench, range(1, 3), threads)
     foreign = bench.path / "README"
     foreign.write_text("ours")
-    with pytest.warns(NotRolledUp, match="README in it is not this sink's"):
+    with pytest.warns(NotRolledUp, match="README, which this sink did not write"):
         publish(bench, range(3, 7), threads)
     assert foreign.read_text() == "ours"
     foreign.unlink()
@@ -217,7 +217,7 @@ def test_the_command_rolls_up(
     place.run()
     assert place.seen("joined") == place.expected()
     assert main(["rollup", where, "--apply"]) == 0
-    assert "there are no small files to be joined" in capsys.readouterr().out
+    assert "there are no small files to join" in capsys.readouterr().out
 
 
 def test_the_command_refuses_what_cannot_be(
@@ -230,4 +230,4 @@ def test_the_command_refuses_what_cannot_be(
     assert "there is no sink nobody" in capsys.readouterr().err
     (tmp_path / "out" / "README").write_text("ours")
     assert main(["rollup", where, "--apply"]) == 1
-    assert "README in it is not this sink's" in capsys.readouterr().err
+    assert "README, which this sink did not write" in capsys.readouterr().err

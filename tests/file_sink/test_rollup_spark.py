@@ -68,7 +68,7 @@ def test_types_that_pyarrow_would_change_are_left_alone(
     try:
         bench = Bench(tmp_path / "out", layout="files")
         written(spark, bench, ROWS)
-        assert any("in another way" in line for line in roll_up(bench))
+        assert any("how their columns are stored" in line for line in roll_up(bench))
         assert len(bench.published()) == 3
         assert spark.read.parquet(str(bench.path)).count() == 6
     finally:

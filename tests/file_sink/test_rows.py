@@ -27,7 +27,7 @@ NESTED = pyarrow.schema([("word", pyarrow.string()), ("many", pyarrow.list_(pyar
 def test_a_column_of_the_folders_name_is_refused(tmp_path: Path, column: str) -> None:
     """Readers would have it twice; nothing is made."""
     bench = Bench(tmp_path / "out")
-    with pytest.raises(FrameUnsuitable, match=f"column {column} is there twice"):
+    with pytest.raises(FrameUnsuitable, match=f"column {column} clashes with"):
         bench.sink.prepare(pyarrow.schema([("word", pyarrow.string()), (column, pyarrow.int64())]))
     assert not bench.path.exists()
     Bench(tmp_path / "files", layout="files").publish(pyarrow.table({column: [1]}))
@@ -39,7 +39,7 @@ def test_a_column_of_the_folders_name_is_refused(tmp_path: Path, column: str) ->
         (
             {"partition_by": ["day", "word"], "sort_by": ["hour"]},
             pyarrow.schema([("word", pyarrow.string()), ("WORD", pyarrow.int64())]),
-            ["columns word and WORD differ", "day of partition_by", "hour of sort_by"],
+            ["columns word and WORD have the same name", "day of partition_by", "hour of sort_by"],
         ),
         (
             {"partition_by": "word"},
@@ -54,7 +54,7 @@ def test_a_column_of_the_folders_name_is_refused(tmp_path: Path, column: str) ->
         (
             {"partition_by": ["many"]},
             NESTED,
-            [r"column many (list<item: int64>) cannot be a folder's name"],
+            [r"column many (list<item: int64>) has a type that partition_by"],
         ),
     ],
 )
@@ -73,8 +73,8 @@ def test_everything_that_is_wrong_is_named_at_once(
     ("name", "schema", "finding"),
     [
         ("csv", NESTED, "column many"),
-        ("text", NESTED, "exactly one column of type string, and here are: word string, many"),
-        ("text", pyarrow.schema([("n", pyarrow.int64())]), "here are: n int64"),
+        ("text", NESTED, "exactly one string column, but the columns are: word string, many"),
+        ("text", pyarrow.schema([("n", pyarrow.int64())]), "the columns are: n int64"),
     ],
 )
 def test_a_format_that_cannot_hold_the_rows_is_refused(
@@ -230,9 +230,15 @@ def test_a_replay_gives_the_same_names_and_bytes(tmp_path: Path, name: str) -> N
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
-        ({"format": "avro"}, "only Spark writes it"),
-        ({"format": "csv", "options": {"quoteAll": True}}, "only Spark knows the options quoteAll"),
-        ({"format": "parquet", "options": {"header": True}}, "only Spark knows the options header"),
+        ({"format": "avro"}, "only Spark can write this format"),
+        (
+            {"format": "csv", "options": {"quoteAll": True}},
+            "only Spark supports the options quoteAll",
+        ),
+        (
+            {"format": "parquet", "options": {"header": True}},
+            "only Spark supports the options header",
+        ),
         ({"format": "parquet", "compression": "lzo"}, "no compression 'lzo'"),
         ({"format": "text", "compression": "lz4"}, "no compression 'lz4'"),
     ],
@@ -254,7 +260,7 @@ def test_rows_that_the_writer_lost_are_an_error(
     """Footers are read back, whoever wrote them."""
     bench = Bench(tmp_path / "out", max_records_per_file=1)
     monkeypatch.setattr("file_sink.settings.rows_in", lambda name, stream: 0)
-    with pytest.raises(CountsDiffer, match=r"wrote 2 rows of window 1, and the driver finds 0"):
+    with pytest.raises(CountsDiffer, match=r"wrote 2 rows of window 1, but the driver finds 0"):
         bench.stage(words(("a", 1), ("b", 2)))
 
 
@@ -263,5 +269,5 @@ def test_too_many_files_are_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(staging, "FILES_MAX", 2)
     bench = Bench(tmp_path / "out", max_records_per_file=1, format="json")
     bench.publish(words(("a", 1), ("b", 2)))
-    with pytest.raises(TooManyFiles, match="has 3 files, a manifest lists at most 2"):
+    with pytest.raises(TooManyFiles, match="has 3 files, but a manifest lists at most 2"):
         bench.stage(words(("a", 1), ("b", 2), ("c", 3)))

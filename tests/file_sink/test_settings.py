@@ -49,11 +49,11 @@ def test_a_wrong_argument_is_named(argument: str, value: Any) -> None:
 @pytest.mark.parametrize(
     ("option", "ours"),
     [("path", "path="), ("compression", "compression="), ("codec", "compression="),
-     ("maxRecordsPerFile", "max_records_per_file="), ("partitionOverwriteMode", "nothing")],
+     ("maxRecordsPerFile", "max_records_per_file="), ("partitionOverwriteMode", "never")],
 )  # fmt: skip
 def test_an_option_that_has_an_argument_of_its_own_is_refused(option: str, ours: str) -> None:
     """Two answers to one question would be one too many."""
-    said = rf"^options\['{option}'\]='x' cannot be used. leave it out; FileSink has {ours}"
+    said = rf"^options\['{option}'\]='x' cannot be used. .*FileSink.* {ours}"
     with pytest.raises(BadArgument, match=said):
         FileSink("out", options={option: "x"})
 
@@ -65,7 +65,7 @@ def test_an_option_that_has_an_argument_of_its_own_is_refused(option: str, ours:
 )  # fmt: skip
 def test_a_codec_that_spark_does_not_know_is_refused(name: str, codec: str, others: str) -> None:
     """On construction, not by the first window. Those that it knows are taken in any case."""
-    with pytest.raises(BadArgument, match=rf"^compression='{codec}' .*{others}.* for {name}"):
+    with pytest.raises(BadArgument, match=rf"^compression='{codec}' .* for {name}: .*{others}"):
         FileSink("out", format=name, compression=codec)
     FileSink("out", format=name, compression="Snappy")
     FileSink("out", compression="LZ4_RAW")

@@ -157,7 +157,7 @@ def test_a_file_of_a_strange_name_is_an_error(tmp_path: Path, spark: SparkSessio
     """It would be left out, silently."""
     options = {"mapreduce.output.basename": "mine"}
     bench = Bench(tmp_path / "out", format="csv", options=options)
-    with pytest.raises(FormatUnavailable, match="calls a file mine-00000-"):
+    with pytest.raises(FormatUnavailable, match="unexpected name mine-00000-"):
         bench.stage(numbers(spark, 6))
 
 
@@ -175,7 +175,7 @@ def test_a_value_that_is_too_long_for_a_folders_name_is_named(
 ) -> None:
     """With its column; the folder would be `k=` and 260 bytes."""
     bench = Bench(tmp_path / "out", partition_by=["k"])
-    with pytest.raises(FrameUnsuitable, match=r"column k makes .* of 262 bytes, of 255 .*: üüü"):
+    with pytest.raises(FrameUnsuitable, match=r"column k needs .* 262 bytes, but .* 255: üüü"):
         bench.hold(spark.range(1).selectExpr("id", "repeat('ü', 130) AS k"))
     assert not list((tmp_path / "out").glob("*"))
 
@@ -259,7 +259,7 @@ def test_odd_columns_are_columns(tmp_path: Path, spark: SparkSession) -> None:
 def test_a_dataframe_is_checked_like_a_table(tmp_path: Path, spark: SparkSession) -> None:
     """The schema comes as Arrow."""
     bench = Bench(tmp_path / "out")
-    with pytest.raises(FrameUnsuitable, match="column Window_ID is there twice"):
+    with pytest.raises(FrameUnsuitable, match="column Window_ID clashes with"):
         bench.stage(numbers(spark, 1).withColumnRenamed("n", "Window_ID"))
 
 

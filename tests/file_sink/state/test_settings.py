@@ -97,7 +97,7 @@ def test_columns_that_no_file_can_hold(tmp_path: Path, spark: SparkSession) -> N
         state=state,
         transform=lambda lines, state: (lines, state.replace(state.frame)),
     )
-    with pytest.raises(FrameUnsuitable, match="differ in case only"):
+    with pytest.raises(FrameUnsuitable, match="the same name, ignoring case"):
         pipeline.run(spark)
     assert not (tmp_path / "state").exists()
 
