@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
 from collections.abc import Callable, Sequence
@@ -24,6 +25,7 @@ from file_sink.layout import (
 from file_sink.manifests import Manifest, Staged
 from file_sink.tree import ExchangingTree, walk
 from windowlog.errors import Fenced, RecordExists, RecordNotFound, pipeline_command
+from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
     from file_sink.layout import Places
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
     from file_sink.tree import Tree
     from windowlog.contracts import SinkContext
     from windowlog.errors import Choice
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -237,6 +241,15 @@ class Publishing:
             # Readers may take published files away: another driver was told the same, and faster.
             if not self._is_past(manifest.number):
                 raise
+        else:
+            logger.info(
+                "Sink %s published window %d to %s: rows=%d, files=%d",
+                self._sink,
+                manifest.held.window_id,
+                self._places.path,
+                manifest.staged.rows,
+                len(manifest.staged.files),
+            )
 
     def _refuse_others(self, manifest: Manifest) -> None:
         """Rows of this window that are there under other names: one that was joined with others has
@@ -358,10 +371,11 @@ class Publishing:
 Moves: TypeAlias = "Callable[[], tuple[Manifest, list[Manifest]] | None]"
 Proposed: TypeAlias = tuple[list[str], Callable[[], None] | None]
 
-# A driver that is at work holds and publishes all the time; in between there is a moment for a
-# roll-up.
-_ATTEMPTS = 100
-_PAUSE_S = 0.05
+# The `rollup` command needs a moment at which every held window is published. With a busy driver
+# such moments are short, so the command polls often, and may lose the race for the next manifest.
+PUBLISH_TIMEOUT_S = 5.0
+_POLL_S = 0.05
+_MAX_LOST_RACES = 100
 
 
 class Committing:
@@ -388,9 +402,7 @@ class Committing:
     def committed(self, window_id: int) -> None:
         """Publish every move up to this window; then join files, if a roll-up is ready."""
         newest = self._publish(window_id)
-        if self._rolling is None:
-            return
-        if newest is None:
+        if self._rolling is None or newest is None:
             return
         rolled = self._rolling.take_built()
         if rolled is not None:
@@ -481,12 +493,10 @@ class Committing:
         built = rolling.begin(look, up_to, self._unpublished())
         if built.failure is not None:
             rolling.tell(built.failure)
-        for _ in range(_ATTEMPTS):
-            # Windows are for drivers to publish, which know whether every sink holds them.
-            newest = self._publish(0)
+        for _ in range(_MAX_LOST_RACES):
+            newest = self._wait_until_published()
             if newest is None:
-                time.sleep(_PAUSE_S)
-                continue
+                break
             rolled = rolling.complete(built)
             if rolled is None or (self._roll(newest, rolled) and not rolling.is_switched(rolled)):
                 raise rolling.unswitched()
@@ -496,3 +506,14 @@ class Committing:
             "the sink holds windows that are not published yet",
             "Run the pipeline to publish them, then run `rollup --apply` again.",
         )
+
+    def _wait_until_published(self) -> Manifest | None:
+        """Return the newest manifest once all held windows are published, or None on a timeout."""
+        backoff = Backoff(PUBLISH_TIMEOUT_S, max_pause_s=_POLL_S)
+        # Only a driver may publish windows, because only it knows whether every sink holds them.
+        while (newest := self._publish(0)) is None:
+            pause_s = backoff.next_pause_s()
+            if pause_s is None:
+                return None
+            time.sleep(pause_s)
+        return newest

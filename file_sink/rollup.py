@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 import zlib
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
     from file_sink.settings import Settings
     from file_sink.tree import ExchangingTree
     from windowlog.contracts import SinkContext
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -568,6 +571,7 @@ class Rolling:
             f"Small files of sink {self._sink} were not rolled up. No rows are missing, and"
             f" the next roll-up tries again. {type(failure).__name__}: {reason}"
         )
+        logger.warning("%s", text)
         warn(NotRolledUp(text))
 
     def settle(self, manifest: Manifest) -> None:

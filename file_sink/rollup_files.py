@@ -6,8 +6,9 @@ from __future__ import annotations
 
 import gzip
 import io
+import logging
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 from uuid import uuid4
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from file_sink.layout import Places
     from file_sink.manifests import Manifest, Rolled
     from file_sink.settings import Settings
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -132,8 +135,6 @@ class _Lines:
 
 
 def _unpacked(stream: BinaryIO, packed: bool) -> AbstractContextManager[Any]:
-    from contextlib import nullcontext
-
     return gzip.open(stream) if packed else nullcontext(stream)
 
 
@@ -362,6 +363,12 @@ class Switching:
             self._tree.sync(place)
             self._tree.sync(parent_of(self._places.path) or "/")
             self.failure = None  # it was done, whatever was told
+            logger.info(
+                "Rolled up %d files into %d in %s",
+                len(rolled.replaced),
+                len(rolled.files),
+                self._places.path,
+            )
             self._bring_over(mine)
 
     def _is_twin(self, rolled: Rolled, mine: str) -> bool:

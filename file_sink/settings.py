@@ -255,8 +255,9 @@ def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
         if name.lower() in folded:
             yield f"columns {folded[name.lower()]} and {name} have the same name, ignoring case"
         folded[name.lower()] = name
-    for argument in ("partition_by", "sort_by"):
-        for column in getattr(settings, argument):
+    named = {"partition_by": settings.partition_by, "sort_by": settings.sort_by}
+    for argument, columns in named.items():
+        for column in columns:
             if column not in names:
                 meant = folded.get(column.lower())
                 hint = f" (did you mean {meant}?)" if meant else ""
@@ -279,7 +280,7 @@ def _type_findings(settings: Settings, schema: pyarrow.Schema) -> Iterator[str]:
         nested = types.is_nested(field.type)
         nameless = nested or types.is_interval(field.type) or _is_binary(field.type)
         if field.name in settings.partition_by and nameless:
-            yield f"column {field.name} ({field.type}) has a type that partition_by does not support"
+            yield f"column {field.name} ({field.type}) has a type that partition_by cannot use"
         elif nested and settings.format == "csv":
             yield f"column {field.name} ({field.type}) is nested, which csv does not support"
     if settings.format == "text":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -35,7 +36,7 @@ from file_sink.settings import checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging
 from file_sink.tree import ExchangingTree
 from windowlog import records
-from windowlog.contracts import SinkContext
+from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure, RecordTorn
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
     from file_sink.tree import Tree
     from windowlog.contracts import Frame
     from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -324,6 +327,12 @@ class SinkRun:
             ) from error
         known = held and (held.log_id, held.window_id, held.digest, held.run_id)
         if known == (window.log_id, window.id, window.digest, self._context.run_id):
+            logger.warning(
+                "Sink %s holds window %d, although writing its manifest reported an error: %s",
+                self._context.sink,
+                window.id,
+                error,
+            )
             return
         if known and held and (held.window_id, held.digest) == (window.id - 1, window.previous):
             raise self._not_held(window, error) from error
@@ -359,7 +368,7 @@ def _position(held: Held | None) -> str:
 # FileSink: staged files, held by a manifest, published by renames.
 
 
-class FileSink:
+class FileSink(Sink):
     """Writes each window's rows as files into a folder that any reader may read at any time.
 
     Guarantee: exactly once, whatever the source and the transform do, in a pipeline with one sink;
@@ -378,7 +387,7 @@ class FileSink:
     `hdfs://namenode:8020/out`, and `storage` where the driver renames, `webhdfs://namenode:9870`;
     an HdfsTree; or any other `file_sink.tree.Tree`. Raises BadArgument for everything else."""
 
-    _folder: SinkRun | None = None
+    _run: SinkRun | None = None
 
     def __init__(
         self,
@@ -439,7 +448,7 @@ class FileSink:
         """Begin a run. FolderUnsuitable if the path is a file. Creates nothing."""
         self.close()
         places = Places(self._tree.place(self._path))
-        self._folder = SinkRun(self._tree, places, self._settings, self.identity(), context)
+        self._run = SinkRun(self._tree, places, self._settings, self.identity(), context)
         remember_open(self, places, context)
 
     def held(self) -> Held | None:
@@ -482,8 +491,8 @@ class FileSink:
 
     def abandon(self, window: Window) -> None:
         """Remove what was staged."""
-        if self._folder is not None:
-            self._folder.abandon()
+        if self._run is not None:
+            self._run.abandon()
 
     def committed(self, window_id: int) -> None:
         """Publish what is held up to this window, in order; then let go of older manifests and of
@@ -499,11 +508,11 @@ class FileSink:
     def close(self) -> None:
         """Remove what was staged and not held; release the file system."""
         forget_open(self)
-        if self._folder is not None:
-            self._folder.close()
-            self._folder = None
+        if self._run is not None:
+            self._run.close()
+            self._run = None
         self._tree.close()
 
     def _opened(self) -> SinkRun:
-        assert self._folder is not None, "open() comes first"
-        return self._folder
+        assert self._run is not None, "open() comes first"
+        return self._run

@@ -4,6 +4,7 @@ held.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from file_sink.settings import Settings
     from file_sink.tree import Tree
     from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -153,8 +156,6 @@ class Staging:
         return Staged(name, rows=table.num_rows)
 
     def _write(self, frame: DataFrame, name: str, input_bytes: int | None) -> int:
-        from file_sink import writers
-
         try:
             return writers.write_frame(
                 frame,
@@ -234,6 +235,9 @@ class Staging:
         for below in layout.folders_of(path for path, _ in found):
             self._tree.sync(layout.join_path(folder, below))
         self._tree.sync(self._places.staged())
+        logger.debug(
+            "Staged window %d in %s: rows=%d, files=%d", window_id, folder, rows, len(files)
+        )
         return Staged(name, tuple(files), rows)
 
     def seen(self, written: Staged, window_id: int) -> list[str]:
@@ -281,4 +285,5 @@ class Staging:
         for place in (self._places.staged(), self._places.spark()):
             names = [entry.name for entry in self._tree.list(place)]
             for name in records.removable_names(names, kept, floor):
+                logger.debug("Deleting %s in %s, which is no longer needed", name, place)
                 self._tree.remove(layout.join_path(place, name))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +19,7 @@ from file_sink.manifests import Staged as Written
 from file_sink.settings import Settings, checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import walk
-from windowlog.contracts import Checkpoint, Staged
+from windowlog.contracts import Checkpoint, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, staged_window
 
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 
     from file_sink.tree import Tree
     from windowlog.contracts import Frame, StateContext
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -118,7 +121,7 @@ class Columns:
                 f"{_TIMESTAMPS}=TIMESTAMP_MILLIS would drop the microseconds of"
                 f" {', '.join(cut)}: set it to TIMESTAMP_MICROS"
             )
-            raise FrameUnsuitable(sink="(the state)", path=where, findings=findings)
+            raise FrameUnsuitable(sink=_NAME, path=where, findings=findings)
 
     def check(self, where: str, spark: SparkSession | None, made: Settings) -> None:
         """FrameUnsuitable for columns that Parquet cannot take; BadArgument as `empty`."""
@@ -127,7 +130,7 @@ class Columns:
         assert self._known is not None, "a run has a session, or a schema of Arrow's"
         findings = schema_findings(made, self._known)
         if findings:
-            raise FrameUnsuitable(sink="(the state)", path=where, findings="; ".join(findings))
+            raise FrameUnsuitable(sink=_NAME, path=where, findings="; ".join(findings))
 
     def cast(self, table: pyarrow.Table) -> pyarrow.Table:
         """The table with just these columns and types."""
@@ -137,8 +140,12 @@ class Columns:
 
 def _frame(spark: SparkSession, given: Any) -> DataFrame:
     """Without rows."""
+    from pyspark.sql.types import StructType
+
     if isinstance(given, str):
-        return spark.createDataFrame(cast("Any", []), given)
+        schema: Any = StructType.fromDDL(given)
+        # Without limit(0), every use of the frame starts Python workers to read the empty list.
+        return spark.createDataFrame([], schema).limit(0)
     return spark.createDataFrame(given)
 
 
@@ -218,7 +225,14 @@ class StateFiles:
             tell(f"verifying {size / 2**30:,.1f} GiB of state checkpoints in {self._path}")
         for saved in all_saved:
             problem = saved.checkpoint.problem or self._problem(saved)
-            if not problem:
+            if problem:
+                logger.warning(
+                    "The checkpoint of window %d in %s cannot be used: it %s",
+                    saved.checkpoint.window_id,
+                    self._path,
+                    problem,
+                )
+            else:
                 self._saved[saved.checkpoint.folder] = saved
             found.append(replace(saved.checkpoint, problem=problem))
         return tuple(found)
@@ -333,6 +347,7 @@ class StateFiles:
         )
         saved = self.records.create(made)
         self._saved[staged.folder] = saved
+        logger.debug("Saved the state after window %d in %s: rows=%d", window_id, self._path, rows)
         return saved.checkpoint
 
     def drop(self, staged: Staged) -> None:
@@ -394,7 +409,7 @@ def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
 # FileState: the state of a pipeline as Parquet files, on this machine or on HDFS.
 
 
-class FileState:
+class FileState(StateStore):
     """Keeps the state of a pipeline as Parquet files: `Pipeline(…, state=FileState("state/totals",
     schema="word string, n long", key=["word"]))`.
 

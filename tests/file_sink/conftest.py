@@ -3,7 +3,7 @@ before HDFS."""
 
 import pytest
 
-from file_sink import rollup_files
+from file_sink import publishing, rollup_files
 from tests.file_sink.hdfs_world import Place
 from tests.windowlog.storage.conftest import no_fsync, proxy, quick_folder
 from tests.windowlog.storage.lossy_proxy import LossyProxy
@@ -15,6 +15,12 @@ __all__ = ["no_fsync", "proxy", "quick_folder"]
 def no_reader(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody lists the folder while it is exchanged: a roll-up need not wait for the next one."""
     monkeypatch.setattr(rollup_files, "LISTING_S", 0.0)
+
+
+@pytest.fixture(autouse=True)
+def no_waiting_for_drivers(monkeypatch):
+    """Drivers take turns with roll-ups in one thread, so a roll-up would wait in vain."""
+    monkeypatch.setattr(publishing, "PUBLISH_TIMEOUT_S", 0.0)
 
 
 @pytest.fixture

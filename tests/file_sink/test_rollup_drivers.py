@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from file_sink import publishing
 from file_sink.errors import RollUpRefused
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.test_fencing import Paused
 from tests.file_sink.test_rollup import filled, roll_up, rows
+from tests.sleeps import instead_of_sleep
 
 PATIENCE_S = 30
 
@@ -103,3 +105,18 @@ def test_a_driver_that_sweeps_the_trial_of_an_exchange_refuses_nothing_for_ever(
         roll_up(bench)
     assert roll_up(bench) == ["5 files become 1 (5 rows)"]
     assert Counter(rows_by_pyarrow(bench.path)) == rows(5)
+
+
+def test_the_command_waits_for_a_driver_to_publish(tmp_path, monkeypatch):
+    """It never publishes a held window itself, and gives up when the time is over."""
+    bench = filled(tmp_path / "out", 3)
+    bench.hold(words(("w1", 4)))
+    with pytest.raises(RollUpRefused, match=r"not published yet.*Run the pipeline"):
+        roll_up(bench)
+    assert Counter(rows_by_pyarrow(bench.path)) == rows(3)
+
+    monkeypatch.setattr(publishing, "PUBLISH_TIMEOUT_S", 3600)
+    instead_of_sleep(monkeypatch, lambda seconds: bench.sink.committed(4))
+    roll_up(bench)
+    assert len(bench.published()) == 2
+    assert Counter(rows_by_pyarrow(bench.path)) == rows(4)
