@@ -14,6 +14,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -27,11 +28,11 @@ from file_sink import FileSink
 from file_sink.errors import FolderUnsuitable, FrameUnsuitable, RowsLost
 from tests.file_sink.bench import Bench
 from tests.file_sink.hdfs_world import HdfsWorld, files_of, rows_at
+from tests.file_sink.variants import soak, variants
 from tests.file_sink.world import LAYOUTS
 from tests.windowlog.storage.hdfs_world import ask
 from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed.testing.faults import Crash, Fuse
-from windowed.testing.services.daemon import free_port
 from windowed.testing.sink_contract import SinkContract
 from windowlog.contracts import Sink
 from windowlog.errors import Fenced, StorageFailed
@@ -43,8 +44,6 @@ if TYPE_CHECKING:
     from windowed.testing.services import HdfsService
 
 ROWS = [[("a", 1), ("b", 2)], [("b", 4), ("a", 3)]]
-# A run of two windows has some ninety steps; all of them in `make soak`.
-steps = pytest.mark.parametrize("step", [37, pytest.param(1, marks=pytest.mark.soak)])
 
 
 class TestContract(SinkContract):
@@ -79,8 +78,7 @@ def world(tmp_path: Path, on_hdfs: str) -> Callable[..., HdfsWorld]:
     return make
 
 
-@steps
-@pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
+@variants((True, 37), after=[False, True], step=[37, 1])
 def test_a_driver_may_die_at_every_step_on_hdfs(
     world: Callable[..., HdfsWorld], after: bool, step: int
 ) -> None:
@@ -99,8 +97,7 @@ def test_a_driver_may_die_at_every_step_on_hdfs(
     assert at > 80
 
 
-@pytest.mark.parametrize("loss", ["before", "after"])
-@pytest.mark.parametrize("rest", [1, pytest.param(4, marks=pytest.mark.soak)])
+@variants(("before", 1), loss=["before", "after"], rest=[1, 4])
 def test_requests_or_their_answers_may_be_lost(
     world: Callable[..., HdfsWorld], on_hdfs: str, loss: Any, rest: int
 ) -> None:
@@ -113,7 +110,7 @@ def test_requests_or_their_answers_may_be_lost(
         assert len(proxy.seen) > 100
 
 
-@pytest.mark.parametrize(("verb", "every"), [("CREATE at the data node", 3), ("RENAME", 2)])
+@pytest.mark.parametrize(("verb", "every"), [soak("CREATE at the data node", 3), ("RENAME", 2)])
 def test_answers_to_changes_may_be_lost(
     world: Callable[..., HdfsWorld], on_hdfs: str, verb: str, every: int
 ) -> None:
@@ -134,7 +131,7 @@ def test_answers_to_changes_may_be_lost(
     assert count[0] > 10
 
 
-@pytest.mark.parametrize("at", [20, 45, 70])
+@variants(45, at=[20, 45, 70])
 def test_of_two_drivers_on_hdfs_one_holds_each_window(
     world: Callable[..., HdfsWorld], at: int
 ) -> None:
@@ -214,22 +211,30 @@ def test_spark_writes_to_hdfs_and_reads_whole_windows(
 
 
 @pytest.mark.spark
-def test_an_hdfs_that_spark_does_not_reach_is_said(
-    spark: SparkSession, hdfs: HdfsService, on_hdfs: str
-) -> None:
-    """The driver reaches it by its web port, and can look at all; the path is Spark's alone."""
-    folder, web = urlsplit(on_hdfs).path, urlsplit(hdfs.webhdfs_url).netloc
-    cases: list[tuple[str, type[Exception], str]] = [
-        (f"127.0.0.1:{free_port()}", StorageFailed, r"connection was refused.*fs\.defaultFS"),
-        (web, FolderUnsuitable, r"RPC port at hdfs://.*fs\.defaultFS"),
-        ("no-such-host.invalid:8020", FolderUnsuitable, r"host name no-such-host\.invalid"),
-    ]
-    for number, (address, kind, told) in enumerate(cases):
-        path: Any = f"hdfs://{address}{folder}/{number}"
-        bench = Bench(path, storage=hdfs.webhdfs_url)
-        with pytest.raises(kind, match=told):
+@pytest.mark.parametrize(
+    ("address", "kind", "message"),
+    [
+        pytest.param("{closed}", StorageFailed, r"was refused.*fs\.defaultFS", id="closed"),
+        pytest.param("{web}", FolderUnsuitable, r"RPC port at hdfs://.*fs\.defaultFS", id="web"),
+        pytest.param(
+            "no-such-host.invalid:8020",
+            FolderUnsuitable,
+            r"host name no-such-host\.invalid",
+            id="unresolved",
+        ),
+    ],
+)
+def test_an_hdfs_that_spark_does_not_reach_is_said(spark, hdfs, on_hdfs, address, kind, message):
+    """Only Spark uses the path's host and port, so the driver notices nothing beforehand."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))  # reserved, but not listening
+        address = address.format(
+            closed=f"127.0.0.1:{closed.getsockname()[1]}", web=urlsplit(hdfs.webhdfs_url).netloc
+        )
+        bench = Bench(f"hdfs://{address}{urlsplit(on_hdfs).path}/out", storage=hdfs.webhdfs_url)
+        with pytest.raises(kind, match=message):
             bench.hold(spark.range(3))
-        assert files_of(f"{on_hdfs}/{number}") == []
+    assert files_of(f"{on_hdfs}/out") == []
 
 
 @pytest.mark.spark

@@ -37,6 +37,8 @@ def test_a_damaged_checkpoint_is_logged(tmp_path, caplog):
     file.write_bytes(b"damaged")
     world.drain()
     assert set(logged(caplog, logging.WARNING)) == {
-        f"The checkpoint of window 7 in {tmp_path}/state cannot be used:"
-        f" it has a damaged file: {file}"
+        (
+            f"The checkpoint of window 7 in {tmp_path}/state cannot be used:"
+            f" it has a damaged file: {file}"
+        )
     }

@@ -32,7 +32,7 @@ def fill(folder: Path) -> None:
         ({}, ["day=1"], r"day=1, .*another path.*use layout='files' with partition_by=\['day'\]"),
         ({}, ["_day=1"], r"_day=1, .*layout 'windows'"),
         ({}, ["archive"], r"archive, .*Choose another path, or move those folders"),
-        ({}, ["day=1", "hour=1"], r"day=1 and 1 more, .*Choose another path, or move those folders"),
+        ({}, ["day=1", "hour=1"], r"day=1 and 1 more, .*another path, or move those folders"),
         (FILES_BY_WORD, ["window_id=00000001"],
          r"window_id=00000001, .*layout 'files' with .*keep layout='windows'"),
         (FILES_BY_WORD, ["word=a", "day=1"], r"contains the folder day=1,"),

@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
+from tests.file_sink.variants import variants
 from tests.file_sink.world import LAYOUTS, World
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
 MOMENTS_MAX = 10_000
-
-# Every ninth moment, from another one on in each test; all of them in `make soak`.
-steps = pytest.mark.parametrize("step", [9, pytest.param(1, marks=pytest.mark.soak)])
-layouts = pytest.mark.parametrize("layout", LAYOUTS)
-sides = pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
+# Every ninth step, with a different offset for each variant, or every step.
+STEPS = (9, 1)
+# Whether the fault comes after the step has taken effect.
+SIDES = (False, True)
 
 
 def each(count: Callable[[int], bool], step: int, start: int) -> int:
@@ -37,9 +37,14 @@ def offset(layout: str, after: bool = False) -> int:
     return 2 * list(LAYOUTS).index(layout) + after
 
 
-@steps
-@sides
-@layouts
+@variants(
+    ("windows", False, 9),
+    ("files", True, 9),
+    ("partitions", False, 9),
+    layout=LAYOUTS,
+    after=SIDES,
+    step=STEPS,
+)
 def test_a_driver_may_die_at_every_step(
     quick_folder: Path, layout: str, after: bool, step: int
 ) -> None:
@@ -59,9 +64,7 @@ def test_a_driver_may_die_at_every_step(
     assert each(dies, step, offset(layout, after)) > 80
 
 
-@steps
-@sides
-@layouts
+@variants(("windows", True, 9), ("partitions", False, 9), layout=LAYOUTS, after=SIDES, step=STEPS)
 def test_every_step_may_fail_once(quick_folder: Path, layout: str, after: bool, step: int) -> None:
     """Before it took effect, or after: the run ends with an error of the kit, or goes on."""
 
@@ -87,8 +90,7 @@ def test_every_step_may_fail_once(quick_folder: Path, layout: str, after: bool, 
     assert each(fails, step, offset(layout, after)) > 80
 
 
-@steps
-@layouts
+@variants(("windows", 9), ("files", 9), layout=LAYOUTS, step=STEPS)
 def test_of_two_drivers_one_holds_each_window(quick_folder: Path, layout: str, step: int) -> None:
     """One pauses before each of its steps, the other does all that is to be done meanwhile. ‡"""
 
@@ -121,8 +123,7 @@ def pairs(step: int) -> Iterator[tuple[int, int]]:
             yield first, second
 
 
-@steps
-@layouts
+@variants(("partitions", 9), layout=LAYOUTS, step=STEPS)
 def test_a_paused_driver_publishes_nothing_twice(
     quick_folder: Path, layout: str, step: int
 ) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from file_sink.errors import FrameUnsuitable
 from tests.file_sink.bench import Bench
+from tests.file_sink.variants import soak
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -33,12 +34,12 @@ def test_a_row_for_which_csv_has_no_line_is_refused(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "lost"),
     [
-        ({}, {None}),
+        soak({}, {None}),
         ({"header": True}, {None}),
-        ({"nullValue": " "}, {None}),
-        ({"emptyValue": ""}, {None, "", "  "}),
+        soak({"nullValue": " "}, {None}),
+        soak({"emptyValue": ""}, {None, "", "  "}),
         ({"NULLVALUE": "NULL", "EmptyValue": " "}, {"", "  "}),
-        ({"nullValue": "NULL"}, set()),
+        soak({"nullValue": "NULL"}, set()),
         ({"quoteAll": True, "emptyValue": ""}, set()),
     ],
 )
@@ -49,7 +50,7 @@ def test_a_row_of_which_spark_makes_no_line_is_refused(
     with line ends, hide that; of compressed files nobody counts them."""
     for at, value in enumerate((None, "", "  ", "x")):
         bench = Bench(tmp_path / f"{at}", format="csv", options=options, compression="gzip")
-        frame = spark.createDataFrame([("a\nb",), (value,)], "t string").coalesce(1)
+        frame = spark.createDataFrame(pyarrow.table({"t": ["a\nb", value]})).coalesce(1)
         if value in lost:
             with pytest.raises(FrameUnsuitable, match="1 rows have no value in t, the only column"):
                 bench.publish(frame)

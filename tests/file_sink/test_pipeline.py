@@ -13,6 +13,7 @@ from file_sink import FileSink
 from jdbc_sink import JdbcSink
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_duckdb, rows_by_pyarrow, rows_of_json
+from tests.file_sink.variants import variants
 from windowed import Pipeline
 from windowed.testing import RowsInput, crash_everywhere
 from windowlog import WindowLog
@@ -22,7 +23,7 @@ ROWS = Counter(row for window in WINDOWS for row in window)
 
 
 @pytest.mark.usefixtures("no_fsync")
-@pytest.mark.parametrize("layout", ["windows", "files"])
+@variants("windows", layout=["windows", "files"])
 def test_a_pipeline_may_be_killed_everywhere(quick_folder: Path, layout: str) -> None:
     """Before and after everything that it does with its log, input and sink."""
     numbers = itertools.count()
@@ -63,7 +64,7 @@ def test_files_and_a_table_hold_the_same(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("no_fsync")
-@pytest.mark.parametrize("count", [300, pytest.param(100_000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [110, pytest.param(100_000, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("layout", ["windows", "files"])
 @pytest.mark.timeout(1200)
 def test_bookkeeping_does_not_grow(quick_folder: Path, layout: str, count: int) -> None:

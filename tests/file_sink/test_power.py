@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.file_sink.power import PoweredOs, powered
-from tests.file_sink.test_moments import each, layouts, offset, steps
+from tests.file_sink.test_moments import STEPS, each, offset
+from tests.file_sink.variants import variants
 from tests.file_sink.world import LAYOUTS, World
 from tests.windowlog.storage.watched_os import Choose, PowerCut
 from windowlog.storage import LocalStorage
@@ -40,9 +41,13 @@ def cut(fake: PoweredOs, last: int) -> None:
     fake.before = before
 
 
-@steps
-@pytest.mark.parametrize("choice", CHOICES)
-@layouts
+@variants(
+    ("windows", "nothing unsynced stays", 9),
+    ("partitions", "chance", 9),
+    layout=LAYOUTS,
+    choice=CHOICES,
+    step=STEPS,
+)
 def test_a_power_cut_before_any_system_call_breaks_no_promise(
     quick_folder: Path, layout: str, choice: str, step: int
 ) -> None:
@@ -65,7 +70,7 @@ def test_a_power_cut_before_any_system_call_breaks_no_promise(
     assert each(cuts, 3 * step, offset(layout)) > 200
 
 
-@layouts
+@variants("files", layout=LAYOUTS)
 def test_a_kill_and_later_a_power_cut_break_no_promise(quick_folder: Path, layout: str) -> None:
     """What a killed driver did shows, and is not durable: the next one must not build on it. ‡"""
 

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from tests.file_sink.readers import paths
-from tests.file_sink.test_moments import each, offset, sides, steps
+from tests.file_sink.test_moments import SIDES, STEPS, each, offset
+from tests.file_sink.variants import variants
 from tests.file_sink.world import World
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, StorageFailed
@@ -27,7 +28,6 @@ LAYOUTS: dict[str, dict[str, Any]] = {
     "files": {"layout": "files", "format": "json"},
     "partitions": {"layout": "files", "partition_by": ["word"], "format": "json"},
 }
-layouts = pytest.mark.parametrize("layout", LAYOUTS)
 
 
 def drained(base: Path, layout: str) -> World:
@@ -51,9 +51,7 @@ def check_end(world: World) -> None:
     world.check_end()
 
 
-@steps
-@sides
-@layouts
+@variants(("windows", False, 9), ("partitions", True, 9), layout=LAYOUTS, after=SIDES, step=STEPS)
 def test_a_roll_up_may_die_at_every_step(
     quick_folder: Path, layout: str, after: bool, step: int
 ) -> None:
@@ -77,9 +75,7 @@ def test_a_roll_up_may_die_at_every_step(
     assert each(dies, step, offset(layout, after)) > 60
 
 
-@steps
-@sides
-@layouts
+@variants(("windows", True, 9), ("files", False, 9), layout=LAYOUTS, after=SIDES, step=STEPS)
 def test_every_step_of_a_roll_up_may_fail_once(
     quick_folder: Path, layout: str, after: bool, step: int
 ) -> None:
@@ -104,8 +100,7 @@ def test_every_step_of_a_roll_up_may_fail_once(
     assert each(fails, step, offset(layout, after)) > 60
 
 
-@steps
-@layouts
+@variants(("partitions", 9), layout=LAYOUTS, step=STEPS)
 def test_a_roll_up_may_pause_at_every_step(quick_folder: Path, layout: str, step: int) -> None:
     """Meanwhile a driver publishes more, and another roll-up joins all. ‡"""
 
@@ -131,8 +126,7 @@ def test_a_roll_up_may_pause_at_every_step(quick_folder: Path, layout: str, step
     assert each(pauses, step, offset(layout)) > 60
 
 
-@steps
-@layouts
+@variants(("windows", 9), layout=LAYOUTS, step=STEPS)
 def test_a_driver_goes_on_beside_a_roll_up(quick_folder: Path, layout: str, step: int) -> None:
     """At each step of a driver all is joined that it has published. ‡"""
 
@@ -155,8 +149,7 @@ def test_a_driver_goes_on_beside_a_roll_up(quick_folder: Path, layout: str, step
     assert each(beside, step, offset(layout)) > 60
 
 
-@steps
-@layouts
+@variants(("files", 9), layout=LAYOUTS, step=STEPS)
 def test_a_paused_roll_up_switches_nothing_twice(
     quick_folder: Path, layout: str, step: int
 ) -> None:

@@ -11,15 +11,15 @@ import pytest
 
 from file_sink.errors import RollUpRefused
 from tests.file_sink.power import powered
-from tests.file_sink.test_moments import each, steps
+from tests.file_sink.test_moments import STEPS, each
 from tests.file_sink.test_power import CHOICES, cut
 from tests.file_sink.test_rollup_moments import LAYOUTS, MORE, SMALL, check_all, check_end
+from tests.file_sink.variants import variants
 from tests.file_sink.world import World
 from tests.windowlog.storage.watched_os import PowerCut
 from windowlog.storage import LocalStorage
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
-layouts = pytest.mark.parametrize("layout", LAYOUTS)
 
 
 def world_of(base: Path, layout: str) -> World:
@@ -27,9 +27,9 @@ def world_of(base: Path, layout: str) -> World:
     return World(base, LAYOUTS[layout], [*SMALL], LocalStorage(base / "log"))
 
 
-@steps
-@pytest.mark.parametrize("choice", CHOICES)
-@layouts
+@variants(
+    ("windows", "only removals reached the disk", 9), layout=LAYOUTS, choice=CHOICES, step=STEPS
+)
 def test_a_power_cut_before_any_system_call_of_a_roll_up_loses_no_row(
     quick_folder: Path, layout: str, choice: str, step: int
 ) -> None:
@@ -59,7 +59,7 @@ def test_a_power_cut_before_any_system_call_of_a_roll_up_loses_no_row(
     assert each(cuts, 4 * step, list(LAYOUTS).index(layout)) > 150
 
 
-@layouts
+@variants("files", layout=LAYOUTS)
 def test_a_kill_and_later_a_power_cut_lose_no_row(quick_folder: Path, layout: str) -> None:
     """What a killed roll-up did shows, and is not durable: a driver must not build on it. ‡"""
 
@@ -87,8 +87,7 @@ def test_a_kill_and_later_a_power_cut_lose_no_row(quick_folder: Path, layout: st
     assert each(cuts, 7, list(LAYOUTS).index(layout)) > 100
 
 
-@layouts
-@pytest.mark.parametrize("later", range(1, 9))
+@variants(*(("windows", later) for later in range(1, 9)), layout=LAYOUTS, later=range(1, 9))
 def test_a_kill_a_second_command_and_a_power_cut_lose_no_row(
     quick_folder: Path, layout: str, later: int
 ) -> None:

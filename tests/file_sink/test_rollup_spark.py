@@ -10,6 +10,7 @@ import pytest
 
 from tests.file_sink.bench import Bench
 from tests.file_sink.test_rollup import roll_up
+from tests.file_sink.variants import variants
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -75,7 +76,7 @@ def test_types_that_pyarrow_would_change_are_left_alone(
         spark.conf.unset("spark.sql.parquet.outputTimestampType")
 
 
-@pytest.mark.parametrize("name", ["orc", "csv", "json"])
+@variants("orc", "csv", name=["orc", "csv", "json"])
 def test_other_formats_of_spark_are_joined(spark: SparkSession, tmp_path: Path, name: str) -> None:
     """Without moments in ORC."""
     options = {"header": True} if name == "csv" else {}

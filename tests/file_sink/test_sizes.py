@@ -11,6 +11,7 @@ import pytest
 from file_sink import FileSink
 from tests.file_sink.bench import Bench
 from tests.file_sink.test_spark import numbers
+from tests.file_sink.variants import soak
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowlog import WindowLog
@@ -42,8 +43,13 @@ class Sized(RowsInput):
 @pytest.mark.parametrize(
     ("target", "size", "files"),
     [
-        *((100, size, files) for size, files in [(1000, 4), (400, 4), (200, 2), (100, 1), (0, 1)]),
-        *((None, size, 4) for size in (2**20 + 1, 2**20, 0, None)),
+        (100, 1000, 4),
+        (100, 200, 2),
+        (100, 0, 1),
+        (None, 0, 4),
+        soak(100, 400, 4),
+        soak(100, 100, 1),
+        *(soak(None, size, 4) for size in (2**20 + 1, 2**20, None)),
     ],
 )
 def test_small_windows_make_few_files(

@@ -17,6 +17,7 @@ from file_sink.tree import LocalTree
 from file_sink.writers import write_frame
 from tests.file_sink.bench import Bench
 from tests.file_sink.readers import rows_by_duckdb, rows_by_pyarrow
+from tests.file_sink.variants import variants
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -32,8 +33,15 @@ def numbers(spark: SparkSession, count: int, tasks: int = 2) -> DataFrame:
     )
 
 
-@pytest.mark.parametrize("layout", ["windows", "files"])
-@pytest.mark.parametrize("name", FORMATS)
+@variants(
+    ("parquet", "windows"),
+    ("orc", "files"),
+    ("csv", "windows"),
+    ("json", "files"),
+    ("text", "windows"),
+    name=FORMATS,
+    layout=["windows", "files"],
+)
 def test_every_format_is_read_back_by_spark(
     tmp_path: Path, spark: SparkSession, name: str, layout: str
 ) -> None:
@@ -69,7 +77,7 @@ def test_all_readers_agree(tmp_path: Path, spark: SparkSession) -> None:
     assert sorted(rows) == sorted(rows_by_pyarrow(bench.path)) == sorted(rows_by_duckdb(bench.path))
 
 
-@pytest.mark.parametrize("name", ["parquet", "csv", "json"])
+@variants("parquet", "csv", name=["parquet", "csv", "json"])
 def test_an_empty_window_publishes_nothing(tmp_path: Path, spark: SparkSession, name: str) -> None:
     """Whatever Spark makes of no rows: a file without any, or with a header."""
     options = {"header": True} if name == "csv" else {}
@@ -187,7 +195,7 @@ def test_a_format_that_spark_lacks_is_named(tmp_path: Path, spark: SparkSession)
         bench.stage(numbers(spark, 1))
 
 
-@pytest.mark.parametrize("name", ["csv", "json", "text"])
+@variants("csv", name=["csv", "json", "text"])
 def test_a_replay_gives_the_same_names_and_bytes(
     tmp_path: Path, spark: SparkSession, name: str
 ) -> None:
@@ -239,7 +247,7 @@ def test_executors_that_outlive_their_driver_change_nothing(
     assert not late.exists()
 
 
-@pytest.mark.parametrize("name", ["a b", "ü[x]{y}*", "50%20", "a:b", "a#b?c", "k=v"])
+@pytest.mark.parametrize("name", ["a b ü[x]{y}* 50%20 a:b a#b?c", "k=v"])
 def test_odd_folders_are_folders(tmp_path: Path, spark: SparkSession, name: str) -> None:
     """Spark is told of the very folder that the driver looks into."""
     bench = Bench(tmp_path / name, layout="files")
@@ -263,7 +271,7 @@ def test_a_dataframe_is_checked_like_a_table(tmp_path: Path, spark: SparkSession
         bench.stage(numbers(spark, 1).withColumnRenamed("n", "Window_ID"))
 
 
-@pytest.mark.parametrize("name", FORMATS)
+@variants("parquet", name=FORMATS)
 def test_spark_writes_no_checksums_that_nobody_would_read(
     tmp_path: Path, spark: SparkSession, name: str
 ) -> None:

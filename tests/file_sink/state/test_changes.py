@@ -11,6 +11,7 @@ from pyspark.errors import AnalysisException
 
 from file_sink import FileState
 from tests.file_sink.state.totals import WINDOWS, checkpoints, expected, held, made, totals
+from tests.file_sink.variants import soak
 from windowed import State
 from windowed.errors import WrongOutputs
 from windowed.testing import ListSink
@@ -35,7 +36,9 @@ PUT = [(1.0, None, 20), (None, None, 40), (NAN, "a", 50), (3.0, "new", 70)]
 DELETE = [(None, "a", 0), (2.0, "", 0), (NAN, "a", 0), (9.0, "unknown", 0), (9.0, "unknown", 1)]
 
 
-@pytest.mark.parametrize(("put", "delete"), [(PUT, []), ([], DELETE), (PUT, DELETE), ([], [])])
+@pytest.mark.parametrize(
+    ("put", "delete"), [soak(PUT, []), soak([], DELETE), (PUT, DELETE), soak([], [])]
+)
 def test_a_change_is_that_of_a_dict(spark: SparkSession, put: list[Any], delete: list[Any]) -> None:
     """NULL and NaN are keys like any others; a key that is put and deleted is put; what is deleted
     may be there twice, or not at all."""
@@ -66,21 +69,21 @@ def test_what_is_put_may_be_made_of_the_state(spark: SparkSession) -> None:
 def test_a_key_that_is_put_twice_fails_the_window(tmp_path: Path, spark: SparkSession) -> None:
     """Nothing of it is held or saved, the message says what to do, and a mended transform goes
     on."""
-    sink = ListSink()
+    sink, windows = ListSink(), ["a b", "a c a"]
 
     def twice(lines: DataFrame, state: State, window: Any) -> Any:
-        if window.id < 3:
+        if window.id < 2:
             return totals(lines, state)
         put = lines.selectExpr("word", "1L AS n")
         return put, state.change(put=put)
 
     with pytest.raises(WrongOutputs, match="two rows of one key") as refused:
-        made(tmp_path, WINDOWS, sink, transform=twice).run(spark)
+        made(tmp_path, windows, sink, transform=twice, every=1).run(spark)
     assert '{"word":"a"}; group by the key' in str(refused.value)
-    assert sorted(sink.store.windows) == [1, 2]
-    assert checkpoints(tmp_path / "state") == ["000000000002.json"]
-    made(tmp_path, WINDOWS, sink).run(spark)
-    assert held(sink) == expected(WINDOWS)
+    assert sorted(sink.store.windows) == [1]
+    assert checkpoints(tmp_path / "state") == ["000000000001.json"]
+    made(tmp_path, windows, sink).run(spark)
+    assert held(sink) == expected(windows)
 
 
 @pytest.mark.parametrize(

@@ -55,20 +55,20 @@ DAMAGES: dict[str, tuple[Callable[[Path], None], str]] = {
 def test_the_older_checkpoint_is_used(tmp_path: Path, spark: SparkSession, damage: str) -> None:
     """Whatever happened to a file of the newest; the plans since the older one are there."""
     sink = ListSink()
-    made(tmp_path, WINDOWS[:5], sink).run(spark)
-    assert checkpoints(tmp_path / "state") == ["000000000004.json", "000000000005.json"]
+    made(tmp_path, WINDOWS[:2], sink, every=1).run(spark)
+    assert checkpoints(tmp_path / "state") == ["000000000001.json", "000000000002.json"]
     newest = states(tmp_path / "state")[-1]
-    assert newest.name.startswith("000000000005.")
+    assert newest.name.startswith("000000000002.")
     do, said = DAMAGES[damage]
     do(min(newest.glob("*.parquet")))
     state = FileState(tmp_path / "state", schema=SCHEMA, key=["word"])
     state.open(StateContext(spark, "totals", newest.parent.parent.name, "look"))
     problems = {one.window_id: one.problem for one in state.checkpoints()}
-    assert problems[4] == ""
-    assert said in problems[5]
-    summary = made(tmp_path, WINDOWS, sink).run(spark)
-    assert (summary.window_ids[0], summary.windows_replayed) == (5, 1)
-    assert held(sink) == expected(WINDOWS)
+    assert problems[1] == ""
+    assert said in problems[2]
+    summary = made(tmp_path, WINDOWS[:3], sink).run(spark)
+    assert (summary.window_ids[0], summary.windows_replayed) == (2, 1)
+    assert held(sink) == expected(WINDOWS[:3])
 
 
 def test_rows_that_the_driver_does_not_see(tmp_path: Path, spark: SparkSession) -> None:

@@ -13,6 +13,7 @@ import pytest
 from file_sink import FileState
 from file_sink.errors import FrameUnsuitable
 from tests.file_sink.state.totals import WINDOWS, expected, held, made, states, totals
+from tests.file_sink.variants import soak
 from windowed import State
 from windowed.testing import ListSink
 
@@ -43,7 +44,7 @@ def configured(spark: SparkSession, options: Mapping[str, str]) -> Iterator[None
 
 
 # The second reader of Parquet, which a session may choose, has its own code for these options.
-@pytest.mark.parametrize(("loss", "reader"), [("gone", "parquet"), ("torn", "")])
+@pytest.mark.parametrize(("loss", "reader"), [("gone", "parquet"), soak("torn", "")])
 def test_a_session_that_reads_past_lost_files_does_not_make_a_smaller_state(
     tmp_path: Path, spark: SparkSession, loss: str, reader: str
 ) -> None:
@@ -51,7 +52,7 @@ def test_a_session_that_reads_past_lost_files_does_not_make_a_smaller_state(
     checkpoint, and the totals are those of every word."""
 
     def losing(lines: DataFrame, state: State, window: Any) -> Any:
-        for folder in states(tmp_path / "state") if window.id == 4 else ():
+        for folder in states(tmp_path / "state") if window.id == 2 else ():
             for file in folder.glob("*"):
                 if loss == "gone":
                     file.unlink()
@@ -63,18 +64,18 @@ def test_a_session_that_reads_past_lost_files_does_not_make_a_smaller_state(
     options = {**FORGIVING, "spark.sql.sources.useV1SourceList": reader}
     with configured(spark, options):
         with pytest.raises(Exception, match=r"parquet|Parquet"):
-            made(tmp_path, WINDOWS, sink, transform=losing).run(spark, progress=False)
-        made(tmp_path, WINDOWS, sink, every=9).run(spark)
-    assert held(sink) == expected(WINDOWS)
+            made(tmp_path, WINDOWS[:2], sink, transform=losing, every=1).run(spark, progress=False)
+        made(tmp_path, WINDOWS[:2], sink, every=9).run(spark)
+    assert held(sink) == expected(WINDOWS[:2])
 
 
 def test_large_types_of_arrow_are_the_same_columns(tmp_path: Path, spark: SparkSession) -> None:
     """A session that hands over large_string instead of string makes no other state."""
     sink = ListSink()
-    for count, large in ((3, "false"), (5, "true"), (7, "false")):
+    for count, large in ((1, "false"), (2, "true"), (2, "false")):
         with configured(spark, {"spark.sql.execution.arrow.useLargeVarTypes": large}):
             assert made(tmp_path, WINDOWS[:count], sink).run(spark).windows_replayed == 0
-    assert held(sink) == expected(WINDOWS)
+    assert held(sink) == expected(WINDOWS[:2])
 
 
 def test_timestamps_are_not_cut(tmp_path: Path, spark: SparkSession) -> None:

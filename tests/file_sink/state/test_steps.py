@@ -13,18 +13,17 @@ import pytest
 
 from tests.file_sink.state.arrow_world import ArrowWorld, totals
 from tests.file_sink.state.totals import checkpoints, states
+from tests.file_sink.variants import variants
 from windowed import State
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, StorageFailed
 
 STEPS_MIN = 100
-# Every third; all of them in `make soak`.
-steps = pytest.mark.parametrize("step", [3, pytest.param(1, marks=pytest.mark.soak)])
+# Every thirteenth step, or every step.
+STEPS = (13, 1)
 
 
-@steps
-@pytest.mark.parametrize("every", [1, 3])
-@pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
+@variants((False, 1, 13), (True, 3, 13), after=[False, True], every=[1, 3], step=STEPS)
 def test_a_driver_may_die_at_every_step(
     tmp_path: Path, no_fsync: None, after: bool, every: int, step: int
 ) -> None:
@@ -45,8 +44,7 @@ def test_a_driver_may_die_at_every_step(
     assert at > STEPS_MIN
 
 
-@steps
-@pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
+@variants((True, 13), after=[False, True], step=STEPS)
 def test_every_step_may_fail_once(tmp_path: Path, no_fsync: None, after: bool, step: int) -> None:
     """An error, and the next run goes on."""
     for at in range(1, 1000, step):
@@ -69,7 +67,7 @@ def test_every_step_may_fail_once(tmp_path: Path, no_fsync: None, after: bool, s
     assert at > STEPS_MIN
 
 
-@steps
+@variants(13, step=STEPS)
 def test_a_second_driver_at_every_step(tmp_path: Path, no_fsync: None, step: int) -> None:
     """It drains while the first one pauses; the first one is fenced, or does no harm; a third one
     finds a whole state."""

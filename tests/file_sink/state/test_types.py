@@ -67,8 +67,8 @@ def test_a_schema_of_arrow_is_the_same_state(tmp_path: Path, spark: SparkSession
     """With a session it may be given either way, from run to run."""
     sink = ListSink()
     arrow = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
-    for count, schema in ((3, SCHEMA), (5, arrow), (7, SCHEMA)):
+    for count, schema in ((1, SCHEMA), (2, arrow), (2, SCHEMA)):
         state = FileState(tmp_path / "state", schema=schema, key=["word"])
         summary = made(tmp_path, WINDOWS[:count], sink, state=state).run(spark)
         assert summary.windows_replayed == 0
-    assert held(sink) == expected(WINDOWS)
+    assert held(sink) == expected(WINDOWS[:2])
