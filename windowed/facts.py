@@ -1,4 +1,4 @@
-"""What is known when a run starts: read from log, inputs, sinks and state, as frozen values."""
+"""The facts that recovery decides on: a snapshot of the log, inputs, sinks and state."""
 
 from __future__ import annotations
 
@@ -18,14 +18,9 @@ if TYPE_CHECKING:
     from windowlog.contracts import Memory
 
 
-# ----------------------------------------------------------------------------
-# What is known of a state when a run starts. Frozen values, part of `facts`.
-
-
 @dataclass(frozen=True, slots=True)
 class StateFacts:
-    """The state's checkpoints of this log, and the kept windows after which a person said that it
-    is empty, ascending."""
+    """The state's checkpoints, and the kept windows after which a user emptied it, ascending."""
 
     where: str
     checkpoints: tuple[Checkpoint, ...]
@@ -34,21 +29,21 @@ class StateFacts:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """A window after which the state is known: by a checkpoint, or because it is empty (None)."""
+    """A window after which the state can be restored. Without a checkpoint it is empty there."""
 
     window_id: int
     checkpoint: Checkpoint | None
 
 
-# ----------------------------------------------------------------------------
-# What is known when a run starts. Frozen values: `gather` reads them, `decide` answers them.
-
-
 @dataclass(frozen=True, slots=True)
 class InputFacts:
-    """An input as the pipeline names it. `memory` is the window of its newest memory, None if there
-    is none; `torn` names it, and all damaged ones below, if it is damaged, and `intact` is then the
-    window of the newest that is not."""
+    """A configured input and the condition of its memory.
+
+    Attributes:
+        memory: The window of its newest memory record, or None if it has none.
+        torn: If that record is damaged, its name and the names of the damaged ones before it.
+        intact: In that case, the window of the newest undamaged record.
+    """
 
     name: str
     identity: InputIdentity
@@ -60,8 +55,7 @@ class InputFacts:
 
 @dataclass(frozen=True, slots=True)
 class SinkFacts:
-    """A sink as the pipeline names it, what its ledger says of it, and what stands at its
-    target."""
+    """A configured sink, its ledger row, and the condition of its target."""
 
     name: str
     identity: SinkIdentity
@@ -73,11 +67,13 @@ class SinkFacts:
 class Facts:
     """Everything that `decide` looks at.
 
-    `digests` are those of all windows that could be known: the header's at first - 1, the kept
-    plans' that were read, and the one that the oldest of them names as its previous. `adoptions`
-    stand beside plan L. `resets` are the newest kept windows beside which a person said where an
-    input goes on; `unheld` the oldest windows with rows of an input that some sink lacks. `state`
-    is None for a pipeline without one.
+    Attributes:
+        digests: By window: the header's (at first - 1), those of the plans that were read, and
+            that of the window before the oldest of them.
+        adoptions: The adoptions of inputs stored beside the newest plan.
+        resets: By input, the newest kept window in which a user set its position.
+        unheld: By input, the oldest window with its rows that some sink lacks.
+        state: None for a pipeline without state.
     """
 
     header: Header
@@ -91,25 +87,28 @@ class Facts:
     state: StateFacts | None = None
 
     @property
+    def has_windows(self) -> bool:
+        """Whether any window was ever logged."""
+        return self.log.newest >= self.header.first
+
+    @property
     def held_min(self) -> int:
-        """Hmin over the sinks that have a ledger row; first - 1 if none has."""
+        """The lowest window in any ledger row, or first - 1 if there is no row."""
         return min((s.held.window_id for s in self.sinks if s.held), default=self.header.first - 1)
 
     @property
     def held_max(self) -> int:
-        """Hmax over the sinks that have a ledger row; first - 1 if none has."""
+        """The highest window in any ledger row, or first - 1 if there is no row."""
         return max((s.held.window_id for s in self.sinks if s.held), default=self.header.first - 1)
 
     @property
     def needed_from(self) -> int:
-        """The oldest plan that this start may want to read: max(F, min(start, what inputs have
-        folded))."""
+        """The oldest kept plan that a replay or an input's memory may need."""
         return max(self.log.oldest, min([self.start, *self._folded()]))
 
     @property
     def looked_at_from(self) -> int:
-        """The oldest plan that is to be read before it is known which checkpoint belongs to this
-        log's windows: that of the oldest one that might."""
+        """The oldest plan that must be read to find out which checkpoints match this log."""
         checkpoints = self.state.checkpoints if self.state is not None else ()
         held = [one.window_id for one in checkpoints if one.window_id <= self.held_min]
         windows = [window_id for window_id in held if window_id >= self.log.mark]
@@ -119,8 +118,10 @@ class Facts:
 
     @property
     def start(self) -> int:
-        """The window after which the state is known, and all sinks hold everything: the next one is
-        to be run again, or is new. Hmin without state; first - 1 where nothing is known of it."""
+        """The window after which the run continues: all sinks hold it and its state is known.
+
+        This is `held_min` without state, and first - 1 if the state cannot be restored.
+        """
         if self.state is None:
             return self.held_min
         points = self.restarts()
@@ -128,8 +129,10 @@ class Facts:
 
     @property
     def oldest_begin(self) -> int:
-        """The oldest window that a sink may begin with: all plans from it on are kept, and with
-        state that is known before it. The oldest plan's where the state is known nowhere."""
+        """The oldest window that can be replayed: its plan is kept and its state can be rebuilt.
+
+        If the state cannot be restored at all, this is the oldest kept plan.
+        """
         oldest, newest = self.log.oldest, self.log.newest
         for first in range(oldest, newest + 2) if self.state is not None else ():
             if any(point.window_id >= oldest - 1 for point in self.restarts(first - 1)):
@@ -137,11 +140,11 @@ class Facts:
         return oldest
 
     def restarts(self, reach: int | None = None) -> tuple[Restart, ...]:
-        """Where a pipeline with state may go on from, ascending: its empty state, where that is the
-        state, and its checkpoints that can be used, up to `reach` (none: Hmin).
+        """Return the points up to `reach` (default: `held_min`) where the state can be restored.
 
-        One below the low-water mark is nobody's any more (I8); one whose window has another digest
-        is another log's, or of a window that never came to be."""
+        They are in ascending order. A checkpoint below the low-water mark counts as purged (I8).
+        One with a different digest belongs to another log, or to a window that was never committed.
+        """
         if self.state is None:
             return ()
         reach = self.held_min if reach is None else reach
@@ -154,9 +157,9 @@ class Facts:
         for one in self.state.checkpoints:
             if one.problem or self.digests.get(one.window_id) != one.digest:
                 continue
-            believed = self.log.mark <= one.window_id or one.window_id == self.header.first - 1
+            kept = self.log.mark <= one.window_id or one.window_id == self.header.first - 1
             later = emptied is None or one.window_id > emptied
-            if believed and later and one.window_id <= reach:
+            if kept and later and one.window_id <= reach:
                 found[one.window_id] = Restart(one.window_id, one)
         return tuple(found[window_id] for window_id in sorted(found))
 
@@ -164,12 +167,16 @@ class Facts:
         return [i.memory if i.memory is not None else 0 for i in self.inputs if i.remembers]
 
     def held_windows(self) -> dict[str, int]:
-        """Sink -> the window it holds, first - 1 for one that holds nothing yet."""
+        """Return the window that each sink holds, or first - 1 if it holds none."""
         nothing = self.header.first - 1
         return {s.name: s.held.window_id if s.held else nothing for s in self.sinks}
 
+    def sinks_behind(self, window_id: int) -> tuple[str, ...]:
+        """Return the sinks that do not hold this window yet."""
+        return tuple(name for name, held in self.held_windows().items() if held < window_id)
+
     def positions(self) -> dict[str, Json]:
-        """Input -> where its next plan starts: its end in plan L, or what was adopted beside it."""
+        """Return where each input's next plan starts, taking adoptions into account."""
         found = dict(self.header.positions)
         if self.log.window is not None:
             found = self.log.window.positions
@@ -178,10 +185,11 @@ class Facts:
         return found
 
     def uneven(self, window: Window) -> list[str]:
-        """Sinks that hold this window, and may have what is skipped in it now.
+        """Return the sinks that hold this window and may have rows that are now skipped in it.
 
-        A ledger says of its newest window only with how many skips that was read. Of an older one,
-        which another sink lacks since a backup was put back, nobody knows: it is named."""
+        A ledger records the number of skips only for its newest window, so a sink that is past
+        this window is always included.
+        """
 
         def may_have(held: Held) -> bool:
             older = held.window_id > window.id and bool(window.skips)
@@ -189,42 +197,44 @@ class Facts:
 
         return [sink.name for sink in self.sinks if sink.held and may_have(sink.held)]
 
-    def gone_at(self, sink: SinkFacts) -> tuple[str, ...]:
-        """Sinks that have filled the target of `sink`, and are not in the pipeline any more."""
+    def former_sinks(self, sink: SinkFacts) -> tuple[str, ...]:
+        """Return the sinks that wrote to this sink's target and are no longer configured."""
         configured = {other.name for other in self.sinks}
         return tuple(name for name in sink.target.other_sinks if name not in configured)
 
-    def heirs(self, sink: SinkFacts) -> tuple[str, ...]:
-        """Those of `gone_at` that hold the newest window: all that did before were renamed since.
-        All of them where the sink does not tell their windows."""
-        gone = self.gone_at(sink)
+    def predecessors(self, sink: SinkFacts) -> tuple[str, ...]:
+        """Return the former sinks that wrote last, or all of them if their windows are unknown."""
+        gone = self.former_sinks(sink)
         windows = self._windows_at(sink)
         newest = max((windows.get(name, 0) for name in gone), default=0)
         return tuple(name for name in gone if windows.get(name, 0) == newest)
 
-    def overtaken(self, sink: SinkFacts) -> bool:
-        """Is the sink's row one that another name has left behind? Its own window is purged, and
-        another sink went on from there at the same target."""
+    def superseded(self, sink: SinkFacts) -> bool:
+        """Whether this sink's window was purged while another name continued at its target."""
         held, windows = sink.held, self._windows_at(sink)
         if held is None or held.log_id != self.header.log_id:
             return False
-        newer = any(windows.get(name, 0) > held.window_id for name in self.gone_at(sink))
+        newer = any(windows.get(name, 0) > held.window_id for name in self.former_sinks(sink))
         return newer and held.window_id < self.log.oldest - 1
 
     def _windows_at(self, sink: SinkFacts) -> dict[str, int]:
-        # Not strict: they may be untold.
+        # Not strict: a sink need not report the windows.
         return dict(zip(sink.target.other_sinks, sink.target.other_windows, strict=False))
 
     def renamed_to(self, sink: SinkFacts, other: str) -> bool:
-        """Was `sink` renamed to `other`? Its row was then moved out of the way."""
+        """Whether this sink's ledger row was retired by a rename to `other`."""
         held = sink.held
         known = self.digests.get(held.window_id) if held is not None else None
         return (
             held is not None and known is not None and held.digest == retired_digest(known, other)
         )
 
+    def configured_inputs(self) -> dict[str, InputIdentity]:
+        """Return the inputs that the pipeline has now."""
+        return {source.name: source.identity for source in self.inputs}
+
     def recorded_inputs(self) -> dict[str, InputIdentity]:
-        """The inputs of the newest window, as changed by the adoptions beside it."""
+        """Return the inputs of the newest window, taking adoptions into account."""
         window = self.log.window
         recorded = dict(window.inputs) if window is not None else {}
         for adoption in self.adoptions:
@@ -236,62 +246,64 @@ class Facts:
 
 
 def furthest(held: Mapping[str, Held | None]) -> tuple[Mapping[str, Json], tuple[str, ...]]:
-    """The inputs' positions after the newest window that a sink holds; and the sinks that stand
-    elsewhere: they lack rows, or have what others lack."""
-    found = [memory for memory in held.values() if memory is not None]
-    newest = max(found, key=lambda memory: memory.window_id, default=None)
+    """Return the input positions of the most advanced sink, and the sinks that differ from it."""
+    found = [row for row in held.values() if row is not None]
+    newest = max(found, key=lambda row: row.window_id, default=None)
     positions = newest.positions if newest is not None else {}
     elsewhere = [n for n, h in held.items() if (h.positions if h is not None else {}) != positions]
     return positions, tuple(elsewhere)
 
 
-def hides_positions(held: Held | None, target_exists: bool) -> bool:
-    """Does this memory keep to itself where inputs stand, though its target may have rows? Only one
-    that was adopted behind plans which are purged does."""
+def lacks_positions(held: Held | None, target_exists: bool) -> bool:
+    """Whether a ledger row has no input positions although its target may have rows.
+
+    This happens only when a sink was adopted at a window whose plan was purged.
+    """
     return held is not None and held.window_id > 0 and not held.positions and target_exists
 
 
 def retired_digest(digest: str, name: str) -> str:
-    """The digest of a ledger row whose sink was renamed to `name`: no window has it, so a driver
-    under the old name is fenced."""
+    """Return the digest that marks a ledger row as renamed to `name`.
+
+    No window has this digest, so a driver that still uses the old name is fenced.
+    """
     return codec.digest(f"renamed to {name}: {digest}".encode())
 
 
 # ----------------------------------------------------------------------------
-# An input's memory as a start or a command hands it to the input.
+# Input memories
 
 
 class JudgedMemory:
-    """An input's memory after the decision. A damaged one counts as none: row Y has refused, unless
-    a reset took its place."""
+    """An input's memory after recovery has checked it.
+
+    A damaged record counts as absent: `MemoryLost` was raised unless a reset replaces it.
+    """
 
     def __init__(self, memory: Memory) -> None:
         self._memory = memory
 
     def newest(self) -> tuple[int, bytes] | None:
-        """As it is, if it can be read."""
+        """Return the newest version, or None if it is missing or damaged."""
         try:
             return self._memory.newest()
         except RecordTorn:
             return None
 
     def save(self, window_id: int, data: bytes) -> None:
-        """As it is."""
+        """Save the version of this window."""
         self._memory.save(window_id, data)
 
 
 class ReadOnlyMemory(JudgedMemory):
-    """The same for a look that must leave nothing behind."""
+    """A memory for commands and previews, which must not change anything."""
 
     def save(self, window_id: int, data: bytes) -> None:
-        """Nothing is saved."""
+        """Discard the data."""
 
 
 # ----------------------------------------------------------------------------
-# The facts of a start: all its I/O, in the order that makes them believable.
-#
-# First the header (sinks need the log id), then every ledger, then the log's listing: a driver that
-# is still alive can only make the log *newer* than the ledgers we saw, never older.
+# Reading the facts
 
 
 def read_facts(
@@ -300,13 +312,16 @@ def read_facts(
     sinks: Mapping[str, Sink],
     store: StateStore | None = None,
 ) -> Facts:
-    """Read the ledgers of open sinks, then the open log, and the state's checkpoints in the open
-    store. Creates nothing."""
+    """Read the facts from the open sinks, log and state store. Creates nothing.
+
+    The ledgers are read before the log is listed. Another running driver can then only make the log
+    look newer than the ledgers, which is valid, and never older.
+    """
     sink_facts = tuple(
         SinkFacts(name, sink.identity(), sink.held(), sink.target()) for name, sink in sinks.items()
     )
     state = log.scan()
-    input_facts = tuple(_remembered(log, name, source) for name, source in inputs.items())
+    input_facts = tuple(_input_facts(log, name, source) for name, source in inputs.items())
     all_noted = log.notes.adoptions_from(state.oldest)
     noted = tuple(adoption for adoption in all_noted if adoption.input != STATE)
     facts = Facts(
@@ -319,7 +334,7 @@ def read_facts(
         resets={adoption.input: adoption.window_id for adoption in noted if adoption.identity},
         state=_state(store, all_noted),
     )
-    return _chained(log, facts)
+    return _with_plans(log, facts)
 
 
 def _state(store: StateStore | None, noted: tuple[Adoption, ...]) -> StateFacts | None:
@@ -329,8 +344,7 @@ def _state(store: StateStore | None, noted: tuple[Adoption, ...]) -> StateFacts 
     return StateFacts(store.describe(), store.checkpoints(), tuple(emptied))
 
 
-def _remembered(log: WindowLog, name: str, source: Input) -> InputFacts:
-    """An input, with the window of its newest memory, and whether that is damaged."""
+def _input_facts(log: WindowLog, name: str, source: Input) -> InputFacts:
     facts = InputFacts(name, source.identity(), source.remembers, memory=None)
     if not source.remembers:
         return facts
@@ -343,10 +357,11 @@ def _remembered(log: WindowLog, name: str, source: Input) -> InputFacts:
     return replace(facts, memory=newest[0] if newest is not None else None)
 
 
-def _chained(log: WindowLog, facts: Facts) -> Facts:
-    """With what the plans say that this start needs. Only with their digests is it known which
-    checkpoint it goes on from; where none of those that were looked at can be used, that is further
-    back."""
+def _with_plans(log: WindowLog, facts: Facts) -> Facts:
+    """Add what the needed plans say.
+
+    Only their digests show which checkpoint is usable. If none is, older plans are needed too.
+    """
     oldest = facts.looked_at_from
     found = _read_down(log, facts, oldest)
     while found.needed_from < oldest:
@@ -356,8 +371,7 @@ def _chained(log: WindowLog, facts: Facts) -> Facts:
 
 
 def _read_down(log: WindowLog, facts: Facts, oldest: int) -> Facts:
-    """With what is read from the newest plan down to the oldest: their digests and that of the one
-    before them, which of them are damaged, and whose rows some sink lacks."""
+    """Read the plans from the newest to `oldest`, and add digests, damage and unheld rows."""
     digests = {facts.header.first - 1: facts.header.digest}
     damaged: list[int] = []
     unheld: dict[str, int] = {}
@@ -369,7 +383,7 @@ def _read_down(log: WindowLog, facts: Facts, oldest: int) -> Facts:
             window = None
         if window is None or expected not in (None, window.digest):
             damaged.append(window_id)
-            expected = None  # what a wrong record names as its previous is not believed either
+            expected = None  # A bad record's link to its predecessor cannot be trusted either.
             continue
         if window_id > facts.held_min:
             unheld |= {name: window_id for name, plan in window.plans.items() if not plan.empty}

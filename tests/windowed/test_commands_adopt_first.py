@@ -57,13 +57,13 @@ def test_a_new_pipeline_may_start_behind_what_is_there(
 ) -> None:
     """Dry, nothing is made. Applied, the other input starts as ever; all commands go on."""
     assert command("adopt", fresh.world.locator, "lines", "--from", "end") == 0
-    assert f"{len(LINES)} records are passed over" in capsys.readouterr().out
+    assert f"{len(LINES)} records are skipped" in capsys.readouterr().out
     assert not fresh.world.state.exists()
     assert fresh.adopt() == 0
     assert command("verify", fresh.world.locator) == 0
     assert fresh.counts() == counted("extra1", MORE)
     assert fresh.adopt() == 0
-    assert "`reset` moves it" in capsys.readouterr().out
+    assert "use `reset` to move it" in capsys.readouterr().out
     assert command("reset", fresh.world.locator, "lines", "--to", "beginning", "--apply") == 0
     fresh.world.run()
     assert fresh.world.counts() == counted("extra1", MORE, *LINES, MORE)

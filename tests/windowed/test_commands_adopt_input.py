@@ -184,7 +184,7 @@ def test_what_is_adopted_already_is_nothing_to_do(
     world = RowsWorld("same", 1)
     world.run()
     assert world.command("adopt", "rows", "--from", "beginning", "--apply") == 0
-    assert "`reset` moves it" in capsys.readouterr().out
+    assert "use `reset` to move it" in capsys.readouterr().out
     assert world.command("adopt", "other", "--gone", "--apply") == 0
     assert "the log has no input other" in capsys.readouterr().out
     world.run()
@@ -197,11 +197,11 @@ def test_what_is_adopted_already_is_nothing_to_do(
         (["rows"], "exactly one of --from, --renamed-from and --gone"),
         (["rows", "--from", "end", "--gone"], "exactly one of --from, --renamed-from and --gone"),
         (["rows", "--from", "end", "--from", "same"], "exactly one of"),
-        (["--from", "end"], "a sink or an input is wanted, or --log"),
-        (["rows", "--from", "end", "--accept-loss", "out"], "or --log for the whole log"),
-        (["nobody", "--from", "end"], "There are out, rows, extra."),
-        (["rows", "--renamed-from", "other"], "that cannot be said of rows"),
-        (["rows", "--gone"], "input rows is in the pipeline"),
+        (["--from", "end"], "needs either a sink or input name, or --log"),
+        (["rows", "--from", "end", "--accept-loss", "out"], "--accept-loss requires --log"),
+        (["nobody", "--from", "end"], "Pass one of: out, rows, extra."),
+        (["rows", "--renamed-from", "other"], "the pipeline has no sink rows"),
+        (["rows", "--gone"], "input rows is still in the pipeline"),
         (["extra", "--from", "same"], "is new and has no position to keep"),
         (["extra", "--from", "now"], "to='now' cannot be used"),
     ],
@@ -221,7 +221,7 @@ def test_another_refusal_comes_first(capsys: pytest.CaptureFixture[str]) -> None
     world, _ = _joined("ledger")
     world.stores["out"].memory.clear()
     assert world.command("adopt", "extra", "--from", "end", "--apply") == 1
-    assert "a start is refused for another reason" in capsys.readouterr().err
+    assert "another problem must be solved first" in capsys.readouterr().err
 
 
 @pytest.fixture
@@ -244,8 +244,8 @@ def test_a_copied_folder_is_not_the_same_one(
     What is printed instead goes on without a repetition."""
     assert command("adopt", copied.locator, "lines", "--from", "same", *apply) == 1
     said = capsys.readouterr().err
-    assert f"none of the 2 files that it remembers is in {copied.folder('copy')}" in said
-    assert "If all was read before it was copied, say --from end" in said
+    assert f"none of the 2 files already read is in {copied.folder('copy')}" in said
+    assert "If everything was read before it was copied, pass --from end" in said
     assert command("adopt", copied.locator, "lines", "--from", "end", "--apply") == 0
     copied.write(MORE, folder="copy")
     copied.run()
@@ -260,8 +260,8 @@ def test_a_moved_folder_is_recognised_file_by_file(
     copied.folder("in").joinpath("a.txt").replace(copied.folder("copy") / "a.txt")
     assert command("adopt", copied.locator, "lines", "--from", "same", "--apply") == 0
     out = capsys.readouterr().out
-    assert "1 of the 2 files that it remembers are there" in out
-    assert "the others are gone, or copies, and the next run asks about those" in out
+    assert "the new location has 1 of the 2 files already read" in out
+    assert "the others were deleted or copied; the next run asks what to do" in out
     with pytest.raises(KitError, match=r"b.txt was read up to byte .*FI8") as caught:
         copied.run()
     assert caught.value.code == "FI8"

@@ -57,8 +57,8 @@ def test_a_dry_run_changes_nothing_and_says_all(
     assert world.command("adopt", "--log") == 0
     out = capsys.readouterr().out
     assert "a new log begins at window 5" in out
-    assert "sink two: window 3 becomes window 4, of the new log" in out
-    assert "input rows goes on where the sinks stand" in out
+    assert "sink two moves from window 3 to window 4 of the new log" in out
+    assert "input rows continues at the position in the ledgers" in out
     assert world.stores["one"].memory == before
     assert world.log.within("headers").list() == []
 
@@ -103,7 +103,7 @@ def test_a_sink_that_lacks_rows_must_be_named(capsys: pytest.CaptureFixture[str]
     assert world.command("adopt", "--log", "--apply") == 1
     assert "add --accept-loss two" in capsys.readouterr().err
     assert world.command("adopt", "--log", "--accept-loss", "two", "--apply") == 0
-    assert "sink two never gets what it lacks now" in capsys.readouterr().out
+    assert "sink two will never get the rows that only other" in capsys.readouterr().out
     world.lose_log()
     assert world.command("adopt", "--log", "--apply") == 0
     world.add(1)
@@ -124,7 +124,7 @@ def test_a_sink_without_a_ledger_row_must_be_named(world: RowsWorld) -> None:
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (["--from", "rows"], "--from is INPUT=beginning, =end or =POSITION"),
+        (["--from", "rows"], "--from INPUT=beginning, INPUT=end or INPUT=POSITION"),
         (["--from", "others=end"], "there is no input others"),
         (["--accept-loss", "three"], "there is no sink three"),
         (["--from", "rows=somewhere"], "to='somewhere' cannot be used"),

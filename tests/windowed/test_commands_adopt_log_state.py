@@ -41,7 +41,7 @@ def test_the_state_goes_on_in_the_new_log(capsys: pytest.CaptureFixture[str]) ->
     world = _lost()
     assert world.command("adopt", "--log") == 0
     assert (
-        "the state after window 4 is what it was after window 3, handed on"
+        "the state after window 4 is copied from the checkpoint of window 3"
         in capsys.readouterr().out
     )
     assert world.command("adopt", "--log", "--apply") == 0
@@ -54,7 +54,7 @@ def test_a_state_that_was_handed_on_and_is_lost_is_missed() -> None:
     world = _lost()
     assert world.command("adopt", "--log", "--apply") == 0
     world.lose_state()
-    with pytest.raises(Refused, match="its state is not known") as caught:
+    with pytest.raises(Refused, match="its state cannot be restored") as caught:
         world.run()
     (words,) = [command.split()[5:] for _, command in caught.value.choices if command]
     assert words == ["--log", "--empty-state"]

@@ -33,7 +33,7 @@ def test_where_inputs_begin_is_asked_for(
     commands = [words for _, words in caught.value.choices if words]
     assert [words.split()[-1] for words in commands] == ["lines=end", "lines=beginning"]
     assert command("adopt", world.locator, "--log", "--apply") == 1
-    assert "the sinks do not tell where input lines stands" in capsys.readouterr().err
+    assert "the ledgers do not have the full position of input lines" in capsys.readouterr().err
     words = ("--log", "--from", "lines=end", "--apply")
     assert command("adopt", world.locator, *words) == 0
     world.write(MORE)

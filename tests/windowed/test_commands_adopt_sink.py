@@ -42,7 +42,7 @@ def test_the_same_again_is_nothing_to_do(
     assert command(*words) == 0
     before = world.bytes()
     assert command(*words) == 0
-    assert "sink more goes on with window 3 already" in capsys.readouterr().out
+    assert "sink more already continues with window 3" in capsys.readouterr().out
     assert world.bytes() == before
 
 
@@ -60,7 +60,7 @@ def test_a_sink_that_no_start_refuses_is_not_moved(
 ) -> None:
     """That would double or lose records."""
     assert command("adopt", world.locator, "counts", "--from", "oldest", "--apply") == 1
-    assert "a start does not refuse sink counts" in capsys.readouterr().err
+    assert "sink counts needs no recovery" in capsys.readouterr().err
 
 
 def test_while_the_log_is_not_whole_there_is_no_where(
@@ -69,7 +69,7 @@ def test_while_the_log_is_not_whole_there_is_no_where(
     """First the log, then the sink."""
     world.flip(world.plan(5))
     assert command("adopt", world.locator, "more", "--from", "now", "--apply") == 1
-    assert "the log is not whole" in capsys.readouterr().err
+    assert "the log is damaged or does not match" in capsys.readouterr().err
 
 
 def test_what_a_choice_costs_is_said(world: FileWorld, capsys: pytest.CaptureFixture[str]) -> None:
@@ -82,15 +82,17 @@ def test_what_a_choice_costs_is_said(world: FileWorld, capsys: pytest.CaptureFix
     world.restore(older)
     world.sql("CREATE TABLE other AS FROM word_counts")
     command("adopt", world.locator, "counts", "--from", "now")
-    assert "never written to it: windows 6 to 7" in capsys.readouterr().out
+    assert "the sink will never receive windows 6 to 7" in capsys.readouterr().out
     world.wiring["sinks"]["counts"] = ("counts.duckdb", "other", "add")
     command("adopt", world.locator, "counts", "--from", "7")
     out = capsys.readouterr().out
-    assert "never written to it: window 6\n" in out
-    assert "the next run writes window 7 to it: what it has of them already will be" in out
+    assert "the sink will never receive window 6\n" in out
+    assert (
+        "the next run writes window 7 to it; any of those rows that it already has will be" in out
+    )
     world.sql("DROP TABLE other")
     command("adopt", world.locator, "counts", "--from", "7")
-    assert "what was in the windows before 7 is not in it" in capsys.readouterr().out
+    assert "it will lack all rows from before window 7" in capsys.readouterr().out
 
 
 def test_windows_with_rows_of_an_input_that_is_gone_are_not_promised(
@@ -109,7 +111,7 @@ def test_windows_with_rows_of_an_input_that_is_gone_are_not_promised(
     world.wiring["sinks"]["more"] = ("counts.duckdb", "more", "add")
     before = world.bytes()
     assert command("adopt", world.locator, "more", "--from", "oldest", "--apply") == 1
-    assert "window 1 has rows of input extra, which is gone" in capsys.readouterr().err
+    assert "window 1 has rows of input extra, which was removed" in capsys.readouterr().err
     assert world.bytes() == before
     assert command("adopt", world.locator, "more", "--from", "2", "--apply") == 0
     world.run()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.worlds import command
-from windowed.commands.common import locate
+from windowed.commands._common import locate
 from windowed.errors import NotLocated
 from windowed.validation import check_may_run
 from windowlog.errors import BadArgument
@@ -93,10 +93,10 @@ def test_a_module_is_found_from_the_current_folder(job: Path) -> None:
         ("jobs/json.py:", "a colon between them"),
         ("jobs/none.py:pipeline", "there is no file"),
         ("nowhere.at_all:pipeline", "cannot be imported (ModuleNotFoundError"),
-        ("jobs/json.py:nothing", "has no nothing"),
+        ("jobs/json.py:nothing", "does not define nothing"),
         ("jobs/json.py:number", "number is of type int"),
         ("jobs/json.py:number()", "cannot be called"),
-        ("jobs/json.py:build", "is not called: write 'jobs/json.py:build()', with literal"),
+        ("jobs/json.py:build", "so call it: 'jobs/json.py:build()', with literal"),
         ("jobs/json.py:broken()", "broken raised RuntimeError: no such luck"),
         ("jobs/json.py:build(1, 2, 3)", "build raised TypeError"),
         ("jobs/json.py:build(open('x'))", "neither a name nor a call with literal arguments"),
@@ -121,7 +121,7 @@ def test_what_names_no_pipeline_says_why(
 def test_a_module_that_ends_the_process_names_no_pipeline(job: Path) -> None:
     """A script without a guard may call sys.exit while it is imported."""
     job.write_text("import sys\nsys.exit(0)\n")
-    with pytest.raises(NotLocated, match=r"SystemExit: 0\); what only a run .* belongs under"):
+    with pytest.raises(NotLocated, match=r"SystemExit: 0\); move the code that runs the job under"):
         locate(f"{job}:pipeline")
 
 
@@ -149,7 +149,7 @@ def test_a_module_that_runs_its_pipeline_when_imported_is_only_looked_at(
     before = sorted(Path().rglob("*.json"))
     assert command("show", f"jobs/runs.py:{name}") == 1
     err = capsys.readouterr().err
-    assert "is run by its module while a command imports it" in err
+    assert "tried to run it while a command was importing it" in err
     assert "Traceback" not in err
     assert sorted(Path().rglob("*.json")) == before
     check_may_run("any")
@@ -177,8 +177,8 @@ def test_a_command_in_another_folder_says_what_it_looked_at(
     monkeypatch.chdir(other)
     assert command("adopt", f"{job}:pipeline", "s", "--from", "now") == 1
     err = capsys.readouterr().err
-    assert "a start does not refuse sink s" in err
-    assert f"Looked at were the log {other / 'state'}" in err
+    assert "sink s needs no recovery" in err
+    assert f"The command checked the log {other / 'state'}" in err
 
 
 def test_python_m_windowed_is_this(job: Path) -> None:
@@ -198,6 +198,6 @@ def test_python_m_windowed_is_this(job: Path) -> None:
 
     status, out, err = run("show", "jobs/json.py:build('typed')")
     assert (status, err) == (0, "")
-    assert "Pipeline typed: a start begins with window 1" in out
+    assert "Pipeline typed: the next run begins with window 1" in out
     assert run("show", "jobs/json.py:nothing")[:2] == (1, "")
     assert run("shwo", "jobs/json.py:pipeline")[0] == 2

@@ -96,7 +96,7 @@ def test_a_name_that_was_left_long_ago_may_be_taken_again() -> None:
     with pytest.raises(SinkRenamed) as caught:
         world.run()
     said = str(caught.value)
-    assert "sink fresh is back (it left at window 3), but another sink" in said
+    assert "sink fresh was last used in window 3, but another sink" in said
     assert "fresh --renamed-from out\n" in said
     assert world.command(*RENAME) == 0
     world.add(1)
@@ -133,7 +133,7 @@ def test_only_the_newest_name_of_several_is_offered() -> None:
     [
         (("fresh", "out"), ("fresh", "--renamed-from", "out"), "is still in the pipeline"),
         (("fresh",), ("fresh", "--renamed-from", "other"), "no sink other of this log"),
-        (("third",), ("third", "--renamed-from", "out"), "out was renamed to another one"),
+        (("third",), ("third", "--renamed-from", "out"), "out was already given a different name"),
         (("fresh",), ("fresh", "--renamed-from", "out"), ""),
     ],
 )

@@ -31,7 +31,7 @@ def world(tmp_path: Path) -> FileWorld:
     ("to", "cost", "counted_lines"),
     [
         ("beginning", "5 records are read again", [*LINES, *LINES, MORE]),
-        ("end", "no record is read again or passed over", [*LINES, MORE]),
+        ("end", "no record is read again or skipped", [*LINES, MORE]),
         (THIRD, "3 records are read again", [*LINES, *LINES[2:], MORE]),
     ],
 )
@@ -63,7 +63,7 @@ def test_what_is_not_read_yet_can_be_passed_over(
     """Two lines came in since the last run: `--to end` says so, and they are never read."""
     world.write("lost1", "lost2")
     assert command("reset", world.locator, "lines", "--to", "end", "--apply") == 0
-    assert "2 records are passed over" in capsys.readouterr().out
+    assert "2 records are skipped" in capsys.readouterr().out
     world.write(MORE)
     world.run()
     assert world.counts() == counted(*LINES, MORE)
@@ -186,4 +186,4 @@ def test_another_refusal_comes_first(world: FileWorld, capsys: pytest.CaptureFix
     """With the ledger gone nothing is reset."""
     world.sql("DROP TABLE window_ledger")
     assert command("reset", world.locator, "lines", "--to", "end") == 1
-    assert "a start is refused for another reason" in capsys.readouterr().err
+    assert "another problem must be solved first" in capsys.readouterr().err

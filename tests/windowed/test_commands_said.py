@@ -45,7 +45,7 @@ def test_advice_comes_before_the_deed(tmp_path: Path, capsys: pytest.CaptureFixt
     job = Job(tmp_path)
     job.run("to be")
     job.lose("far")
-    advice = "do it from the folder of the machine that ran last"
+    advice = "run this on the machine that last ran the pipeline"
     assert job.command("adopt", "--mirror") == 0
     assert advice in capsys.readouterr().out
     assert job.command("adopt", "--mirror", "--apply") == 0
@@ -57,4 +57,4 @@ def test_a_roll_up_says_why_it_cannot_be(
 ) -> None:
     """A table has no files."""
     assert command("rollup", world.locator) == 1
-    assert "sink counts writes no files that could be joined" in capsys.readouterr().err
+    assert "there are no files to merge in sink counts" in capsys.readouterr().err

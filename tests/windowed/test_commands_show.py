@@ -41,7 +41,9 @@ def test_before_the_first_start_nothing_is_there_and_nothing_comes_to_be(
     assert (seen["sinks"][0]["window"], seen["sinks"][0]["exists"]) == (None, False)
     capsys.readouterr()
     assert command("show", world.locator) == 0
-    assert f"There is no log in {world.state} yet. Commands look from" in capsys.readouterr().out
+    assert (
+        f"There is no log in {world.state} yet. Relative paths start at" in capsys.readouterr().out
+    )
     assert world.bytes() == before
 
 
@@ -53,7 +55,7 @@ def test_json_says_where_log_inputs_and_sinks_stand(
     before = world.bytes()
     seen = _json(world, capsys, "--windows", "2")
     assert seen["pipeline"] == "words"
-    start = {"row": "F", "answer": "plan", "text": "goes on with window 6", "choices": []}
+    start = {"row": "F", "answer": "plan", "text": "continues with window 6", "choices": []}
     assert seen["start"] == start
     log = dict(seen["log"])
     assert len(log.pop("id")) == 36
@@ -98,11 +100,11 @@ def test_the_tables_hold_the_same_as_text(
     assert command("show", world.locator) == 0
     out = capsys.readouterr().out
     assert max(map(len, out.splitlines())) <= 80
-    for text in ("goes on with window 6", "log", "inputs", "sinks", "newest windows"):
+    for text in ("continues with window 6", "log", "inputs", "sinks", "newest windows"):
         assert text in out
     for text in ("table word_counts", f"{len(LINES[0]) + 1} bytes", "files/lines"):
         assert text in out
-    for text in ("of log", "skips", "torn", "damaged"):
+    for text in ("other log", "skips", "torn", "damaged"):
         assert text not in out
     assert re.search(r" \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC ", out)
 

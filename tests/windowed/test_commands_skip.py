@@ -90,7 +90,7 @@ def test_a_sink_adopted_behind_a_skip_knows_of_it(world: FileWorld) -> None:
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (["2", "lines", "--part", "c.txt@0", *REASON], f"Its parts are {PART}."),
+        (["2", "lines", "--part", "c.txt@0", *REASON], f"Set --part to one of: {PART}."),
         (
             ["3", "lines", "--part", PART, *REASON],
             "does not have window 3",
@@ -98,7 +98,7 @@ def test_a_sink_adopted_behind_a_skip_knows_of_it(world: FileWorld) -> None:
         (["0", "lines", "--part", PART, *REASON], "does not have window 0"),
         (["1", "lines", "--part", "a.txt@0", *REASON], "every sink holds window 1"),
         (["2", "other", "--part", PART, *REASON], "window 2 has no input other"),
-        (["2", "lines", "--part", PART, "--reason", " "], "a reason is wanted"),
+        (["2", "lines", "--part", PART, "--reason", " "], "--reason is empty"),
     ],
 )
 def test_what_cannot_be_skipped_says_why(
@@ -118,7 +118,7 @@ def test_nothing_is_skipped_while_the_log_cannot_be_believed(
     world.plan(2).unlink()
     world.plan(1).unlink()
     assert command("skip", world.locator, "2", "lines", "--part", PART, *REASON) == 1
-    assert "the log is not whole" in capsys.readouterr().err
+    assert "the log is damaged or does not match" in capsys.readouterr().err
 
 
 class _Ears(Listener):
@@ -140,7 +140,7 @@ def test_sinks_that_have_the_part_are_named_by_the_command_and_by_the_next_start
     capsys.readouterr()
     words = ("skip", world.locator, "2", "lines", "--part", PART, *REASON, "--apply")
     assert command(*words) == 0
-    assert "sink other holds this window already, with that part" in capsys.readouterr().out
+    assert "sink other already holds this window with that part" in capsys.readouterr().out
     ears = _Ears()
     world.write(LINES[2])
     world.pipeline().run(None, progress=True, listeners=[ears])

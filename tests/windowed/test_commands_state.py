@@ -58,9 +58,9 @@ def test_show_tells_what_is_wrong_with_a_checkpoint(quick_folder: Path) -> None:
     (newest,) = world.folder(KEPT).glob("*/checkpoints/000000000005.json")
     world.flip(newest)
     shown = _output(world, "show")
-    assert "replays window 5, then goes on with window 6" in shown
+    assert "replays window 5, then continues with window 6" in shown
     assert "cannot be read" in shown
-    assert "a start could use it" in shown
+    assert "usable for recovery" in shown
 
 
 def _output(world: FileWorld, verb: str) -> str:
@@ -112,16 +112,14 @@ def test_a_state_begins_anew_where_it_is_lost(
     world.lose_state()
     before = _all(world.log)
     assert world.command("adopt", "--empty-state") == 0
-    assert "the state has no row after window 3, and grows anew from there" in (
-        capsys.readouterr().out
-    )
+    assert "the pipeline continues with an empty state after window 3" in (capsys.readouterr().out)
     assert _all(world.log) == before
     assert world.command("adopt", "--empty-state", "--apply") == 0
     assert _seen(world, capsys)["state"]["known_after"] == 3
     assert world.command("adopt", "--empty-state", "--apply") == 0
     out = capsys.readouterr().out
     assert "There is nothing to do:" in out
-    assert "the state is empty after window 3 already" in out
+    assert "the state is already empty after window 3" in out
     world.add(2)
     world.run()
     assert world.seen() == [(1, 0), (2, 1), (3, 2), (4, 0), (5, 1)]
@@ -155,9 +153,9 @@ def test_a_state_made_empty_is_empty_in_each_replay_of_its_window() -> None:
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (("--empty-state",), "a start finds the state, or can make it anew"),
-        (("--empty-state", "--gone"), "--empty-state stands alone, or with --log"),
-        (("out", "--empty-state"), "--empty-state stands alone, or with --log"),
+        (("--empty-state",), "the state can still be restored or rebuilt"),
+        (("--empty-state", "--gone"), "--empty-state can only be combined with --log"),
+        (("out", "--empty-state"), "--empty-state can only be combined with --log"),
     ],
 )
 def test_a_state_that_is_there_is_not_made_empty(
@@ -187,7 +185,7 @@ def test_what_else_refuses_a_start_comes_first(
     world.lose_state()
     world.inputs["more"] = [[(10,)]]
     assert world.command("adopt", "--empty-state", "--apply") == 1
-    assert "a start is refused for another reason too" in capsys.readouterr().err
+    assert "another problem must be solved first" in capsys.readouterr().err
 
 
 def test_a_state_before_the_oldest_plan_is_made_empty_by_a_new_log(
@@ -205,7 +203,7 @@ def test_a_state_before_the_oldest_plan_is_made_empty_by_a_new_log(
     world.lose_state()
     assert world.command("adopt", "--empty-state", "--apply") == 1
     err = capsys.readouterr().err
-    assert "the plan of window 1 is purged" in err
+    assert "the plan of window 1 was purged" in err
     assert "`adopt --log --empty-state`" in err
     assert world.command("adopt", "--log", "--empty-state", "--apply") == 0
     world.add(1)

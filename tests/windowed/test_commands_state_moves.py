@@ -31,7 +31,7 @@ def test_a_sink_that_joins_gets_what_the_state_can_be_made_for(
     world.stores["late"] = ListStore()
     assert world.command("adopt", "late", "--from", "2", "--apply") == 1
     err = capsys.readouterr().err
-    assert "a window from 3 to 4: before those the state is not known any more" in err
+    assert "a window from 3 to 4: the state of earlier windows can no longer be restored" in err
     assert world.command("adopt", "late", "--from", "oldest", "--apply") == 0
     world.add(1)
     world.run()
@@ -98,7 +98,7 @@ def test_a_window_that_is_replayed_for_the_state_alone_may_be_skipped_in_part(
     with pytest.raises(SourceChanged):
         world.run()
     assert command("skip", world.locator, *SKIP) == 0
-    assert "sink counts holds this window already, with that part" in capsys.readouterr().out
+    assert "sink counts already holds this window with that part" in capsys.readouterr().out
     world.write(MORE)
     for _ in range(2):
         world.run()
@@ -113,4 +113,4 @@ def test_a_window_that_nobody_replays_is_not_skipped(
     world = FileWorld(quick_folder / "world")
     _poisoned(world)
     assert command("skip", world.locator, *SKIP) == 1
-    assert "every sink holds window 2: nothing reads it again" in capsys.readouterr().err
+    assert "every sink holds window 2, so it is not read again" in capsys.readouterr().err

@@ -51,10 +51,8 @@ def test_a_sound_pipeline_has_no_findings(
     assert command("verify", world.locator) == 0
     out, err = capsys.readouterr()
     assert err == ""
-    assert (
-        "windows 3, headers 1, marks 1, skips 1, adoptions 1, memories 2, sinks' memories 1" in out
-    )
-    assert "All is whole" in out
+    assert "windows 3, headers 1, marks 1, skips 1, adoptions 1, input memories 2, ledgers 1" in out
+    assert "No problems found" in out
 
 
 def test_before_the_first_start_there_is_nothing_to_find(
@@ -91,7 +89,7 @@ def test_what_a_start_refuses_is_a_finding(
     case.damage(world)
     status, err = _verified(world, capsys)
     assert status == 1
-    assert f"a start is refused: {case.refusal.__name__}" in err
+    assert f"the pipeline cannot start: {case.refusal.__name__}" in err
 
 
 def _skip_lost(world: FileWorld) -> None:
@@ -136,12 +134,12 @@ def _planned_early(world: FileWorld) -> None:
 @pytest.mark.parametrize(
     ("damage", "finding"),
     [
-        (_skip_lost, "held window 7 with 1 skips, and the log has 0"),
-        (_skip_renumbered, "skips beside window 7 are not all there"),
-        (_skip_of_nothing, "names no part of its plan: b.txt@0"),
-        (_memory_ahead, "remembers window 99, and the log ends at 7"),
-        (_positions_changed, "names other positions for window 7"),
-        (_plan_replaced, "window 7 does not follow the one before it"),
+        (_skip_lost, "committed window 7 with 1 skip, but the log has 0"),
+        (_skip_renumbered, "some skips of window 7 are missing"),
+        (_skip_of_nothing, "names a part that is not in the plan: b.txt@0"),
+        (_memory_ahead, "is at window 99, but the log ends at window 7"),
+        (_positions_changed, "and the log have different positions for window 7"),
+        (_plan_replaced, "window 7 has the wrong digest for its predecessor"),
         (_planned_early, "window 7 was planned before window 6"),
     ],
 )
@@ -179,4 +177,4 @@ def test_a_header_that_the_first_window_does_not_follow_is_a_finding(
     path.write_bytes(codec.encode("header", 1, {**body, "run": "another"}))
     status, err = _verified(world, capsys)
     assert status == 1
-    assert "window 1 does not follow the one before it" in err
+    assert "window 1 has the wrong digest for its predecessor" in err

@@ -69,7 +69,7 @@ class _World:
 
 def _refusing(facts: Facts) -> set[str]:
     """The rows that concern the log or the state; the wiring is not what these tests are about."""
-    return {row.letter for row in TABLE if row.letter in "AZ" and row.question(facts)}
+    return {row.letter for row in TABLE if row.letter in "AZ" and row.condition(facts)}
 
 
 def test_digests_reach_down_to_the_oldest_checkpoint() -> None:

@@ -38,7 +38,7 @@ def test_a_log_that_is_not_there_has_no_number(world: FileWorld) -> None:
     with pytest.raises(LogMismatch) as caught:
         world.run()
     said = str(caught.value).splitlines()[0]
-    assert f"there is no log in {world.state}, so they do not belong together" in said
+    assert f"there is no log in {world.state}. The log does not match the sinks" in said
     assert "this log is" not in said
 
 
@@ -79,7 +79,7 @@ def test_one_record_is_one_record(capsys: pytest.CaptureFixture[str]) -> None:
     world.run()
     world.add(1)
     assert world.command("reset", "rows", "--to", "end") == 0
-    assert "input rows: 1 record is passed over, never read" in capsys.readouterr().out
+    assert "input rows: 1 record is skipped and never read" in capsys.readouterr().out
 
 
 def test_an_own_loop_has_no_transform_to_be_wrong() -> None:

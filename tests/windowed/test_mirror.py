@@ -55,7 +55,7 @@ def test_a_machine_is_lost_and_the_mirror_was_not_required(
     assert line in str(caught.value)
     assert "tests.windowed.mirror_job:made" in str(caught.value)
     assert job.command("adopt", line) == 0
-    assert "goes on from the mirror" in capsys.readouterr().out
+    assert "continues from the mirror" in capsys.readouterr().out
     assert not (job.root / "near").exists()
     assert job.command("adopt", line, "--apply") == 0
     job.run("not to be found")
@@ -73,7 +73,7 @@ def test_the_mirror_is_lost(job: Job, required: bool, capsys: pytest.CaptureFixt
         job.run("not to be found")
     assert not (job.root / "far").exists()
     assert job.command("adopt", "--mirror") == 0
-    assert "gets what it lacks" in capsys.readouterr().out
+    assert "the missing records are copied" in capsys.readouterr().out
     assert job.command("adopt", "--mirror", "--apply") == 0
     job.run()
     assert job.counts() == {"to": 3, "be": 3, "or": 1, "not": 2, "found": 1}
@@ -136,7 +136,7 @@ def test_windows_of_a_lost_tail_are_a_mismatch(
     capsys.readouterr()
     assert job.command("adopt", "--log", "--from", "lines=end", "--apply") == 0
     said = capsys.readouterr().out
-    assert "input lines: 1 record passed over, not known to what is left of the log" in said
+    assert "input lines skips 1 record that may or may not have been read before" in said
     assert "reset" in said
     job.run("found")
     assert job.counts() == {"to": 2, "be": 2, "or": 1, "not": 1, "found": 1}
@@ -149,11 +149,11 @@ def test_commands_that_would_do_harm_are_refused(
     """A folder that has a log, a mirror that is whole, a log without a mirror; other words."""
     job.run("to be")
     assert job.command("adopt", "--folder") == 0
-    assert "is the log's folder already" in capsys.readouterr().out
+    assert "is already the log's folder" in capsys.readouterr().out
     assert job.command("adopt", "--mirror", "--apply") == 0
-    assert "has all of it already" in capsys.readouterr().out
+    assert "is already up to date" in capsys.readouterr().out
     assert job.command("adopt", "--folder", "--gone") == 1
-    assert "stand alone" in capsys.readouterr().err
+    assert "cannot be combined" in capsys.readouterr().err
     job.mirror = None
     assert job.command("adopt", "--folder") == 1
     assert "no mirror=" in capsys.readouterr().err
@@ -162,7 +162,7 @@ def test_commands_that_would_do_harm_are_refused(
     assert "has no mirror" in capsys.readouterr().err
     job.mirror = "far"
     assert job.command("adopt", "--folder") == 1
-    assert "a start needs no leave" in capsys.readouterr().err
+    assert "only needed for a log that ran with mirror_required=False" in capsys.readouterr().err
     assert job.command("adopt", "--mirror") == 1
     assert "no log in" in capsys.readouterr().err
 
@@ -175,7 +175,7 @@ def test_verify_finds_what_is_on_one_side_only(
     first = min((job.root / "far" / "windows").iterdir())
     first.write_bytes(first.read_bytes()[:-1])
     assert job.command("verify") == 1
-    assert f"{first.name} is not the same in" in capsys.readouterr().err
+    assert f"{first.name} differs between" in capsys.readouterr().err
 
 
 def test_an_input_reads_neither_side(tmp_path: Path) -> None:

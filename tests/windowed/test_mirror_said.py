@@ -29,7 +29,7 @@ def test_a_start_that_sides_refuse_has_status_3(
     job.lose(lost)
     assert job.command("show") == 3
     said = capsys.readouterr().out
-    assert "a start is refused (Mirror" in said
+    assert "the next run is refused (Mirror" in said
     assert "tests.windowed.mirror_job:made" in said
     assert job.command("show", "--json") == 3
     seen = json.loads(capsys.readouterr().out)

@@ -179,7 +179,7 @@ def test_the_last_row_answers_when_no_other_does() -> None:
     """The table is total: its last question is answered yes for any facts, and has no refusal."""
     last = TABLE[-1]
     for log, sinks in product(LOGS, list(_sinks())):
-        assert last.question(facts_of(log, sinks, [AnInput()]))
+        assert last.condition(facts_of(log, sinks, [AnInput()]))
     assert last.refusal is None
 
 

@@ -64,7 +64,7 @@ def test_a_damaged_memory_is_made_anew_from_the_plans(quick_folder: Path, runs: 
     world.flip(memories[-1])
     world.write(MORE)
     said = str(_refused(world))
-    assert f"remove inputs/lines/{memories[-1].name} of the log" in said
+    assert f"Delete inputs/lines/{memories[-1].name} from the log" in said
     memories[-1].unlink()
     world.run()
     assert world.counts() == counted(*ALL, MORE)
@@ -76,7 +76,7 @@ def test_a_damaged_memory_whose_plans_are_purged_is_not_to_be_removed(quick_fold
     begin_purged(world)
     for memory in (world.state / "inputs" / "lines").glob("*.json"):
         world.flip(memory)
-    assert "remove" not in str(_refused(world))
+    assert "Delete" not in str(_refused(world))
 
 
 @pytest.mark.parametrize(

@@ -65,7 +65,7 @@ def test_a_state_that_is_added_while_all_plans_are_kept_is_made_from_them(
     world.run()
     world.wiring["kept"] = KEPT
     assert command("show", world.locator) == 0
-    assert "replays windows 1 to 5, then goes on with window 6" in capsys.readouterr().out
+    assert "replays windows 1 to 5, then continues with window 6" in capsys.readouterr().out
     world.write(MORE)
     for _ in range(2):
         world.run()
@@ -98,7 +98,7 @@ def test_no_checkpoint_and_a_missing_plan_is_a_log_that_lacks_plans(world: FileW
     for record in world.folder(KEPT).glob("*/checkpoints/*.json"):
         world.flip(record)
     before = world.bytes()
-    with pytest.raises(LogCorrupted, match="window 2, missing or damaged"):
+    with pytest.raises(LogCorrupted, match="missing or damaged plan for window 2"):
         world.run()
     assert world.bytes() == before
 
@@ -152,10 +152,10 @@ def test_checkpoints_of_the_state_before_do_not_come_back(
     for number in (1, 2, 3):
         for record in world.folder(KEPT).glob(f"*/checkpoints/*{number}.json"):
             record.unlink()
-    with pytest.raises(Refused, match="that of window 5 is newer than what every sink holds"):
+    with pytest.raises(Refused, match="checkpoint of window 5 is newer than the last window"):
         world.run()
     assert command("adopt", world.locator, "--empty-state", "--apply") == 0
-    assert "those of windows 4, 5 are of the state before" in capsys.readouterr().out
+    assert "they contain the old state of windows 4, 5" in capsys.readouterr().out
     assert command("show", world.locator, "--json") == 0
     seen = json.loads(capsys.readouterr().out)
     assert (seen["state"]["checkpoints"], seen["state"]["known_after"]) == ([], 3)

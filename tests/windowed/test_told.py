@@ -17,10 +17,10 @@ def test_a_sink_that_tells_nothing_has_no_ledger() -> None:
     with pytest.raises(LedgerLost) as caught:
         world.run()
     said = str(caught.value)
-    for word in ("ledger", "table", "database"):
+    for word in ("table", "database"):
         assert word not in said
-    assert "nothing is remembered of that in the memory of sink out" in said
-    assert "put back, moved or from a backup, the memory of sink out" in said
+    assert "there is no record of that in the ledger of sink out" in said
+    assert "Restore the ledger of sink out from a backup" in said
 
 
 def test_a_lost_table_is_named_with_its_database(tmp_path_factory: pytest.TempPathFactory) -> None:
@@ -32,7 +32,7 @@ def test_a_lost_table_is_named_with_its_database(tmp_path_factory: pytest.TempPa
     with pytest.raises(TargetLost) as caught:
         world.run()
     where = f"table word_counts in {world.database}"
-    assert caught.value.choices[0] == (f"restore {where} from a backup", "")
+    assert caught.value.choices[0] == (f"Restore {where} from a backup", "")
     world.sql("DROP TABLE window_ledger")
     with pytest.raises(LedgerLost) as lost:
         world.run()

@@ -1,2 +1,6 @@
-"""The commands: `python -m windowed show|verify|adopt|skip|reset MODULE:PIPELINE`. They start no
-Spark session."""
+"""The commands of `python -m windowed`. None of them starts a Spark session.
+
+To add a command, add a file NAME.py with a function NAME to this folder. Typer turns the function's
+parameters into arguments and options, and its docstring into the help. `reset.py` is a short
+example. Files whose names start with an underscore are helpers, not commands.
+"""

@@ -1,4 +1,4 @@
-"""`adopt`: to say on purpose that a sink, an input or a log belongs to this pipeline."""
+"""`adopt`: accept a change to a sink or an input. `_adopt_log.py` handles the log and the state."""
 
 from __future__ import annotations
 
@@ -8,25 +8,30 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from windowed.commands.adopt_log import adopt_empty_state, adopt_folder, adopt_log, adopt_mirror
-from windowed.commands.common import (
-    LOG_ROWS,
-    MAY_STAND,
+from windowed.commands._adopt_log import adopt_empty_state, adopt_folder, adopt_log, adopt_mirror
+from windowed.commands._common import (
+    BAD_LOG,
+    LOG_REFUSALS,
+    SEE_SHOW,
+    SINK_REFUSALS,
+    Apply,
+    Locator,
     Opened,
     Proposal,
     carry_out,
+    check_input_may_move,
+    command_words,
     cost_text,
     exclusive_parts,
-    impossible,
     open_input,
     opened_pipeline,
     record_move,
+    refuse,
     seek_position,
     windows_text,
-    words_of,
 )
 from windowed.facts import retired_digest
-from windowed.recovery import free_from, go_on_command, place_of
+from windowed.refusals import LogMismatch, continue_command, sink_location
 from windowlog.contracts import SinkContext
 from windowlog.errors import RecordNotFound
 from windowlog.wiring import Held
@@ -38,310 +43,340 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# To say from which window on a sink belongs to this log. One compare-and-set of its memory: a
-# driver that moves the sink meanwhile makes it fail, or is fenced by it.
-
-# The rows that are answered by saying from where on.
-SINK_ROWS = "TUVSWD"
+# Sinks
 
 
-def adopt_sink(look: Opened, name: str, where: str, words: list[str]) -> Proposal:
-    """Sink `name` holds everything before window `where` (now, oldest or a number), and goes on
-    with it."""
-    sink = next(sink for sink in look.facts.sinks if sink.name == name)
-    first = _first_window(look, where, words)
-    after = _held_before(look, sink, first)
-    if sink.held is not None and replace(sink.held, run_id=look.run_id) == after:
-        return Proposal([f"sink {name} goes on with window {first} already"], None)
-    _check_asked(look, name, words)
-    _check_free(look, name, first, words)
-    for window_id in range(first, look.facts.log.newest + 1):
-        _check_inputs(look, look.window(window_id), words)
-    lines = [f"sink {name}: {held_position_text(sink.held)} becomes {held_position_text(after)}"]
-    lines += _consequences(look, sink, first)
-    return Proposal(lines, lambda: look.parts.sinks[name].adopt(sink.held, after))
+def adopt_sink(opened: Opened, name: str, where: str, words: list[str]) -> Proposal:
+    """Propose that sink `name` continues with window `where`: now, oldest or a number.
+
+    This is one compare-and-set on its ledger, so either it or a concurrent driver is fenced.
+    """
+    sink = next(sink for sink in opened.facts.sinks if sink.name == name)
+    first = _first_window(opened, where, words)
+    after = _held_before(opened, sink, first)
+    if sink.held is not None and replace(sink.held, run_id=opened.run_id) == after:
+        return Proposal([f"sink {name} already continues with window {first}"], None)
+    _check_needs_recovery(opened, name, words)
+    _check_unpublished(opened, name, first, words)
+    for window_id in range(first, opened.facts.log.newest + 1):
+        _check_inputs(opened, opened.window(window_id), words)
+    lines = [f"sink {name} moves from {_ledger_text(sink.held)} to {_ledger_text(after)}"]
+    lines += _consequences(opened, sink, first)
+    return Proposal(lines, lambda: opened.parts.sinks[name].adopt(sink.held, after))
 
 
-def _check_asked(look: Opened, name: str, words: list[str]) -> None:
-    standing = look.standing()
-    if not LOG_ROWS.isdisjoint(standing):
-        remedy = "Restore it, or begin a new one with `adopt --log`."
-        raise impossible(words, "the log is not whole, or not this sink's", remedy)
-    if not any(name in standing.get(row, ()) for row in SINK_ROWS):
-        reason = f"a start does not refuse sink {name}, and moving it would lose or double records"
-        raise impossible(words, reason)
+def _check_needs_recovery(opened: Opened, name: str, words: list[str]) -> None:
+    refusals = opened.refusals()
+    if not LOG_REFUSALS.isdisjoint(refusals):
+        raise refuse(words, BAD_LOG, "Restore the log, or start a new one with `adopt --log`.")
+    if not any(name in refusals.get(kind, ()) for kind in SINK_REFUSALS):
+        reason = f"sink {name} needs no recovery, and moving it would lose or duplicate records"
+        raise refuse(words, reason, "Run `show` to see its position.")
 
 
-def _check_free(look: Opened, name: str, first: int, words: list[str]) -> None:
-    """What readers have already is not written again."""
-    free, newest = free_from(look.parts, name), look.facts.log.newest
+def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) -> None:
+    """Refuse to write windows again that are already published."""
+    free, newest = opened.parts.sinks[name].free_from(), opened.facts.log.newest
     if first >= free:
         return
-    target = place_of(look.parts, name).target
-    remedy = "Name another place for the sink, or move away what is there."
+    target = sink_location(opened.parts, name).target
+    remedy = "Give the sink another location, or move the existing data away."
     if free <= newest + 1:
-        on = go_on_command(look.parts, look.facts, name, free)
-        remedy = f"Let the sink go on after them (`{on}`), or move away what is to come again."
-    raise impossible(words, f"windows up to {free - 1} are in {target}", remedy)
+        command = continue_command(opened.parts, opened.facts, name, free)
+        remedy = f"Continue after them (`{command}`), or move away those that you want to replay."
+    raise refuse(words, f"windows up to {free - 1} are in {target} already", remedy)
 
 
-def _first_window(look: Opened, where: str, words: list[str]) -> int:
-    oldest, after = look.facts.oldest_begin, look.facts.log.newest + 1
+def _first_window(opened: Opened, where: str, words: list[str]) -> int:
+    oldest, after = opened.facts.oldest_begin, opened.facts.log.newest + 1
     named = {"now": after, "oldest": oldest}
     first = named.get(where, int(where) if where.isdecimal() else -1)
     if not oldest <= first <= after:
         allowed = f"now, oldest, or a window from {oldest} to {after}"
-        if look.facts.log.oldest <= first < oldest:
-            allowed += ": before those the state is not known any more"
-        raise impossible(words, f"a sink cannot go on with window {where!r}", f"Say {allowed}.")
+        if opened.facts.log.oldest <= first < oldest:
+            allowed += ": the state of earlier windows can no longer be restored"
+        raise refuse(
+            words, f"a sink cannot continue with window {where!r}", f"Set --from to {allowed}."
+        )
     return first
 
 
-def _held_before(look: Opened, sink: SinkFacts, first: int) -> Held:
-    """The memory of a sink whose next window is `first`. Without positions while its target is yet
-    to be made: a target that has them and is gone is refused."""
-    header, before = look.facts.header, first - 1
-    window = look.window(before) if before >= look.facts.log.oldest else None
+def _held_before(opened: Opened, sink: SinkFacts, first: int) -> Held:
+    """Build the ledger row of a sink whose next window is `first`.
+
+    It gets no positions while the target does not exist, or the next start would raise TargetLost.
+    """
+    header, before = opened.facts.header, first - 1
+    window = opened.window(before) if before >= opened.facts.log.oldest else None
     known = window if window is not None and sink.target.exists else None
     return Held(
         log_id=header.log_id,
         window_id=before,
-        digest=digest_of(look, before),
-        run_id=look.run_id,
+        digest=digest_of(opened, before),
+        run_id=opened.run_id,
         identity=sink.identity,
         positions=known.positions if known else {},
         skips=len(known.skips) if known else 0,
     )
 
 
-def digest_of(look: Opened, window_id: int) -> str:
-    """The digest of a window that is kept, or is the one before the oldest."""
-    if window_id < look.facts.header.first:
-        return look.facts.header.digest
-    if window_id >= look.facts.log.oldest:
-        return look.window(window_id).digest
-    return look.window(window_id + 1).previous
+def digest_of(opened: Opened, window_id: int) -> str:
+    """Return the digest of a kept window, or of the one just before the oldest."""
+    if window_id < opened.facts.header.first:
+        return opened.facts.header.digest
+    if window_id >= opened.facts.log.oldest:
+        return opened.window(window_id).digest
+    return opened.window(window_id + 1).previous
 
 
-def held_position_text(held: Held | None) -> str:
-    """Where a sink stands, in words."""
+def _ledger_text(held: Held | None) -> str:
     if held is None:
-        return "nothing remembered"
+        return "no window"
     return f"window {held.window_id} ({held.identity.target}, {held.identity.mode})"
 
 
-def _consequences(look: Opened, sink: SinkFacts, first: int) -> Iterator[str]:
-    log, held = look.facts.log, sink.held
+def _consequences(opened: Opened, sink: SinkFacts, first: int) -> Iterator[str]:
+    log, held = opened.facts.log, sink.held
     if held is not None and first > held.window_id + 1:
-        yield f"never written to it: {windows_text(held.window_id + 1, first - 1)}"
+        yield f"the sink will never receive {windows_text(held.window_id + 1, first - 1)}"
     if first <= log.newest:
-        again = ": what it has of them already will be there twice"
+        again = "; any of those rows that it already has will be written twice"
         twice = again if _may_have(sink, first) else ""
         yield f"the next run writes {windows_text(first, log.newest)} to it{twice}"
-    if not sink.target.exists and first > look.facts.header.first:
-        yield f"its target is not there: what was in the windows before {first} is not in it"
+    if not sink.target.exists and first > opened.facts.header.first:
+        yield f"its target does not exist, so it will lack all rows from before window {first}"
 
 
 def _may_have(sink: SinkFacts, first: int) -> bool:
-    """May the target have rows of window `first` and later? Not if its ledger row ends before."""
+    """Whether the target may already have rows of window `first` or later."""
     held = sink.held
     behind = held is not None and held.window_id < first and held.identity == sink.identity
     return sink.target.exists and not behind
 
 
-def _check_inputs(look: Opened, window: Window, words: list[str]) -> None:
-    gone = sorted(n for n, p in window.plans.items() if p.parts and n not in look.parts.inputs)
+def _check_inputs(opened: Opened, window: Window, words: list[str]) -> None:
+    gone = sorted(n for n, p in window.plans.items() if p.parts and n not in opened.parts.inputs)
     if gone:
-        reason = f"window {window.id} has rows of input {', '.join(gone)}, which is gone"
-        raise impossible(words, reason, "Put it back until the sink has caught up.")
+        reason = f"window {window.id} has rows of input {', '.join(gone)}, which was removed"
+        raise refuse(words, reason, "Add it to inputs= again until the sink has caught up.")
 
 
 # ----------------------------------------------------------------------------
-# A sink under a new name goes on where the old one stands.
+# Renamed sinks
 
 
-def rename_sink(look: Opened, name: str, old: str, words: list[str]) -> Proposal:
-    """Sink `name` goes on where `old` stands. The old memory is moved out of the way first: a
-    driver that still runs under the old name is fenced, and cannot write to the same target."""
-    sink = next(sink for sink in look.facts.sinks if sink.name == name)
-    if old in look.parts.sinks:
-        raise impossible(words, f"sink {old} is still in the pipeline: both would write")
-    found = _held_as(look, name, old) if old in sink.target.other_sinks else None
+def rename_sink(opened: Opened, name: str, old: str, words: list[str]) -> Proposal:
+    """Propose that sink `name` takes over the position of sink `old`."""
+    sink = next(sink for sink in opened.facts.sinks if sink.name == name)
+    if old in opened.parts.sinks:
+        raise refuse(
+            words,
+            f"sink {old} is still in the pipeline, so both sinks would write",
+            f"Remove {old} from sinks= first.",
+        )
+    found = _held_as(opened, name, old) if old in sink.target.other_sinks else None
     if found is None:
-        raise impossible(words, f"no sink {old} of this log has filled {sink.identity.target}")
-    digest = _digest_of(look, found, words)
+        reason = f"no sink {old} of this log has written to {sink.identity.target}"
+        raise refuse(words, reason, SEE_SHOW)
+    digest = _kept_digest(opened, found, words)
     moved = replace(found, digest=retired_digest(digest, name))
     if found.digest not in (digest, moved.digest):
-        raise impossible(words, f"sink {old} was renamed to another one")
-    after = replace(found, digest=digest, run_id=look.run_id)
-    if sink.held is not None and replace(sink.held, run_id=look.run_id) == after:
-        return Proposal([f"sink {name} stands where {old} stood already"], None)
-    _check_new_name(look, name, old, sink.held, words)
+        raise refuse(
+            words,
+            f"sink {old} was already given a different name",
+            "Pass its latest name to --renamed-from.",
+        )
+    after = replace(found, digest=digest, run_id=opened.run_id)
+    if sink.held is not None and replace(sink.held, run_id=opened.run_id) == after:
+        return Proposal([f"sink {name} already has the position of sink {old}"], None)
+    _check_new_name(opened, name, old, sink.held, words)
 
     def apply() -> None:
-        """The old row first: a driver that still uses it is fenced from then on."""
-        _open_as(look, name, old)
-        look.parts.sinks[name].adopt(found, moved)
-        _open_as(look, name, name)
-        look.parts.sinks[name].adopt(sink.held, after)
+        # Retire the old row first. That fences a driver that still uses the old name, before two
+        # names can write to one target.
+        _open_as(opened, name, old)
+        opened.parts.sinks[name].adopt(found, moved)
+        _open_as(opened, name, name)
+        opened.parts.sinks[name].adopt(sink.held, after)
 
-    return Proposal([f"sink {name} goes on where {old} stands: {held_position_text(after)}"], apply)
+    return Proposal([f"sink {name} takes over from {old} at {_ledger_text(after)}"], apply)
 
 
-def _check_new_name(look: Opened, name: str, old: str, held: Held | None, words: list[str]) -> None:
-    """The sink is new, or was itself renamed to `old` before: its row is then a retired one."""
-    rows = {row: names for row, names in look.standing().items() if row in LOG_ROWS}
-    sink = next(sink for sink in look.facts.sinks if sink.name == name)
-    if look.facts.overtaken(sink) and not rows:
-        return  # its row was left behind so long ago that the log does not know its window
-    back = held is not None and held.digest == retired_digest(_digest_of(look, held, words), old)
-    if rows not in ({}, {"C": (name,)} if back else {}):
-        raise impossible(words, "the log is not whole, or not this sink's", "See `show`.")
+def _check_new_name(
+    opened: Opened, name: str, old: str, held: Held | None, words: list[str]
+) -> None:
+    """Require a name that is new, or whose ledger row was retired by a rename to `old`."""
+    rows = {kind: names for kind, names in opened.refusals().items() if kind in LOG_REFUSALS}
+    sink = next(sink for sink in opened.facts.sinks if sink.name == name)
+    if opened.facts.superseded(sink) and not rows:
+        return  # The row is so old that the log no longer has its window to compare with.
+    back = held is not None and held.digest == retired_digest(
+        _kept_digest(opened, held, words), old
+    )
+    if rows not in ({}, {LogMismatch: (name,)} if back else {}):
+        raise refuse(words, BAD_LOG, SEE_SHOW)
     if held is not None and not back:
-        raise impossible(words, f"sink {name} has a position of its own")
+        raise refuse(
+            words,
+            f"sink {name} already has its own position",
+            "Choose a name that has not been used.",
+        )
 
 
-def _digest_of(look: Opened, held: Held, words: list[str]) -> str:
+def _kept_digest(opened: Opened, held: Held, words: list[str]) -> str:
     try:
-        return digest_of(look, held.window_id)
+        return digest_of(opened, held.window_id)
     except RecordNotFound:
-        reason = f"the log does not keep window {held.window_id}"
-        raise impossible(words, reason, "Say from where on with --from.") from None
+        reason = f"the log does not have window {held.window_id}"
+        raise refuse(words, reason, "Choose the sink's next window with --from.") from None
 
 
-def _held_as(look: Opened, name: str, old: str) -> Held | None:
-    _open_as(look, name, old)
+def _held_as(opened: Opened, name: str, old: str) -> Held | None:
+    _open_as(opened, name, old)
     try:
-        return look.parts.sinks[name].held()
+        return opened.parts.sinks[name].held()
     finally:
-        _open_as(look, name, name)
+        _open_as(opened, name, name)
 
 
-def _open_as(look: Opened, name: str, known_as: str) -> None:
-    log_id = look.facts.header.log_id
-    context = SinkContext(look.parts.pipeline, known_as, log_id, look.run_id)
-    look.parts.sinks[name].open(context)
+def _open_as(opened: Opened, name: str, known_as: str) -> None:
+    log_id = opened.facts.header.log_id
+    context = SinkContext(opened.parts.pipeline, known_as, log_id, opened.run_id)
+    opened.parts.sinks[name].open(context)
 
 
 # ----------------------------------------------------------------------------
-# To say that an input is new, reads another place, or is gone.
+# Inputs
 
 _COPIED = (
-    "A copy is new to it, and would be read from its beginning. If all was read before it was"
-    " copied, say --from end; to read all of it, --from beginning. Else put the input back, run"
-    " until nothing is left, and then say --from end."
+    "Copies count as new data and would be read again. If everything was read before it was copied,"
+    " pass --from end. To read all of it, pass --from beginning. Otherwise point the input at its"
+    " old location, run until it is drained, and then adopt the copy with --from end."
 )
 
 
-def adopt_input(look: Opened, name: str, where: str, words: list[str]) -> Proposal:
-    """Input `name` reads what the pipeline says, from `where` on: same, beginning, end or a
-    position in its own words."""
-    identity = look.parts.inputs[name].identity()
-    recorded = look.facts.recorded_inputs().get(name)
+def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Proposal:
+    """Propose that a new or moved input starts at `where`: same, beginning, end or a position."""
+    identity = opened.parts.inputs[name].identity()
+    recorded = opened.facts.recorded_inputs().get(name)
     if recorded == identity:
         if where != "same":
-            seek_position(look, name, where)  # a place that is none is said to be none
-        return Proposal([f"input {name} is what the log says; `reset` moves it"], None)
-    _check(look, words)
-    window_id = look.facts.log.newest + 1
-    now = f"input {name} is {identity.kind} {identity.place} from window {window_id} on"
+            seek_position(opened, name, where)  # Still reject an invalid position.
+        return Proposal([f"input {name} already matches the log; use `reset` to move it"], None)
+    check_input_may_move(opened, words)
+    window_id = opened.facts.log.newest + 1
+    now = f"input {name} reads {identity.kind} {identity.place} from window {window_id} on"
     if where == "same":
         if recorded is None:
-            raise impossible(words, f"input {name} is new and has no position to keep")
-        end = look.facts.positions().get(name)
+            raise refuse(
+                words,
+                f"input {name} is new and has no position to keep",
+                "Pass --from beginning or --from end.",
+            )
+        end = opened.facts.positions().get(name)
         lines = [now, f"it keeps the position it had in {recorded.kind} {recorded.place}"]
-        lines += _recognised(look, name, identity, words)
-        # Not noted as a reset: what the input remembers must still reach up to the oldest plan.
-        return Proposal(lines, lambda: record_move(look, name, identity, end, None))
+        lines += _recognised(opened, name, identity, words)
+        # Not recorded as a reset: the input's memory must still reach the oldest kept plan.
+        return Proposal(lines, lambda: record_move(opened, name, identity, end, None))
     if recorded is not None:
-        _check_held(look, name, words)
-    seek = seek_position(look, name, where)
+        _check_held(opened, name, words)
+    seek = seek_position(opened, name, where)
     reason = f"adopt --from {where}"
     return Proposal(
-        [now, *cost_text(name, seek)], lambda: record_move(look, name, identity, seek.end, reason)
+        [now, *cost_text(name, seek)], lambda: record_move(opened, name, identity, seek.end, reason)
     )
 
 
-def _recognised(look: Opened, name: str, identity: InputIdentity, words: list[str]) -> list[str]:
-    """How much of what the input remembers is in the new place. To keep a position among things
-    that are all strange to it would mean to read everything again."""
-    count = getattr(open_input(look, name), "recognised", None)
-    if count is None:
+def _recognised(opened: Opened, name: str, identity: InputIdentity, words: list[str]) -> list[str]:
+    """Report how much of the data already read is at the new location.
+
+    Refuses if none is, because keeping the position would then read everything again.
+    """
+    counts = open_input(opened, name).recognised()
+    if counts is None:
         return []
-    found, known = count()
-    what = f"the {known:,} {identity.kind.partition('/')[0]} that it remembers"
+    found, known = counts
+    what = f"the {known:,} {identity.kind.partition('/')[0]} already read"
     if known and not found:
-        raise impossible(words, f"none of {what} is in {identity.place}", _COPIED)
-    lines = [f"{found:,} of {what} are there"]
+        raise refuse(words, f"none of {what} is in {identity.place}", _COPIED)
+    lines = [f"the new location has {found:,} of {what}"]
     if found < known:
-        lines.append("the others are gone, or copies, and the next run asks about those")
+        lines.append("the others were deleted or copied; the next run asks what to do with them")
     return lines
 
 
-def remove_input(look: Opened, name: str, words: list[str]) -> Proposal:
-    """Input `name` is gone from the next window on."""
-    if name in look.parts.inputs:
-        raise impossible(words, f"input {name} is in the pipeline", "Take it out of it first.")
-    recorded = look.facts.recorded_inputs().get(name)
+def remove_input(opened: Opened, name: str, words: list[str]) -> Proposal:
+    """Propose to continue without input `name` from the next window on."""
+    if name in opened.parts.inputs:
+        raise refuse(
+            words, f"input {name} is still in the pipeline", "Remove it from inputs= first."
+        )
+    recorded = opened.facts.recorded_inputs().get(name)
     if recorded is None:
         return Proposal([f"the log has no input {name}"], None)
-    _check(look, words)
-    _check_held(look, name, words)
-    lines = [f"input {name} ({recorded.kind} {recorded.place}) is gone: nothing more is read of it"]
-    return Proposal(lines, lambda: record_move(look, name, None, None, "adopt --gone"))
+    check_input_may_move(opened, words)
+    _check_held(opened, name, words)
+    lines = [f"input {name} ({recorded.kind} {recorded.place}) is removed and no longer read"]
+    return Proposal(lines, lambda: record_move(opened, name, None, None, "adopt --gone"))
 
 
-def _check(look: Opened, words: list[str]) -> None:
-    if not look.standing().keys() <= MAY_STAND:
-        reason = "a start is refused for another reason"
-        raise impossible(words, reason, "`show` says which; decide that first.")
-
-
-def _check_held(look: Opened, name: str, words: list[str]) -> None:
-    """What is logged and not held yet can only be read from where it was planned."""
-    if name in look.facts.unheld:
-        reason = f"window {look.facts.unheld[name]} has rows of {name} that some sink still lacks"
-        remedy = "Put the input back as it was, and run until nothing is left to replay."
-        raise impossible(words, reason, remedy)
+def _check_held(opened: Opened, name: str, words: list[str]) -> None:
+    """Refuse while a replay still needs the input as it was planned."""
+    if name in opened.facts.unheld:
+        reason = f"window {opened.facts.unheld[name]} has rows of {name} that some sink still lacks"
+        remedy = "Change the input back, and run the pipeline until nothing is left to replay."
+        raise refuse(words, reason, remedy)
 
 
 # ----------------------------------------------------------------------------
-# `adopt`: to say on purpose that a sink, an input or a log belongs to this pipeline.
+# The command
 
-_WHERE = (
-    "A sink: now, oldest, or the first window it is to hold. An input: same, beginning, end or a"
-    " position. With --log: INPUT=beginning, INPUT=end or INPUT=position, for each."
+_FROM_HELP = (
+    "Where to continue. For a sink: now, oldest or a window number. For an input: same, beginning,"
+    " end or a position. With --log, once per input: INPUT=beginning, INPUT=end or INPUT=POSITION."
 )
-
+_Name = Annotated[
+    str | None, typer.Argument(metavar="SINK|INPUT", help="The sink or input to adopt.")
+]
+_Gone = Annotated[bool, typer.Option("--gone", help="Confirm that this input was removed.")]
+_Log = Annotated[bool, typer.Option("--log", help="Replace a lost log with a new one.")]
 _AcceptLoss = Annotated[
-    list[str] | None, typer.Option(help="With --log: a sink that may lack rows.")
+    list[str] | None,
+    typer.Option(metavar="SINK", help="With --log: accept that this sink lacks rows. Repeatable."),
 ]
 _EmptyState = Annotated[
-    bool, typer.Option("--empty-state", help="The state begins anew, without a row.")
+    bool, typer.Option("--empty-state", help="Replace a lost state with an empty one.")
 ]
-_Folder = Annotated[bool, typer.Option("--folder", help="Go on from the mirror in this folder.")]
-_Mirror = Annotated[bool, typer.Option("--mirror", help="What mirror= says is the log's mirror.")]
+_Folder = Annotated[
+    bool, typer.Option("--folder", help="Restore the empty local log folder from the mirror.")
+]
+_Mirror = Annotated[
+    bool,
+    typer.Option(
+        "--mirror", help="Fill the mirror from the local log. Without mirror=, detach it."
+    ),
+]
 
 
 def adopt(
-    pipeline: Annotated[str, typer.Argument(metavar="MODULE:PIPELINE")],
-    name: Annotated[str | None, typer.Argument(metavar="SINK|INPUT")] = None,
-    where: Annotated[list[str] | None, typer.Option("--from", help=_WHERE)] = None,
-    renamed_from: Annotated[str | None, typer.Option(help="The sink's name before.")] = None,
-    gone: Annotated[bool, typer.Option("--gone", help="The input is there no more.")] = False,
-    log: Annotated[bool, typer.Option("--log", help="Begin a new log behind the sinks.")] = False,
+    pipeline: Locator,
+    name: _Name = None,
+    where: Annotated[list[str] | None, typer.Option("--from", help=_FROM_HELP)] = None,
+    renamed_from: Annotated[str | None, typer.Option(help="The sink's previous name.")] = None,
+    gone: _Gone = False,
+    log: _Log = False,
     accept_loss: _AcceptLoss = None,
     empty_state: _EmptyState = False,
     folder: _Folder = False,
     mirror: _Mirror = False,
-    apply: Annotated[bool, typer.Option("--apply", help="Do it.")] = False,
+    apply: Apply = False,
 ) -> None:
-    """Say that a sink, an input or a log belongs to this pipeline from a stated window on.
+    """Accept a new, changed or lost sink, input, log or state.
 
-    A sink is moved by one compare-and-set, an input by a window that is created exclusively: of
-    two drivers one is fenced. Interrupted, the same command run again finishes.
+    A pipeline that refuses to start prints the adopt commands that fit. Stop the job before you
+    pass --apply. If the command is interrupted, run it again.
     """
-    words = words_of(
+    words = command_words(
         "adopt",
         pipeline,
         *([name] if name else []),
@@ -362,30 +397,50 @@ def adopt(
         return
     choices = [choice for choice in (*(where or []), renamed_from, gone) if choice]
     _check_words(words, choices, named=name is not None and not accept_loss)
-    with opened_pipeline(pipeline) as look:
-        proposal = _proposal(look, name, where, renamed_from, words)
+    with opened_pipeline(pipeline) as opened:
+        proposal = _proposal(opened, name, where, renamed_from, words)
         carry_out(proposal, words, apply=apply)
 
 
 def _check_words(words: list[str], choices: Sequence[str | bool], *, named: bool) -> None:
     if "--empty-state" in words:
         if len(words) != 3:
-            raise impossible(words, "--empty-state stands alone, or with --log")
+            raise refuse(
+                words,
+                "--empty-state can only be combined with --log",
+                "Remove the other arguments.",
+            )
         return
     if not named:
-        raise impossible(words, "a sink or an input is wanted, or --log for the whole log")
+        raise refuse(
+            words,
+            "it needs either a sink or input name, or --log",
+            "Pass one of them; --accept-loss requires --log.",
+        )
     if len(choices) != 1:
-        raise impossible(words, "exactly one of --from, --renamed-from and --gone is wanted")
+        raise refuse(
+            words,
+            "it needs exactly one of --from, --renamed-from and --gone",
+            "Pass one of them, once.",
+        )
 
 
 def _adopt_log(
     locator: str, where: list[str], losing: list[str], words: list[str], *, apply: bool
 ) -> None:
     if words[2] != "--log" or {"--renamed-from", "--gone"}.intersection(words):
-        raise impossible(words, "--log is for the whole log: no sink or input, and only --from")
+        raise refuse(
+            words,
+            "--log applies to the whole log",
+            "Remove the sink or input name, --renamed-from and --gone.",
+        )
     pairs = [text.partition("=") for text in where]
     if not all(name and equals and place for name, equals, place in pairs):
-        raise impossible(words, "with --log, --from is INPUT=beginning, =end or =POSITION")
+        raise refuse(
+            words,
+            "with --log, --from needs an input and a position",
+            "Pass --from INPUT=beginning, INPUT=end or INPUT=POSITION.",
+        )
     starts = {name: place for name, _, place in pairs}
     with exclusive_parts(locator) as parts:
         empty = "--empty-state" in words
@@ -395,26 +450,31 @@ def _adopt_log(
 
 def _adopt_side(locator: str, words: list[str], *, folder: bool, alone: bool, apply: bool) -> None:
     if not alone:
-        raise impossible(words, "--folder and --mirror stand alone")
+        raise refuse(
+            words,
+            "--folder and --mirror cannot be combined with other arguments",
+            "Pass only one of the two.",
+        )
     with exclusive_parts(locator) as parts:
         proposal = adopt_folder(parts, words) if folder else adopt_mirror(parts, words)
         carry_out(proposal, words, apply=apply)
 
 
 def _proposal(
-    look: Opened, name: str | None, where: list[str] | None, old: str | None, words: list[str]
+    opened: Opened, name: str | None, where: list[str] | None, old: str | None, words: list[str]
 ) -> Proposal:
     if name is None:
-        return adopt_empty_state(look, words)
-    # A name may be a sink's and an input's.
-    an_input = name in look.parts.inputs and (where or [""])[0] in ("same", "beginning", "end")
-    if name in look.parts.sinks and (where or old) and not an_input:
+        return adopt_empty_state(opened, words)
+    # A sink and an input may share a name; the value of --from then tells them apart.
+    an_input = name in opened.parts.inputs and (where or [""])[0] in ("same", "beginning", "end")
+    if name in opened.parts.sinks and (where or old) and not an_input:
         if old:
-            return rename_sink(look, name, old, words)
-        return adopt_sink(look, name, (where or [""])[0], words)
-    if where and name in look.parts.inputs:
-        return adopt_input(look, name, where[0], words)
+            return rename_sink(opened, name, old, words)
+        return adopt_sink(opened, name, (where or [""])[0], words)
+    if where and name in opened.parts.inputs:
+        return adopt_input(opened, name, where[0], words)
     if not where and not old:
-        return remove_input(look, name, words)
-    known = ", ".join([*look.parts.sinks, *look.parts.inputs])
-    raise impossible(words, f"that cannot be said of {name}", f"There are {known}.")
+        return remove_input(opened, name, words)
+    wanted = "sink" if old else "sink or input"
+    known = ", ".join([*opened.parts.sinks, *(() if old else opened.parts.inputs)])
+    raise refuse(words, f"the pipeline has no {wanted} {name}", f"Pass one of: {known}.")

@@ -1,44 +1,65 @@
-"""The command line: which commands there are, and how an error looks to a person."""
+"""The command line: finds the commands in this folder, runs one, and prints its errors."""
 
 from __future__ import annotations
 
+import importlib
+import pkgutil
 from collections.abc import Sequence
 
 import typer
 
-from windowed.commands.adopt import adopt
-from windowed.commands.reset import reset
-from windowed.commands.rollup import rollup
-from windowed.commands.show import show
-from windowed.commands.skip import skip
-from windowed.commands.verify import verify
+from windowed import commands
 from windowlog.access.urls import redacted
 from windowlog.errors import KitError
 
-app = typer.Typer(no_args_is_help=True, add_completion=False, pretty_exceptions_enable=False)
-app.command()(show)
-app.command()(verify)
-app.command()(adopt)
-app.command()(skip)
-app.command()(reset)
-app.command()(rollup)
+_HELP = """Inspect a pipeline, or recover one that refuses to start.
+
+Name the pipeline as `jobs.counts:pipeline`, as `jobs/counts.py:pipeline`, or as a call with literal
+arguments: `"jobs.counts:build('in', keep=10)"`. Run the command in the job's working directory.
+
+Commands that make changes do a dry run unless you pass --apply.
+"""
 
 
-@app.callback()
-def about() -> None:
-    """Look at a pipeline, and decide what a refused start asks.
+def _build_app() -> typer.Typer:
+    """Register the function NAME of each file NAME.py as a command."""
+    built = typer.Typer(
+        help=_HELP,
+        no_args_is_help=True,
+        add_completion=False,
+        pretty_exceptions_enable=False,
+        rich_markup_mode=None,
+    )
+    for _, name, _ in pkgutil.iter_modules(commands.__path__):
+        if name == "app" or name.startswith("_"):
+            continue
+        module = importlib.import_module(f"{commands.__name__}.{name}")
+        if name not in vars(module):
+            raise ImportError(
+                f"{module.__file__} has no function {name}(). Define it,"
+                f" or rename the file to _{name}.py if it is not a command."
+            )
+        built.command()(vars(module)[name])
+    return built
 
-    MODULE:PIPELINE is a module and a variable in it, FILE.py:VARIABLE, or a function that makes the
-    pipeline, with literal arguments: "jobs.counts:build('in', keep=10)".
-    """
+
+app = _build_app()
+# Calling `app` itself would inspect every command's signature again on each call.
+_run = typer.main.get_command(app)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command: the exit status. 0: done or shown; 1: an error or a finding, said on
-    standard error; 2: the command line is not understood; 3: `show` says that a start would be
-    refused."""
+    """Run one command and return its exit status.
+
+    Args:
+        arguments: The command line without the program name. Default: `sys.argv[1:]`.
+
+    Returns:
+        0 for success, 1 for an error or a problem found by `verify`, 2 for an invalid command line,
+        and 3 if `show` finds that the pipeline would refuse to start.
+    """
     try:
-        app(args=arguments, prog_name="python -m windowed")
+        _run(args=arguments, prog_name="python -m windowed")
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else 0
     except KitError as error:

@@ -1,4 +1,4 @@
-"""`reset`: an input goes on somewhere else."""
+"""`reset`: move an input to another position."""
 
 from __future__ import annotations
 
@@ -6,64 +6,63 @@ from typing import Annotated
 
 import typer
 
-from windowed.commands.common import (
-    MAY_STAND,
+from windowed.commands._common import (
+    Apply,
+    Locator,
     Opened,
     Proposal,
     carry_out,
+    check_input_may_move,
+    command_words,
     cost_text,
-    impossible,
     opened_pipeline,
     record_move,
+    refuse,
     seek_position,
-    words_of,
 )
-from windowed.recovery import command_line
+from windowed.refusals import MemoryLost, command_line
 
 REASON = "reset --to {to}"
 
 
 def reset(
-    pipeline: Annotated[str, typer.Argument(metavar="MODULE:PIPELINE")],
-    name: Annotated[str, typer.Argument(metavar="INPUT")],
-    to: Annotated[str, typer.Option(help="beginning, end, or a position in the input's words.")],
-    apply: Annotated[bool, typer.Option("--apply", help="Do it.")] = False,
+    pipeline: Locator,
+    name: Annotated[str, typer.Argument(metavar="INPUT", help="The input to move.")],
+    to: Annotated[str, typer.Option(help="beginning, end, or a position such as a.log@end.")],
+    apply: Apply = False,
 ) -> None:
-    """Let the next window of an input start somewhere else; window numbers go on.
+    """Move an input, to read data again or to skip it.
 
-    It takes effect as an empty window, created exclusively: a driver that still runs is fenced by
-    it, or was faster, and then nothing is changed.
+    The move is logged as an empty window, so window numbers keep increasing. Stop the job first.
+    If it is still running, either the job is fenced or this command fails without a change.
     """
-    words = words_of("reset", pipeline, name, to=to)
-    with opened_pipeline(pipeline) as look:
-        _check(look, name, to, words)
-        carry_out(_proposal(look, name, to), words, apply=apply)
+    words = command_words("reset", pipeline, name, to=to)
+    with opened_pipeline(pipeline) as opened:
+        _check(opened, name, to, words)
+        carry_out(_proposal(opened, name, to), words, apply=apply)
 
 
-def _check(look: Opened, name: str, to: str, words: list[str]) -> None:
-    if name not in look.parts.inputs:
-        known = ", ".join(look.parts.inputs)
-        raise impossible(words, f"the pipeline has no input {name}", f"Its inputs are {known}.")
-    standing = look.standing()
-    if not standing.keys() <= MAY_STAND:
-        reason = "a start is refused for another reason"
-        raise impossible(words, reason, "`show` says which; decide that first.")
-    if look.facts.log.newest < look.facts.header.first:
-        adopt = command_line(look.parts, "adopt", name, "--from", to)
-        remedy = f"The first run starts where the input says; to let it start there: {adopt}"
-        raise impossible(words, "the log has no window yet", remedy)
-    if look.facts.unheld and name not in standing.get("Y", ()):
-        reason = f"window {min(look.facts.unheld.values())} is not held by every sink yet"
-        raise impossible(words, reason, "Run the pipeline until nothing is left to replay.")
+def _check(opened: Opened, name: str, to: str, words: list[str]) -> None:
+    if name not in opened.parts.inputs:
+        known = ", ".join(opened.parts.inputs)
+        raise refuse(words, f"the pipeline has no input {name}", f"Pass one of: {known}.")
+    check_input_may_move(opened, words)
+    if not opened.facts.has_windows:
+        adopt = command_line(opened.parts, "adopt", name, "--from", to)
+        remedy = f"To choose where the first run starts, run `{adopt}`."
+        raise refuse(words, "the log has no window yet", remedy)
+    if opened.facts.unheld and name not in opened.refusals().get(MemoryLost, ()):
+        reason = f"window {min(opened.facts.unheld.values())} is not held by every sink yet"
+        raise refuse(words, reason, "Run the pipeline until nothing is left to replay.")
 
 
-def _proposal(look: Opened, name: str, to: str) -> Proposal:
-    seek = seek_position(look, name, to)
-    identity = look.parts.inputs[name].identity()
-    window_id = look.facts.log.newest + 1
-    moved = f"input {name} goes on at {to}, by an empty window {window_id}"
+def _proposal(opened: Opened, name: str, to: str) -> Proposal:
+    seek = seek_position(opened, name, to)
+    identity = opened.parts.inputs[name].identity()
+    window_id = opened.facts.log.newest + 1
+    moved = f"input {name} continues at {to!r}; the move is logged as empty window {window_id}"
     reason = REASON.format(to=to)
     lines = [moved, *cost_text(name, seek)]
-    if look.parts.store is not None:
-        lines.append("the state stays as it is: rows that are read again come to it once more")
-    return Proposal(lines, lambda: record_move(look, name, identity, seek.end, reason))
+    if opened.parts.store is not None:
+        lines.append("the state is kept, so rows that are read again count twice in it")
+    return Proposal(lines, lambda: record_move(opened, name, identity, seek.end, reason))

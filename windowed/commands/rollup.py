@@ -1,5 +1,4 @@
-"""`rollup`: to join the files of many small windows that a sink has published into few large
-ones."""
+"""`rollup`: merge the small files that a sink has published into larger ones."""
 
 from __future__ import annotations
 
@@ -7,79 +6,83 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from windowed.commands.adopt import SINK_ROWS
-from windowed.commands.common import (
-    LOG_ROWS,
+from windowed.commands._common import (
+    BAD_LOG,
+    LOG_REFUSALS,
+    SEE_SHOW,
+    SINK_REFUSALS,
+    Apply,
+    Locator,
     Opened,
     Proposal,
     carry_out,
-    impossible,
+    command_words,
     opened_pipeline,
-    words_of,
+    refuse,
 )
-from windowed.recovery import TABLE, command_line
+from windowed.refusals import command_line, names_text
+from windowlog.errors import KitError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any
+    from windowlog.contracts import RollUp
 
 
 def rollup(
-    pipeline: Annotated[str, typer.Argument(metavar="MODULE:PIPELINE")],
+    pipeline: Locator,
     sink: Annotated[
-        str, typer.Option(metavar="SINK", help="This sink only; else all that write files.")
+        str,
+        typer.Option(
+            "--sink", metavar="SINK", help="Merge only this sink. Default: all file sinks."
+        ),
     ] = "",
-    apply: Annotated[bool, typer.Option("--apply", help="Do it.")] = False,
+    apply: Apply = False,
 ) -> None:
-    """Join the files of small windows, all published, into few large ones. Readers see the same
-    rows before and after, once; a driver may run meanwhile. In layout `windows` a joined folder has
-    the number of its newest window, so `window_id` is no longer each row's own.
+    """Merge small published files into larger ones.
+
+    Readers see the same rows before and after, and the job may keep running. In the layout
+    `windows`, a merged folder gets the number of its newest window, so `window_id` no longer
+    identifies the window of each row.
     """
-    words = words_of("rollup", pipeline, sink=sink)
-    with opened_pipeline(pipeline) as look:
-        carry_out(_proposal(look, sink, words), words, apply=apply)
+    words = command_words("rollup", pipeline, sink=sink)
+    with opened_pipeline(pipeline) as opened:
+        carry_out(_proposal(opened, sink, words), words, apply=apply)
 
 
-def _proposal(look: Opened, sink: str, words: list[str]) -> Proposal:
-    standing = look.standing()
-    if not LOG_ROWS.isdisjoint(standing):
-        raise impossible(words, "the log is not whole, or not this pipeline's", "See `show`.")
-    refused = {name for row in SINK_ROWS for name in standing.get(row, ())}
-    lines: list[str] = []
-    deeds: list[Callable[[], None]] = []
-    for name, roll_up in _able(look, sink, words).items():
-        if name in refused:
-            row = next(row for row in SINK_ROWS if name in standing.get(row, ()))
-            kind = next(known.refusal for known in TABLE if known.letter == row)
-            why = f" ({kind.__name__})" if kind is not None else ""
-            remedy = f"`{command_line(look.parts, 'show')}` says what can be done."
-            raise impossible(words, f"a start would refuse sink {name}{why}", remedy)
-        said, deed = roll_up()
-        lines += [f"sink {name}: {line}" for line in said]
-        deeds += [deed] if deed is not None else []
-    return Proposal(lines, (lambda: _do(deeds)) if deeds else None, slow=True)
+def _proposal(opened: Opened, sink: str, words: list[str]) -> Proposal:
+    if not LOG_REFUSALS.isdisjoint(opened.refusals()):
+        raise refuse(words, BAD_LOG, SEE_SHOW)
+    known = sorted(opened.parts.sinks)
+    if sink and sink not in known:
+        raise refuse(words, f"there is no sink {sink}", f"Pass one of: {', '.join(known)}.")
+    names = [sink] if sink else known
+    offers = {name: offer for name in names if (offer := _offer(opened, name, words))}
+    if not offers:
+        reason = f"there are no files to merge in {names_text('sink', names)}"
+        raise refuse(words, reason, "Use `rollup` with a sink that writes files, such as FileSink.")
+    lines = [f"sink {name}: {line}" for name, (text, _) in offers.items() for line in text]
+    merges = [merge for _, merge in offers.values() if merge is not None]
+
+    def apply() -> None:
+        for merge in merges:
+            merge()
+
+    return Proposal(lines, apply if merges else None, slow=True)
 
 
-def _named(names: Sequence[str]) -> str:
-    if len(names) == 1:
-        return f"sink {names[0]} writes"
-    return f"sinks {', '.join(names)} write"
+def _offer(opened: Opened, name: str, words: list[str]) -> RollUp | None:
+    """Ask a sink what it would merge. A sink that cannot merge files never blocks the others."""
+    try:
+        offer = opened.parts.sinks[name].roll_up()
+    except (KitError, OSError):
+        _check_recovered(opened, name, words)  # The likely cause, and the more useful error.
+        raise
+    if offer is not None:
+        _check_recovered(opened, name, words)
+    return offer
 
 
-def _able(look: Opened, sink: str, words: list[str]) -> dict[str, Callable[[], Any]]:
-    sinks = look.parts.sinks
-    if sink and sink not in sinks:
-        raise impossible(
-            words, f"there is no sink {sink}", f"There are {', '.join(sorted(sinks))}."
-        )
-    named = [sink] if sink else sorted(sinks)
-    able = {name: getattr(sinks[name], "roll_up", None) for name in named}
-    found = {name: roll_up for name, roll_up in able.items() if roll_up is not None}
-    if not found:
-        raise impossible(words, f"{_named(named)} no files that could be joined")
-    return found
-
-
-def _do(deeds: Sequence[Callable[[], None]]) -> None:
-    for deed in deeds:
-        deed()
+def _check_recovered(opened: Opened, name: str, words: list[str]) -> None:
+    for kind, names in opened.refusals().items():
+        if kind in SINK_REFUSALS and name in names:
+            remedy = f"Run `{command_line(opened.parts, 'show')}` to see your choices."
+            raise refuse(words, f"sink {name} needs recovery first ({kind.__name__})", remedy)

@@ -1,10 +1,10 @@
-"""`show`: where log, inputs and sinks stand, and what a start would do. Changes nothing."""
+"""`show`: print the positions of the log, inputs and sinks, and what the next run would do."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 from uuid import uuid4
 
 import typer
@@ -13,9 +13,10 @@ from rich.table import Table
 from rich.text import Text
 
 from windowed import lifecycle
-from windowed.commands.common import Opened, exclusive_parts, windows_text
+from windowed.commands._common import Locator, Opened, exclusive_parts, windows_text
 from windowed.progress import count_text, size_text
-from windowed.recovery import Decision, decide, place_of, refusal_error
+from windowed.recovery import Decision, decide, refusal_error
+from windowed.refusals import sink_location
 from windowlog.codec import format_time, parse_time
 from windowlog.errors import KitError, RecordNotFound, RecordTorn
 from windowlog.storage.mirrored import pair_of
@@ -24,22 +25,23 @@ if TYPE_CHECKING:
     from windowed.facts import InputFacts, SinkFacts
     from windowed.lifecycle import Parts
     from windowlog.contracts import Storage
+    from windowlog.storage.mirrored import MirroredStorage
     from windowlog.values import Json
 
 
 # ----------------------------------------------------------------------------
-# A pipeline's positions as plain values: what `show` prints, as tables or as JSON.
+# The report as JSON values
 
-# What a start answers that is not refused.
-GOES_ON = ("plan", "replay")
+# The values of start.answer when the pipeline can start.
+CAN_START = ("plan", "replay")
 
 
 def describe_unopened(parts: Parts, error: KitError) -> dict[str, Any]:
-    """What is said where a start would be refused before it could look at windows."""
+    """Build the report for a pipeline that cannot even be opened."""
     return {
         "pipeline": parts.pipeline,
         "start": _refused(None, error),
-        "folder": getattr(parts.log.storage, "folder", parts.log.describe()),
+        "folder": parts.log.storage.folder or parts.log.describe(),
         "log": {"where": parts.log.describe()},
         "inputs": [],
         "sinks": [],
@@ -47,16 +49,16 @@ def describe_unopened(parts: Parts, error: KitError) -> dict[str, Any]:
     }
 
 
-def describe_pipeline(look: Opened, window_count: int) -> dict[str, Any]:
-    """Everything that `show` says, with at most so many of the newest windows. Only JSON values."""
-    facts = look.facts
+def describe_pipeline(opened: Opened, window_count: int) -> dict[str, Any]:
+    """Build the full report, with at most `window_count` of the newest windows."""
+    facts = opened.facts
     return {
-        "pipeline": look.parts.pipeline,
-        "start": _start(look, decide(facts)),
-        "folder": getattr(look.parts.log.storage, "folder", look.parts.log.describe()),
+        "pipeline": opened.parts.pipeline,
+        "start": _start(opened, decide(facts)),
+        "folder": opened.parts.log.storage.folder or opened.parts.log.describe(),
         "log": {
-            "where": look.parts.log.describe(),
-            **_mirror(look.parts.log.storage),
+            "where": opened.parts.log.describe(),
+            **_mirror(opened.parts.log.storage),
             "id": facts.header.log_id if facts.header.exists else None,
             "first": facts.header.first,
             "mark": facts.log.mark,
@@ -65,10 +67,10 @@ def describe_pipeline(look: Opened, window_count: int) -> dict[str, Any]:
             "torn": facts.log.newest + 1 if facts.log.torn else None,
             "damaged": list(facts.log.damaged),
         },
-        "inputs": [_input(look, source) for source in facts.inputs],
-        "sinks": [_sink(look, sink) for sink in facts.sinks],
-        **_state(look),
-        "windows": [_window(look, window_id) for window_id in _newest(look, window_count)],
+        "inputs": [_input(opened, source) for source in facts.inputs],
+        "sinks": [_sink(opened, sink) for sink in facts.sinks],
+        **_state(opened),
+        "windows": [_window(opened, window_id) for window_id in _newest(opened, window_count)],
     }
 
 
@@ -76,7 +78,7 @@ def _mirror(storage: Storage) -> dict[str, str]:
     pair = pair_of(storage)
     if pair is None:
         return {}
-    choice = "required" if getattr(storage, "required", True) else "not required"
+    choice = "required" if cast("MirroredStorage", storage).required else "not required"
     return {"mirror": f"{choice}, {pair.standing()}"}
 
 
@@ -85,42 +87,41 @@ def _refused(row: str | None, error: KitError) -> dict[str, Any]:
     return {"row": row, "answer": type(error).__name__, "text": str(error), "choices": choices}
 
 
-def _start(look: Opened, decision: Decision) -> dict[str, Any]:
-    facts = look.facts
+def _start(opened: Opened, decision: Decision) -> dict[str, Any]:
+    facts = opened.facts
     if decision.refused:
-        return _refused(decision.row.letter, refusal_error(look.parts, facts, decision))
+        return _refused(decision.row.letter, refusal_error(opened.parts, facts, decision))
     if decision.replay:
         windows = windows_text(decision.replay[0], decision.replay[-1])
-        text = f"replays {windows}, then goes on with window {facts.log.newest + 1}"
+        text = f"replays {windows}, then continues with window {facts.log.newest + 1}"
         return {"row": decision.row.letter, "answer": "replay", "text": text, "choices": []}
-    begins = "begins with" if facts.log.newest < facts.header.first else "goes on with"
+    begins = "continues with" if facts.has_windows else "begins with"
     text = f"{begins} window {facts.log.newest + 1}"
     return {"row": decision.row.letter, "answer": "plan", "text": text, "choices": []}
 
 
-def _standing(look: Opened, name: str, position: Json) -> str | None:
-    """The position in the input's own words, if it has any, and is still of that kind."""
-    source, recorded = look.parts.inputs.get(name), look.facts.recorded_inputs().get(name)
-    tell = getattr(source, "standing", None)
-    if source is None or tell is None or recorded is None or position is None:
+def _position_text(opened: Opened, name: str, position: Json) -> str | None:
+    """Let the input describe its position, unless another kind of input recorded it."""
+    source, recorded = opened.parts.inputs.get(name), opened.facts.recorded_inputs().get(name)
+    if source is None or recorded is None or position is None:
         return None
-    return str(tell(position)) if recorded.kind == source.identity().kind else None
+    return source.standing(position) if recorded.kind == source.identity().kind else None
 
 
-def _input(look: Opened, source: InputFacts) -> dict[str, Any]:
-    position = look.facts.positions().get(source.name)
+def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
+    position = opened.facts.positions().get(source.name)
     return {
         "name": source.name,
         "kind": source.identity.kind,
         "place": source.identity.place,
         "position": position,
-        "standing": _standing(look, source.name, position),
+        "standing": _position_text(opened, source.name, position),
         "memory": source.memory,
     }
 
 
-def _sink(look: Opened, sink: SinkFacts) -> dict[str, Any]:
-    held, place = sink.held, place_of(look.parts, sink.name)
+def _sink(opened: Opened, sink: SinkFacts) -> dict[str, Any]:
+    held, place = sink.held, sink_location(opened.parts, sink.name)
     return {
         "name": sink.name,
         "target": sink.identity.target,
@@ -136,13 +137,12 @@ def _sink(look: Opened, sink: SinkFacts) -> dict[str, Any]:
     }
 
 
-def _state(look: Opened) -> dict[str, Any]:
-    """Nothing for a pipeline without state."""
-    state = look.facts.state
+def _state(opened: Opened) -> dict[str, Any]:
+    state = opened.facts.state
     if state is None:
         return {}
-    usable = {point.window_id: point for point in look.facts.restarts()}
-    said = [
+    usable = {point.window_id: point for point in opened.facts.restarts()}
+    checkpoints = [
         {
             "window": one.window_id,
             "rows": one.rows,
@@ -152,17 +152,17 @@ def _state(look: Opened) -> dict[str, Any]:
         for one in state.checkpoints
     ]
     known = max(usable, default=None)
-    return {"state": {"where": state.where, "known_after": known, "checkpoints": said}}
+    return {"state": {"where": state.where, "known_after": known, "checkpoints": checkpoints}}
 
 
-def _newest(look: Opened, count: int) -> list[int]:
-    log = look.facts.log
+def _newest(opened: Opened, count: int) -> list[int]:
+    log = opened.facts.log
     return list(range(log.newest, max(log.oldest, log.newest - count + 1) - 1, -1))
 
 
-def _window(look: Opened, window_id: int) -> dict[str, Any]:
+def _window(opened: Opened, window_id: int) -> dict[str, Any]:
     try:
-        window = look.window(window_id)
+        window = opened.window(window_id)
     except (RecordNotFound, RecordTorn) as error:
         return {"id": window_id, "damaged": str(error)}
     plans = {
@@ -175,7 +175,7 @@ def _window(look: Opened, window_id: int) -> dict[str, Any]:
 
 
 # ----------------------------------------------------------------------------
-# `show`: where log, inputs and sinks stand, and what a start would do. Changes nothing.
+# The command and its tables
 
 POSITION_LENGTH_MAX = 60
 RUN_LENGTH = 8
@@ -184,26 +184,27 @@ REFUSED = 3
 
 
 def show(
-    pipeline: Annotated[str, typer.Argument(metavar="MODULE:PIPELINE")],
-    windows: Annotated[int, typer.Option(help="How many of the newest windows.", min=0)] = 10,
-    as_json: Annotated[bool, typer.Option("--json", help="The same as JSON.")] = False,
+    pipeline: Locator,
+    windows: Annotated[int, typer.Option(help="Number of recent windows to list.", min=0)] = 10,
+    as_json: Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")] = False,
 ) -> None:
-    """Show where log, inputs and sinks stand, and what a start would do. Changes nothing, but that
-    the sides of a log with a mirror are brought level, as by a start (docs/mirror.md). Exit
-    status 3 when a start would be refused.
+    """Show positions and what the next run would do.
+
+    Exits with status 3 if the pipeline would refuse to start. Changes nothing, except that a log
+    and its mirror are synchronized, as at the start of a run.
     """
     with exclusive_parts(pipeline) as parts:
-        seen = _seen(parts, windows)
+        report = _report(parts, windows)
     if as_json:
-        typer.echo(json.dumps(seen, indent=2))
+        typer.echo(json.dumps(report, indent=2))
     else:
-        _print(seen)
-    if seen["start"]["answer"] not in GOES_ON:
+        _print(report)
+    if report["start"]["answer"] not in CAN_START:
         raise typer.Exit(REFUSED)
 
 
-def _seen(parts: Parts, windows: int) -> dict[str, Any]:
-    """The picture; of a log that no start believes, only why. What goes by is raised."""
+def _report(parts: Parts, windows: int) -> dict[str, Any]:
+    """Build the report. Transient errors are raised; others are reported as a refused start."""
     run_id = str(uuid4())
     try:
         facts = lifecycle.open_and_read(parts, run_id)
@@ -215,24 +216,24 @@ def _seen(parts: Parts, windows: int) -> dict[str, Any]:
     return describe_pipeline(Opened(parts, facts, run_id), windows)
 
 
-def _print(seen: dict[str, Any]) -> None:
+def _print(report: dict[str, Any]) -> None:
     # As wide as the terminal or $COLUMNS, else 80.
     console = Console()
-    # Not wrapped: there are commands in it, to be copied.
-    answer = Text(f"Pipeline {seen['pipeline']}: a start {_answer(seen['start'])}")
+    # Not wrapped, so that the commands in it can be copied.
+    answer = Text(f"Pipeline {report['pipeline']}: the next run {_answer(report['start'])}")
     console.print(answer, soft_wrap=True)
-    if "id" not in seen["log"]:
+    if "id" not in report["log"]:
         return
-    if seen["log"]["id"] is None:
-        none = f"There is no log in {seen['folder']} yet. Commands look from {Path.cwd()}."
+    if report["log"]["id"] is None:
+        none = f"There is no log in {report['folder']} yet. Relative paths start at {Path.cwd()}."
         console.print(Text(none), soft_wrap=True)
     for table in (
-        _log(seen),
-        _inputs(seen),
-        _sinks(seen),
-        _places(seen),
-        _state_table(seen),
-        _windows(seen),
+        _log(report),
+        _inputs(report),
+        _sinks(report),
+        _places(report),
+        _state_table(report),
+        _windows(report),
     ):
         if table.row_count:
             console.print(table)
@@ -240,24 +241,24 @@ def _print(seen: dict[str, Any]) -> None:
 
 def _answer(start: dict[str, Any]) -> str:
     text = str(start["text"])
-    return f"is refused ({start['answer']}).\n{text}" if start["answer"] not in GOES_ON else text
+    return f"is refused ({start['answer']}).\n{text}" if start["answer"] not in CAN_START else text
 
 
-def _table(title: str, *columns: str, rows: list[list[object]], seldom: str = "") -> Table:
-    """`seldom`: a column that is left out where it says nothing."""
-    said = [n for n, name in enumerate(columns) if name != seldom or any(row[n] for row in rows)]
+def _table(title: str, *columns: str, rows: list[list[object]], optional: str = "") -> Table:
+    """Build a table. The column named by `optional` is left out if it is empty."""
+    shown = [n for n, name in enumerate(columns) if name != optional or any(row[n] for row in rows)]
     table = Table(title=title, title_justify="left", show_header=any(columns))
-    for number in said:
+    for number in shown:
         table.add_column(columns[number], overflow="fold")
     for row in rows:
         # Text, not markup: a path may hold brackets.
-        cells = ("-" if row[number] in (None, "") else str(row[number]) for number in said)
+        cells = ("-" if row[number] in (None, "") else str(row[number]) for number in shown)
         table.add_row(*map(Text, cells))
     return table
 
 
-def _log(seen: dict[str, Any]) -> Table:
-    log = seen["log"]
+def _log(report: dict[str, Any]) -> Table:
+    log = report["log"]
     names = {"mark": "low-water mark"}
     rows: list[list[object]] = [[names.get(name, name), log[name]] for name in list(log)[:-2]]
     rows += [["torn", log["torn"]]] if log["torn"] else []
@@ -265,48 +266,48 @@ def _log(seen: dict[str, Any]) -> Table:
     return _table("log", "", "", rows=rows)
 
 
-def _inputs(seen: dict[str, Any]) -> Table:
+def _inputs(report: dict[str, Any]) -> Table:
     rows: list[list[object]] = []
-    for source in seen["inputs"]:
+    for source in report["inputs"]:
         position = source["standing"] or json.dumps(source["position"])
         if source["standing"] is None and len(position) > POSITION_LENGTH_MAX:
             position = position[: POSITION_LENGTH_MAX - 1] + "…"
         rows.append([source["name"], source["kind"], source["place"], position, source["memory"]])
-    columns = ("name", "kind", "place", "position", "remembers to")
+    columns = ("name", "kind", "location", "position", "memory at window")
     return _table("inputs", *columns, rows=rows)
 
 
-def _sinks(seen: dict[str, Any]) -> Table:
+def _sinks(report: dict[str, Any]) -> Table:
     rows: list[list[object]] = []
-    for sink in seen["sinks"]:
-        target = sink["target"] if sink["exists"] else f"{sink['target']} (not there)"
-        other = sink["log"] if sink["log"] != seen["log"]["id"] else None
+    for sink in report["sinks"]:
+        target = sink["target"] if sink["exists"] else f"{sink['target']} (missing)"
+        other = sink["log"] if sink["log"] != report["log"]["id"] else None
         run = sink["run"] and sink["run"][:RUN_LENGTH]
         rows.append([sink["name"], sink["window"], target, sink["mode"], run, other])
-    columns = ("name", "holds", "target", "mode", "run", "of log")
-    return _table("sinks", *columns, rows=rows, seldom="of log")
+    columns = ("name", "window", "target", "mode", "run", "other log")
+    return _table("sinks", *columns, rows=rows, optional="other log")
 
 
-def _places(seen: dict[str, Any]) -> Table:
-    rows: list[list[object]] = [[s["name"], s["where"], s["memory"]] for s in seen["sinks"]]
-    return _table("where the sinks are", "name", "target", "remembers in", rows=rows)
+def _places(report: dict[str, Any]) -> Table:
+    rows: list[list[object]] = [[s["name"], s["where"], s["memory"]] for s in report["sinks"]]
+    return _table("sink locations", "name", "target", "ledger", rows=rows)
 
 
-def _state_table(seen: dict[str, Any]) -> Table:
-    state = seen.get("state", {"where": "", "checkpoints": []})
+def _state_table(report: dict[str, Any]) -> Table:
+    state = report.get("state", {"where": "", "checkpoints": []})
     rows: list[list[object]] = [
         [each["window"], each["rows"], "yes" if each["usable"] else each["problem"] or "no"]
         for each in state["checkpoints"]
     ]
-    if "state" in seen and not rows:
+    if "state" in report and not rows:
         rows = [["none yet", None, None]]
     title = f"checkpoints of the state in {state['where']}"
-    return _table(title, "of window", "rows", "a start could use it", rows=rows)
+    return _table(title, "window", "rows", "usable for recovery", rows=rows)
 
 
-def _windows(seen: dict[str, Any]) -> Table:
+def _windows(report: dict[str, Any]) -> Table:
     rows: list[list[object]] = []
-    for window in seen["windows"]:
+    for window in report["windows"]:
         if "damaged" in window:
             rows.append([window["id"], "damaged", "", "", "", ""])
             continue
@@ -315,7 +316,7 @@ def _windows(seen: dict[str, Any]) -> Table:
             moment = f"{parse_time(window['planned_at']):%Y-%m-%d %H:%M:%S} UTC"
             rows.append([window["id"], moment, name, plan["parts"], _size(plan), skips])
     columns = ("window", "planned at", "input", "parts", "size", "skips")
-    return _table("newest windows", *columns, rows=rows, seldom="skips")
+    return _table("newest windows", *columns, rows=rows, optional="skips")
 
 
 def _size(plan: dict[str, Any]) -> str:

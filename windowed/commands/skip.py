@@ -1,4 +1,4 @@
-"""`skip`: to do without parts of one input's plan, so that a window can be held."""
+"""`skip`: leave unreadable parts out of a window, so that it can be committed."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from windowed.commands.common import (
-    LOG_ROWS,
+from windowed.commands._common import (
+    BAD_LOG,
+    LOG_REFUSALS,
+    SEE_SHOW,
+    Apply,
+    Locator,
     Opened,
     Proposal,
     carry_out,
-    impossible,
+    command_words,
     opened_pipeline,
+    refuse,
     windows_text,
-    words_of,
 )
 from windowed.progress import count_text
 from windowlog.values import Skip
@@ -26,86 +30,100 @@ PARTS_SHOWN = 5
 
 
 def skip(
-    pipeline: Annotated[str, typer.Argument(metavar="MODULE:PIPELINE")],
-    window: Annotated[
-        int, typer.Argument(metavar="WINDOW", help="The window that cannot be held.")
-    ],
-    name: Annotated[str, typer.Argument(metavar="INPUT")],
-    part: Annotated[
-        list[str],
-        typer.Option(help="The part's id, as an error names it; may be said several times."),
-    ],
-    reason: Annotated[str, typer.Option(help="Why; it stays beside the plan.")],
-    apply: Annotated[bool, typer.Option("--apply", help="Do it.")] = False,
+    pipeline: Locator,
+    window: Annotated[int, typer.Argument(metavar="WINDOW", help="The window that fails.")],
+    name: Annotated[str, typer.Argument(metavar="INPUT", help="The input that has the part.")],
+    part: Annotated[list[str], typer.Option(help="The part's id from the error. Repeatable.")],
+    reason: Annotated[str, typer.Option(help="Why the part is skipped. Stored in the log.")],
+    apply: Apply = False,
 ) -> None:
-    """Do without parts of one input's plan: those records are given up.
+    """Leave unreadable parts out of a window.
 
-    The plan never changes; each permission is a record of its own beside it, created exclusively.
-    A driver that is working on this window still reads it with the parts: stop it first.
+    The records of those parts are never delivered. Each skip is stored beside the window's plan and
+    applies to every replay. Stop the job first: a driver that is already working on the window
+    still reads the parts.
     """
-    words = words_of("skip", pipeline, str(window), name, part=part, reason=reason)
-    with opened_pipeline(pipeline) as look:
-        carry_out(_proposal(look, window, name, part, reason, words), words, apply=apply)
+    words = command_words("skip", pipeline, str(window), name, part=part, reason=reason)
+    with opened_pipeline(pipeline) as opened:
+        carry_out(_proposal(opened, window, name, part, reason, words), words, apply=apply)
 
 
 def _proposal(
-    look: Opened, window_id: int, name: str, part_ids: list[str], reason: str, words: list[str]
+    opened: Opened, window_id: int, name: str, part_ids: list[str], reason: str, words: list[str]
 ) -> Proposal:
-    plan = _plan(look, window_id, name, words)
-    present = {other.part for other in look.parts.log.notes.skips(window_id) if other.input == name}
+    plan = _plan(opened, window_id, name, words)
+    present = {
+        other.part for other in opened.parts.log.notes.skips(window_id) if other.input == name
+    }
     lines, wanted = list[str](), list[Skip]()
     for part_id in dict.fromkeys(part_ids):
-        amount = amount_named(look, plan, name, part_id)
+        amount = amount_named(opened, plan, name, part_id)
         if amount is None:
-            which = "that" if len(part_ids) == 1 else part_id
-            raise impossible(words, f"{which} is no part of window {window_id}", _parts_text(plan))
+            raise refuse(words, f"window {window_id} has no part {part_id}", _parts_text(plan))
         if part_id in present:
-            lines.append(f"part {part_id} of window {window_id} is skipped already")
+            lines.append(f"part {part_id} of window {window_id} is already skipped")
         else:
             without = f"window {window_id} is read without part {part_id} of input {name}"
             lines.append(f"{without}: {amount}")
             wanted.append(Skip(window_id, name, part_id, amount, reason))
     if not reason.strip():
-        raise impossible(words, "a reason is wanted", "It stays beside the plan.")
+        raise refuse(
+            words,
+            "--reason is empty",
+            "Say why the part is skipped; the reason is stored in the log.",
+        )
     if not wanted:
         return Proposal(lines, None)
     what, them = ("that part", "it") if len(wanted) == 1 else ("those parts", "them")
     lines += [
-        f"sink {sink.name} holds this window already, with {what}: the others will lack {them}"
-        for sink in look.facts.sinks
+        f"sink {sink.name} already holds this window with {what}; the other sinks will lack {them}"
+        for sink in opened.facts.sinks
         if sink.held is not None and sink.held.window_id >= window_id
     ]
-    return Proposal(lines, lambda: _note(look, wanted))
+    return Proposal(lines, lambda: _store_skips(opened, wanted))
 
 
-def amount_named(look: Opened, plan: Plan, name: str, part_id: str) -> str | None:
-    """How much a skip of that name gives up; None if it names nothing. An input may know names for
-    pieces of its parts."""
-    piece = getattr(look.parts.inputs.get(name), "piece", None)
-    if piece is not None:
-        known: str | None = piece(plan, part_id)
-        return known
+def amount_named(opened: Opened, plan: Plan, name: str, part_id: str) -> str | None:
+    """Describe how much data `part_id` names, or return None if it names nothing.
+
+    An input may also accept ids for pieces of its parts.
+    """
+    source = opened.parts.inputs.get(name)
+    if source is not None and (amount := source.piece(plan, part_id)) is not None:
+        return amount
     part = next((part for part in plan.parts if part.id == part_id), None)
     return amount_of(part, plan) if part is not None else None
 
 
-def _note(look: Opened, wanted: list[Skip]) -> None:
+def _store_skips(opened: Opened, wanted: list[Skip]) -> None:
     for one in wanted:
-        look.parts.log.notes.skip(one)
+        opened.parts.log.notes.skip(one)
 
 
-def _plan(look: Opened, window_id: int, name: str, words: list[str]) -> Plan:
-    if not look.standing().keys().isdisjoint(LOG_ROWS):
-        raise impossible(words, "the log is not whole, or not this pipeline's", "See `show`.")
-    log = look.facts.log
+def _plan(opened: Opened, window_id: int, name: str, words: list[str]) -> Plan:
+    if not opened.refusals().keys().isdisjoint(LOG_REFUSALS):
+        raise refuse(words, BAD_LOG, SEE_SHOW)
+    log = opened.facts.log
     if not log.oldest <= window_id <= log.newest:
-        kept = windows_text(log.oldest, log.newest)
-        raise impossible(words, f"the log does not have window {window_id}", f"It keeps {kept}.")
-    if look.facts.start >= window_id:
-        raise impossible(words, f"every sink holds window {window_id}: nothing reads it again")
-    plan = look.window(window_id).plans.get(name)
+        raise refuse(
+            words,
+            f"the log does not have window {window_id}",
+            f"Pass a kept window: {windows_text(log.oldest, log.newest)}."
+            if opened.facts.has_windows
+            else "Run the pipeline first.",
+        )
+    if opened.facts.start >= window_id:
+        raise refuse(
+            words,
+            f"every sink holds window {window_id}, so it is not read again",
+            "Pass the window that the error names.",
+        )
+    plans = opened.window(window_id).plans
+    plan = plans.get(name)
     if plan is None:
-        raise impossible(words, f"window {window_id} has no input {name}")
+        raise refuse(
+            words, f"window {window_id} has no input {name}", f"Pass one of: {', '.join(plans)}."
+        )
     return plan
 
 
@@ -113,13 +131,16 @@ def _parts_text(plan: Plan) -> str:
     names = [part.id for part in plan.parts[:PARTS_SHOWN]]
     more = len(plan.parts) - len(names)
     rest = f" and {more} more" if more else ""
-    return f"Its parts are {', '.join(names)}{rest}." if names else "Its plan is empty."
+    if not names:
+        return "This input has no parts in that window. Check the window and input in the error."
+    return f"Set --part to one of: {', '.join(names)}{rest}."
 
 
 def amount_of(part: Part, plan: Plan) -> str:
-    """How much a part is, in words, as far as its plan says it.
+    """Describe the size of a part, as far as its plan reveals it.
 
-    Ranges with `start` and `end` are in the unit whose total over the plan they add up to."""
+    Ranges count as bytes or records if they add up to the plan's total in that unit.
+    """
     sizes = {other.id: _range(other) for other in plan.parts}
     total = sum(size for size in sizes.values() if size is not None)
     for unit, planned in (("byte", plan.bytes), ("record", plan.records)):

@@ -1,4 +1,4 @@
-"""What commands share: finding a pipeline, opening it as it stands, and proposing a change."""
+"""What commands share: loading and opening a pipeline, dry runs, and moving an input."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 from uuid import uuid4
 
 import typer
 
-from windowed import lifecycle
+from windowed import errors, lifecycle
 from windowed.errors import ChoiceRefused, NotLocated
 from windowed.facts import ReadOnlyMemory
 from windowed.lifecycle import close_quietly
@@ -42,52 +42,72 @@ if TYPE_CHECKING:
     from windowlog.wiring import InputIdentity
 
 
+Locator = Annotated[
+    str,
+    typer.Argument(
+        metavar="MODULE:PIPELINE", help="The pipeline, such as jobs/counts.py:pipeline."
+    ),
+]
+Apply = Annotated[bool, typer.Option("--apply", help="Make the change instead of a dry run.")]
+
+BAD_LOG = "the log is damaged or does not match the sinks"
+SEE_SHOW = "Run `show` to see the problem and your choices."
+
+
 # ----------------------------------------------------------------------------
-# What a command would do: a short list for a person, and the deed. A dry run until --apply.
+# Dry runs
 
 
 @dataclass(frozen=True)
 class Proposal:
-    """`lines` say what `apply` does. Without `apply` it is done already: there is nothing to do.
-    `before` is what to think of first: said while nothing is changed yet. `slow`: what is done is
-    said before it is, as it may take its time, or wait."""
+    """A change that a command makes with --apply, and only describes without it.
+
+    Attributes:
+        lines: The description of the change.
+        apply: Makes the change. None if there is nothing to do.
+        advice: Extra lines that only a dry run prints.
+        slow: Print the description before making the change, because it may take long.
+    """
 
     lines: Sequence[str]
     apply: Callable[[], None] | None
-    before: Sequence[str] = ()
+    advice: Sequence[str] = ()
     slow: bool = False
 
 
 def carry_out(proposal: Proposal, words: Sequence[str], *, apply: bool) -> None:
-    """Do it and say so, or say what would be done and the command that does it."""
+    """Apply and report the proposal, or print it with the command that would apply it."""
     if proposal.apply is None:
-        _say("There is nothing to do:", proposal.lines)
+        _print_list("There is nothing to do:", proposal.lines)
     elif apply and proposal.slow:
-        _say("This is being done:", proposal.lines)
+        _print_list("In progress:", proposal.lines)
         sys.stdout.flush()
         proposal.apply()
         typer.echo("Done.")
     elif apply:
         proposal.apply()
-        _say("Done:", proposal.lines)
+        _print_list("Done:", proposal.lines)
     else:
-        _say("This would be done (nothing is changed yet):", [*proposal.lines, *proposal.before])
-        typer.echo(f"To do it:\n  {shlex.join(['python', '-m', 'windowed', *words, '--apply'])}")
+        _print_list(
+            "Dry run, nothing was changed. With --apply:", [*proposal.lines, *proposal.advice]
+        )
+        command = shlex.join(["python", "-m", "windowed", *words, "--apply"])
+        typer.echo(f"To apply this, run:\n  {command}")
 
 
-def _say(title: str, lines: Sequence[str]) -> None:
+def _print_list(title: str, lines: Sequence[str]) -> None:
     typer.echo(title)
     for line in lines:
         typer.echo(f"  * {line}")
 
 
-def impossible(words: Sequence[str], reason: str, remedy: str = "") -> ChoiceRefused:
-    """The error for a choice that would lose or double records, or that makes no sense."""
+def refuse(words: Sequence[str], reason: str, remedy: str) -> ChoiceRefused:
+    """Build the error for a command that is invalid, or would lose or duplicate records."""
     return ChoiceRefused(command=shlex.join(words), reason=reason, remedy=remedy, looked="")
 
 
-def words_of(verb: str, locator: str, *names: str, **options: object) -> list[str]:
-    """A command's words: options without a value are left out, a list's are repeated."""
+def command_words(verb: str, locator: str, *names: str, **options: object) -> list[str]:
+    """Rebuild a command line. Unset options are left out, and lists repeat their option."""
     words = [verb, locator, *names]
     for name, value in options.items():
         flag = f"--{name.strip('_').replace('_', '-')}"
@@ -101,42 +121,45 @@ def words_of(verb: str, locator: str, *names: str, **options: object) -> list[st
 
 
 def windows_text(first: int, last: int) -> str:
-    """`window 7` or `windows 7 to 9`."""
+    """Return `window 7` or `windows 7 to 9`."""
     return f"window {first}" if first == last else f"windows {first} to {last}"
 
 
 # ----------------------------------------------------------------------------
-# From MODULE:NAME, FILE.py:NAME or MODULE:NAME(arguments) to the pipeline. Nothing on the command
-# line is evaluated: arguments are literals.
+# Loading a pipeline
 
 
 def locate(locator: str) -> Pipeline:
-    """The pipeline that `locator` names. NotLocated says why there is none; what the kit itself
-    says about a wrong argument passes through.
+    """Load the pipeline named by MODULE:NAME, FILE.py:NAME or MODULE:NAME(arguments).
 
-    The current folder can be imported from, and so can the folder of FILE.py, as if it was run."""
+    Arguments must be literals; they are never evaluated as code. The module can import from the
+    working directory and from the folder of FILE.py.
+
+    Raises:
+        NotLocated: There is no such pipeline. The kit's own errors pass through unchanged.
+    """
     place, colon, words = locator.partition(":")
     if not colon or not place or not words:
-        raise _problem(locator, "a module and a name with a colon between them are wanted")
+        raise _problem(locator, "expected a module and a name with a colon between them")
     name, positional, named = _parse(locator, words)
     with only_looked_at():
         module = _load(locator, place)
         if not hasattr(module, name):
-            raise _problem(locator, f"{place} has no {name}")
+            raise _problem(locator, f"{place} does not define {name}")
         value = getattr(module, name)
         if positional is not None:
             value = _call(locator, name, value, positional, named)
     if not isinstance(value, Pipeline):
         if callable(value) and positional is None:
             call = shlex.quote(f"{place}:{name}()")
-            reason = f"{name} is a function, and is not called: write {call}"
+            reason = f"{name} is a function, so call it: {call}"
             raise _problem(locator, f"{reason}, with literal arguments if it needs any")
-        raise _problem(locator, f"{name} is of type {type(value).__name__}")
+        raise _problem(locator, f"{name} is of type {type(value).__name__}, not a Pipeline")
     return value
 
 
 def _parse(locator: str, words: str) -> tuple[str, list[Any] | None, dict[str, Any]]:
-    """Name, positional arguments (None: it is not called), keyword arguments."""
+    """Return the name, the positional arguments (None if it is not a call) and the keywords."""
     try:
         tree = ast.parse(words, mode="eval").body
         if isinstance(tree, ast.Name):
@@ -146,7 +169,7 @@ def _parse(locator: str, words: str) -> tuple[str, list[Any] | None, dict[str, A
             if len(named) == len(tree.keywords):
                 return tree.func.id, [ast.literal_eval(a) for a in tree.args], named
     except (SyntaxError, ValueError, TypeError, MemoryError, RecursionError):
-        pass  # said below, in the words of a command line
+        pass  # Reported below.
     raise _problem(locator, f"{words!r} is neither a name nor a call with literal arguments")
 
 
@@ -161,13 +184,13 @@ def _load(locator: str, place: str) -> ModuleType:
     except (Exception, SystemExit) as error:  # a module may do anything while it is imported
         reason = f"{place} cannot be imported ({type(error).__name__}: {error})"
         if isinstance(error, SystemExit):
-            reason += '; what only a run is to do belongs under `if __name__ == "__main__":`'
+            reason += '; move the code that runs the job under `if __name__ == "__main__":`'
         raise _problem(locator, reason) from error
 
 
 def _from_file(place: str) -> ModuleType:
     path = Path(place).resolve()
-    # A name of its own: a file called json.py must not become the module json.
+    # Prefixed, so that a job called json.py does not replace the module json.
     name = f"{LOCATED}{path.stem}"
     spec = importlib.util.spec_from_file_location(name, path)
     if spec is None or spec.loader is None or not path.is_file():
@@ -198,70 +221,82 @@ def _problem(locator: str, reason: str) -> NotLocated:
 
 
 # ----------------------------------------------------------------------------
-# A pipeline with its log and sinks open, as it stands: what every command looks at first.
+# Opening a pipeline
 
-# While one of these stands, the log cannot be believed, and no window of it can be named.
-LOG_ROWS = frozenset("ABC")
+# While one of these applies, the log's window numbers cannot be trusted.
+LOG_REFUSALS = frozenset({errors.LogCorrupted, errors.PositionLost, errors.LogMismatch})
+# These are solved by choosing a sink's next window.
+SINK_REFUSALS = (
+    errors.TargetLost,
+    errors.TargetChanged,
+    errors.LedgerLost,
+    errors.SinkRenamed,
+    errors.NewSink,
+    errors.PlansPurged,
+)
 
 
 @dataclass(frozen=True)
 class Opened:
-    """An open pipeline, and the facts of a start."""
+    """An open pipeline and the facts that a start would find."""
 
     parts: Parts
     facts: Facts
     run_id: str
 
-    def standing(self) -> dict[str, tuple[str, ...]]:
-        """Each row that refuses -> whom it concerns; a start tells only the first one."""
-        rows = ((row, row.question(self.facts)) for row in TABLE if row.refusal is not None)
-        return {row.letter: concerned for row, concerned in rows if concerned}
+    def refusals(self) -> dict[type[errors.Refused], tuple[str, ...]]:
+        """Return every refusal that applies, with its names. A start reports only the first."""
+        kinds = (row.refusal for row in TABLE if row.refusal is not None)
+        return {kind: names for kind in kinds if (names := kind.condition(self.facts))}
 
     def window(self, window_id: int) -> Window:
-        """A kept window, with the skips beside it."""
+        """Read a kept window with its skips."""
         return self.parts.log.read(window_id)
 
 
 @contextmanager
 def exclusive_parts(locator: str) -> Iterator[Parts]:
-    """The parts of the pipeline, called by `locator` in what is printed; closed at the end."""
+    """Load a pipeline, reserve its parts for this command, and close them at the end."""
     parts = replace(locate(locator).parts, locator=locator, locator_note=folder_note())
     with parts.exclusively():
         try:
             yield parts
         except ChoiceRefused as error:
-            # Run in another folder, a command may have found another world.
+            # With relative paths, the wrong working directory leads to a different log.
             known = {name: error.values[name] for name in ("command", "reason", "remedy")}
-            raise ChoiceRefused(choices=(), looked=_looked(parts), **known) from None
+            raise ChoiceRefused(choices=(), looked=_checked_text(parts), **known) from None
         finally:
             close_quietly(parts)
 
 
-def _looked(parts: Parts) -> str:
+def _checked_text(parts: Parts) -> str:
     sinks = [repr(s) for s in parts.sinks.values() if type(s).__repr__ is not object.__repr__]
-    return f"Looked at were {', '.join([f'the log {parts.log.describe()}', *sinks])}."
+    return f"The command checked {', '.join([f'the log {parts.log.describe()}', *sinks])}."
 
 
 @contextmanager
 def opened_pipeline(locator: str) -> Iterator[Opened]:
-    """Open log and sinks and gather the facts. Creates nothing; closes all at the end."""
+    """Open the log and the sinks, and read the facts. Creates nothing."""
     with exclusive_parts(locator) as parts:
         run_id = str(uuid4())
         yield Opened(parts, lifecycle.open_and_read(parts, run_id), run_id)
 
 
-def open_input(look: Opened, name: str) -> Input:
-    """Input `name`, open for a look: it saves nothing. Closed with the pipeline."""
-    source = look.parts.inputs[name]
-    memory = ReadOnlyMemory(look.parts.log.memory(name))
-    plans_after = partial(look.parts.log.plans_after, name)
+def open_input(opened: Opened, name: str) -> Input:
+    """Open input `name` read-only. It is closed with the pipeline."""
+    source = opened.parts.inputs[name]
+    memory = ReadOnlyMemory(opened.parts.log.memory(name))
+    plans_after = partial(opened.parts.log.plans_after, name)
     source.open(InputContext(NO_SESSION, name, memory, plans_after))
     return source
 
 
 class _NoSession:
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"a command has no Spark session, so no {name}")
+        raise AttributeError(
+            f"spark.{name} is not available, because commands have no Spark session."
+            " Use the session only in the input's read()."
+        )
 
 
 # Inputs need a session to read rows, and a command reads none.
@@ -269,82 +304,84 @@ NO_SESSION: Any = _NoSession()
 
 
 # ----------------------------------------------------------------------------
-# An input that goes on somewhere else: an empty window that says so, and the reason beside it.
-#
-# The window is created exclusively. It is therefore the moment of the decision, and a driver that
-# still runs is fenced: it cannot log a window that does not know of it.
-
-# Rows that may stand while an input is moved: those that moving it answers, and one about sinks
-# only. All others come first.
-MAY_STAND = frozenset("XYD")
+# Moving an input
 
 
-def seek_position(look: Opened, name: str, to: str) -> Seek:
-    """Where `to` leads for input `name`, from where it stands. BadArgument if nowhere."""
-    source = open_input(look, name)
-    return source.seek(to, look.facts.positions().get(name))
+def check_input_may_move(opened: Opened, words: Sequence[str]) -> None:
+    """Refuse unless each problem is one that moving an input solves or does not affect."""
+    if not opened.refusals().keys() <= {errors.InputChanged, errors.MemoryLost, errors.PlansPurged}:
+        raise refuse(words, "another problem must be solved first", SEE_SHOW)
+
+
+def seek_position(opened: Opened, name: str, to: str) -> Seek:
+    """Resolve `to` to a position of input `name`. Raises BadArgument if it is invalid."""
+    source = open_input(opened, name)
+    return source.seek(to, opened.facts.positions().get(name))
 
 
 def cost_text(name: str, seek: Seek) -> list[str]:
-    """What a seek costs, in words."""
+    """Describe how many records a seek repeats or skips."""
     lines = []
-    for count, what in ((seek.again, "read again"), (seek.passed_over, "passed over, never read")):
+    for count, what in ((seek.again, "read again"), (seek.passed_over, "skipped and never read")):
         if count is None:
-            lines.append(f"input {name}: it cannot be known how many records are {what}")
+            lines.append(f"input {name}: an unknown number of records is {what}")
         elif count:
             verb = "is" if count == 1 else "are"
             lines.append(f"input {name}: {count_text(count, 'record')} {verb} {what}")
-    return lines or [f"input {name}: no record is read again or passed over"]
+    return lines or [f"input {name}: no record is read again or skipped"]
 
 
 def record_move(
-    look: Opened, name: str, identity: InputIdentity | None, end: Json, reason: str | None
+    opened: Opened, name: str, identity: InputIdentity | None, end: Json, reason: str | None
 ) -> None:
-    """Log the empty window in which input `name` becomes `identity` (None: is gone) at `end`.
+    """Log an empty window in which input `name` becomes `identity` (None: removed) at `end`.
 
-    With a `reason` the decision is noted beside it: the input's memory need not reach further back.
-    Fenced when another driver has logged a window meanwhile; nothing that counts was changed
-    then."""
-    facts = look.facts
+    A note alone would not do: a running driver does not read notes, and would continue from the old
+    position. Creating the next window exclusively fences it. With a `reason`, an adoption is stored
+    beside the window, and the input's memory need not reach further back.
+
+    Raises:
+        Fenced: Another driver logged a window first. The input was not moved.
+    """
+    facts = opened.facts
     inputs = facts.recorded_inputs()
     positions = facts.positions()
-    if facts.log.newest < facts.header.first:
-        # The first window of all: it names every input, and what comes before it is a run's.
-        lifecycle.create_ledgers(look.parts, facts, look.run_id)
-        inputs = {known: source.identity() for known, source in look.parts.inputs.items()}
+    if not facts.has_windows:
+        # As in a first run: create the ledgers, and list every input in the first window.
+        lifecycle.create_ledgers(opened.parts, facts, opened.run_id)
+        inputs = {known: source.identity() for known, source in opened.parts.inputs.items()}
     if identity is None:
         inputs.pop(name, None)
     else:
         inputs[name] = identity
         positions[name] = end
-    _forget_beyond(look, {name, *inputs})
-    window = look.parts.log.append(
+    _forget_beyond(opened, {name, *inputs})
+    window = opened.parts.log.append(
         Draft(
             window_id=facts.log.newest + 1,
             planned_at=datetime.now(UTC),
             plans={known: Plan((), positions.get(known)) for known in inputs},
             inputs=inputs,
             sinks={sink.name: sink.identity for sink in facts.sinks},
-            run_id=look.run_id,
+            run_id=opened.run_id,
         )
     )
     if reason is not None:
-        look.parts.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
+        opened.parts.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
 
 
-def _forget_beyond(look: Opened, names: Iterable[str]) -> None:
-    """Let go of what inputs remember past the log's newest window: the log was restored from an
-    older backup, and inputs/ was not. Fenced.
+def _forget_beyond(opened: Opened, names: Iterable[str]) -> None:
+    """Delete input memories that are newer than the log, as after restoring an older backup.
 
-    All inputs, and before that window's number is given anew: what is remembered of the other
-    window would count as this one's. A driver that dies in between leaves the log as it was, with
-    memories that are its own."""
-    log, newest = look.parts.log, look.facts.log.newest
+    This must happen for all inputs before the window number is reused, or a stale memory would
+    count as the new window's. A crash in between leaves a log with only its own memories.
+    """
+    log, newest = opened.parts.log, opened.facts.log.newest
     beyond = {name: log.memory(name).beyond(newest) for name in sorted(names)}
-    # A memory comes after its window: one that was seen, and whose window is not here after that,
-    # is of no driver that is alive.
+    # A driver logs a window before it saves a memory of it. If the log has not grown since the
+    # memories were listed, they do not belong to a running driver.
     if any(beyond.values()) and log.scan().newest != newest:
         evidence = f"it has logged a window after {newest}"
-        raise Fenced(pipeline=look.parts.pipeline, evidence=evidence)
+        raise Fenced(pipeline=opened.parts.pipeline, evidence=evidence)
     for name, versions in beyond.items():
         log.memory(name).forget(versions)
