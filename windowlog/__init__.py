@@ -1,6 +1,10 @@
-"""windowlog: which window covers what. Knows bytes, names and numbers; nothing of Spark."""
+"""The window log: a durable record of what each window reads. It does not depend on Spark."""
+
+import logging
 
 from windowlog.errors import KitError
 from windowlog.log import WindowLog
 
 __all__ = ["KitError", "WindowLog"]
+
+logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -13,7 +13,7 @@ from windowlog.errors import NewerFormat, RecordTorn
 from windowlog.values import Json
 
 # ----------------------------------------------------------------------------
-# Record bytes <-> JSON: format version, kind, id, length and CRC. Pure functions, no I/O.
+# Records
 #
 # A record is one line and a body:
 #
@@ -35,7 +35,7 @@ _FIRST_LINE = re.compile(
 def encode(kind: str, record_id: int, body: Json) -> bytes:
     """The stored bytes of a record of JSON. ASCII only: a path that is not valid UTF-8 survives as
     JSON escapes."""
-    # A value a line, for people. Not by `indent`, which json does in Python: four times slower.
+    # One value per line, for readability. `indent` runs in pure Python and is four times slower.
     text = json.dumps(body, separators=(",\n ", ": "), sort_keys=True, allow_nan=False)
     return frame(kind, record_id, text.encode("ascii") + b"\n")
 
@@ -76,8 +76,7 @@ def unframe(data: bytes, *, kind: str, record_id: int, name: str) -> bytes:
 
 
 def digest(data: bytes) -> str:
-    """SHA-256 over a record's stored bytes, hexadecimal: what the next record and the ledgers
-    remember."""
+    """Return a record's SHA-256 in hexadecimal, as the next record and the ledgers store it."""
     return hashlib.sha256(data).hexdigest()
 
 
@@ -86,14 +85,14 @@ def _crc(start: bytes, body: bytes) -> int:
 
 
 # ----------------------------------------------------------------------------
-# A moment <-> text, as records and `show` hold it.
+# Timestamps
 
 
 def format_time(moment: datetime) -> str:
-    """ISO 8601 in UTC with microseconds."""
+    """Format a timestamp as ISO 8601 in UTC, with microseconds."""
     return moment.astimezone(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
 
 
 def parse_time(text: str) -> datetime:
-    """The moment that `format_time` wrote."""
+    """Parse a timestamp that `format_time` wrote."""
     return datetime.fromisoformat(text)

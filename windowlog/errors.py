@@ -1,27 +1,7 @@
-"""Every error of the kit begins here: one class for each thing that a person can do something
-about.
+"""The base class of all errors of the kit, and the errors of the window log (WL1 to WL18).
 
-    KitError
-    ├── BadArgument (ValueError)      WL1   a wrong argument, found on construction
-    ├── RecordNotFound (LookupError)  WL2   storage: there is no such name
-    ├── RecordExists (FileExistsError) WL3  storage: create and rename never overwrite
-    ├── RecordTorn                    WL4   a record was read completely and fails its check
-    ├── NewerFormat                   WL5   written by a newer version
-    ├── LogUnusable                   WL6   a log that cannot be opened or believed
-    ├── WrongPipeline                 WL7   a log of another pipeline
-    ├── Fenced                        WL8   another driver has taken over
-    ├── NotHeld                       WL9   a window was surely not held; it may be tried again
-    ├── CommitUnknown                 WL10  a commit was sent and its outcome cannot be read
-    ├── PreviousFailure               WL11  the object refuses work until it is reopened (I7)
-    ├── SourceChanged                 WL12  what was planned is no longer what is there
-    ├── StorageUnsuitable             WL13  a folder or file system that cannot keep the promises
-    ├── PlanTooLarge                  WL14  a window that lists more than a log record may hold
-    ├── StorageFailed (OSError)       WL15  the disk is full or fails: it may pass
-    ├── MirrorMismatch                WL16  the two sides of a log do not belong together
-    ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
-    └── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
-
-The class docstring is the message template. Errors pickle, and never contain a password.
+A subclass's docstring is its message template. Errors can be pickled and never contain a password.
+docs/errors.md gives the cause and remedy for each code.
 """
 
 from __future__ import annotations
@@ -33,26 +13,36 @@ import warnings
 from collections.abc import Sequence
 from typing import ClassVar, TypeAlias
 
-# What a command calls the pipeline where nobody knows yet what it is called.
+# The placeholder in suggested commands until the pipeline's import path is known.
 PIPELINE = "MODULE:PIPELINE"
 
-# (why one would choose it, command or "" for something done outside)
+# (when to choose it, the command or "" for a manual step)
 Choice: TypeAlias = tuple[str, str]
 
 _DRY = "Each command only shows what it would do until --apply is added."
 
 
 def pipeline_command(verb: str, *words: str) -> str:
-    """A choice's command for the pipeline, quoted for a shell."""
+    """Return a suggested command, quoted for a shell."""
     return f"python -m windowed {verb} {PIPELINE} {shlex.join(words)}"
 
 
 class KitError(Exception):
-    """The base of all errors of this kit. `choices` are what a person can do about it, each command
-    on a line of its own; in it MODULE:PIPELINE stands for the pipeline."""
+    """The base class of all errors of this kit.
+
+    Attributes:
+        code: The error's entry in docs/errors.md.
+        passing: Whether the error is transient, so that `forever()` retries.
+        values: The values in the message, by name.
+        choices: What the user can do, as (description, command) pairs.
+
+    Example:
+        >>> error = RecordNotFound(name="window 7", where="/state")
+        >>> error.code, error.values["name"]
+        ('WL2', 'window 7')
+    """
 
     code: ClassVar[str] = "WL0"
-    # True for what goes by: `forever()` waits and tries again.
     passing: ClassVar[bool] = False
 
     def __init__(self, *, choices: Sequence[Choice] = (), **values: object) -> None:
@@ -60,8 +50,8 @@ class KitError(Exception):
         self.choices = tuple(choices)
         self._called: tuple[str, str] | None = None
         # Docstrings are gone under `python -OO`: the values alone must then say enough.
-        said = type(self).__doc__ or " ".join(f"{name}: {{{name}}}." for name in values)
-        template = inspect.cleandoc(said)
+        source = type(self).__doc__ or " ".join(f"{name}: {{{name}}}." for name in values)
+        template = inspect.cleandoc(source)
         text = " ".join(template.format(**values).split())
         lines = [f"{text} [{self.code}]"]
         lines += [
@@ -72,8 +62,7 @@ class KitError(Exception):
         super().__init__("\n".join(lines))
 
     def call_pipeline(self, locator: str, note: str) -> None:
-        """Write `locator` for MODULE:PIPELINE, and `note` below the commands. Once: the first one
-        who knows is right."""
+        """Replace MODULE:PIPELINE with `locator` and append `note`. Only the first call counts."""
         if self._called is None:
             self._called = locator, note
             text = str(self.args[0]).replace(PIPELINE, shlex.quote(locator))
@@ -222,23 +211,25 @@ class MirrorUnnamed(KitError):
 
 
 class MirrorAway(UserWarning):
-    """The mirror of a log is away, and the run goes on without it."""
+    """The log's mirror is unavailable, and the run continues without it."""
 
 
 class MirrorBack(UserWarning):
-    """The mirror of a log is back, and level."""
+    """The log's mirror is available again and in sync."""
 
 
 # ----------------------------------------------------------------------------
-# Warnings for the code that runs a pipeline.
+# Warnings and notices
 
-# A run goes through these, and `with` statements.
+# Stack frames in these packages are not the user's code.
 _OURS = ("windowlog", "windowed", "connectors", "jdbc_sink", "file_sink", "contextlib")
 
 
 def warn(warning: Warning) -> None:
-    """A warning at the line that runs the pipeline, none of ours. Each time: Python remembers what
-    it has shown of a line, and would pass over equal words of the next outage, or run."""
+    """Issue a warning at the user's line that runs the pipeline.
+
+    The empty registry stops Python from suppressing the same text at the next outage.
+    """
     frame = sys._getframe(1)
     while frame.f_back is not None and frame.f_globals.get("__name__", "").split(".")[0] in _OURS:
         frame = frame.f_back
@@ -246,16 +237,12 @@ def warn(warning: Warning) -> None:
     warnings.warn_explicit(warning, None, code.co_filename, frame.f_lineno, module, registry={})
 
 
-# ----------------------------------------------------------------------------
-# A word to whoever watches a run.
-
-# Whoever watches wonders by then why nothing happens.
+# A wait longer than this is reported, so that the run does not seem to hang.
 TOLD_S = 3.0
 
 
 def tell(text: str) -> None:
-    """A line on standard error, where a run's progress goes too; into a log as well as on a
-    terminal: who reads a log in the morning wants to know what the time went into."""
+    """Write a line to standard error, whether or not that is a terminal."""
     if sys.stderr is not None:
         sys.stderr.write(f"{text}\n")
         sys.stderr.flush()

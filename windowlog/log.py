@@ -2,8 +2,8 @@
 
     headers/000000000001.json      log id, pipeline, first window: created before the first plan
     windows/000000000042.json      plan 42 (…042.1.json: a second attempt, beside a torn one)
-    marks/000000000040.json        low-water mark: below it nothing is believed or resumed (I8)
-    skips/000000000042.1.json      the first permission beside plan 42
+    marks/000000000040.json        low-water mark: below it nothing is trusted or resumed (I8)
+    skips/000000000042.1.json      the first skip of plan 42
     adoptions/000000000042.1.json  the first decision about an input beside plan 42
     inputs/lines/000000000040.json what input `lines` remembers after window 40
 
@@ -13,6 +13,7 @@ them owns window n. Nothing is locked: a lock that outlives a killed driver is w
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -45,15 +46,15 @@ from windowlog.values import Json, Plan
 from windowlog.window import Draft, Window, from_json, to_json
 from windowlog.wiring import Header
 
+logger = logging.getLogger(__name__)
+
 # ----------------------------------------------------------------------------
-# What a folder's listing says, and what is read of it: LogState. Pure functions, no I/O.
+# The state of a log (see docs/recovery.md)
 #
-# Rules (docs/recovery.md):
-# 1. Below the low-water mark nothing is believed (I8).
-# 2. The highest attempt at a window counts; lower ones were torn when it was made.
-# 3. The newest window L is the highest one whose record is intact. One damaged record at L+1 is
-# *torn*: its writer
-#    died. Anything beyond that is damage.
+# 1. Records below the low-water mark are ignored (I8).
+# 2. The highest attempt at a window is the valid one. Lower attempts were torn.
+# 3. The newest window L is the highest one with an intact record.
+# 4. One damaged record at L+1 is *torn*: its writer died. Anything beyond that is damage.
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,12 +103,11 @@ def derive_state(
 
 
 # ----------------------------------------------------------------------------
-# PlanNames: which records the folder of the plans has, and which of them are debris by now.
+# Purged plans
 
 
 class PlanNames:
-    """The names in `windows`, as far as this driver knows. Those below the low-water mark are
-    debris: nobody believes them (I8), so they may go when there is time."""
+    """Tracks the names in `windows`. Those below the mark are debris, deleted lazily (I8)."""
 
     def __init__(self, windows: Storage, notes: Notes) -> None:
         self._windows = windows
@@ -117,17 +117,17 @@ class PlanNames:
         self._mark = 0
 
     def refresh(self) -> set[str]:
-        """Look, and forget what was known before. Also finds what a purge left that was cut off."""
+        """List the folder again. This also finds what an interrupted purge left."""
         self._kept = set(self._windows.list())
         self._debris.clear()
         return set(self._kept)
 
     def add(self, name: str) -> None:
-        """A record that we have created."""
+        """Note a record that this driver created."""
         self._kept.add(name)
 
-    def let_go(self, mark: int) -> None:
-        """What lies below `mark` is debris from now on."""
+    def expire(self, mark: int) -> None:
+        """Queue the records below `mark` for deletion."""
         below = {
             name for name in self._kept if (records.parse_record_name(name) or (mark,))[0] < mark
         }
@@ -136,34 +136,51 @@ class PlanNames:
         self._mark = mark
 
     def sweep(self, at_once: int | None) -> int:
-        """Delete the oldest debris, at most `at_once` records (None: all); how many went."""
+        """Delete at most `at_once` queued records (None: all), oldest first. Return the count."""
         count = min(len(self._debris), len(self._debris) if at_once is None else at_once)
         for _ in range(count):
             self._windows.delete(self._debris[0], durable=False)
             self._debris.popleft()
-        # What stands beside a plan goes after it: a plan that can be read has its skips.
+        # Notes are deleted after their plans, so that a readable plan always has its skips.
         if count and not self._debris:
             self._notes.purge(self._mark)
         return count
 
 
-# A plan is read at each start and kept in the driver's memory: 64 MiB of JSON is some 200,000 files
-# in one window.
+# ----------------------------------------------------------------------------
+# The log
+
+# A plan is read at each start and kept in the driver's memory. 64 MiB is some 200,000 files.
 RECORD_BYTES_MAX = 64 * 2**20
 
 
 class WindowLog:
-    """Which window covers what, durably.
+    """The durable record of what each window reads.
 
-    `where` is a folder (created with the first window) or a Storage; so is `mirror`, which has it
-    all a second time (docs/mirror.md). Nothing is touched on construction. `open` first, then
-    `scan`, then the others; `open` again after any failure (I7).
+    A logged plan never changes, and only one driver can log a given window. The constructor does no
+    I/O. Pass the log to `Pipeline(log=…)`. To use it directly, call `open`, then `scan`, and do
+    both again after any failure (I7).
+
+    Args:
+        where: A local folder (created with the first window), a `webhdfs://` URL, or a Storage.
+        mirror: A second location that gets every record; see docs/mirror.md. Default: none.
+        mirror_required: If False, runs continue while the mirror is unavailable. Default: True.
+
+    Raises:
+        BadArgument: A location is invalid, or the log and its mirror overlap.
+
+    Example:
+        >>> log = WindowLog("state/wordcount", mirror="backup/wordcount")
+        >>> log.open("wordcount", run_id="first").exists
+        False
+        >>> log.scan().newest
+        0
     """
 
     def __init__(
         self, where: Place, *, mirror: Place | None = None, mirror_required: bool = True
     ) -> None:
-        self.storage = open_sides(where, mirror, required=mirror_required)
+        self.storage = Storage.adapt(open_sides(where, mirror, required=mirror_required))
         self._windows = self.storage.within(records.WINDOWS)
         self._marks = Marks(self.storage.within(records.MARKS))
         self._headers = self.storage.within(records.HEADERS)
@@ -185,7 +202,7 @@ class WindowLog:
         return self.storage.describe()
 
     def open(self, pipeline: str, run_id: str) -> Header:
-        """Read the header, or make one up in memory only: a refusal must leave nothing behind."""
+        """Read the header. A new log gets one in memory, so a refused start writes nothing."""
         check_alone(self.storage)
         self._failure = self._state = None
         self._attempts = {}
@@ -209,8 +226,7 @@ class WindowLog:
     def renew(
         self, pipeline: str, run_id: str, first: int, positions: Mapping[str, Json]
     ) -> Header:
-        """Give the log a new header under a new id, in memory until `create`. The highest `first`
-        counts."""
+        """Prepare a header with a new log id, which `create` stores. The highest `first` wins."""
         self._header, self._header_bytes = new_header(pipeline, run_id, first, positions)
         return self._header
 
@@ -227,9 +243,10 @@ class WindowLog:
             return
         self._create(self._headers, self.header.first, 0, self._header_bytes)
         self._header = replace(self.header, exists=True)
+        logger.info("Created the window log %s at window %d", self.describe(), self.header.first)
 
     def scan(self) -> LogState:
-        """List, find the newest intact window, and believe it only once it is durable (I1)."""
+        """Find the newest intact window and make it durable before returning the state (I1)."""
         self._windows.sync()
         names = self._names.refresh()
         mark = self.low_water_mark()
@@ -239,7 +256,7 @@ class WindowLog:
             reason = "it holds windows, but its header is missing"
             raise LogUnusable(where=self.describe(), reason=reason, remedy=NO_HEADER)
         self._attempts = attempts_above_mark(names, mark)
-        self._names.let_go(mark)
+        self._names.expire(mark)
         newest = self._newest_intact()
         if newest is not None:
             with self._unless_purged(newest.id):
@@ -251,14 +268,19 @@ class WindowLog:
         for window_id in reversed(self._attempts):
             try:
                 return self.read(window_id)
-            except RecordTorn:
-                continue
+            except RecordTorn as error:
+                logger.warning("Window log %s: %s", self.describe(), error)
         return None
 
     def read(self, window_id: int) -> Window:
-        """Plan `window_id` with its skips. RecordNotFound, RecordTorn or NewerFormat if it is not.
+        """Return a logged window with its skips.
 
-        Fenced when it was purged meanwhile: below the mark a record is not ours."""
+        Raises:
+            RecordNotFound: The window is not in the log.
+            RecordTorn: Its record is damaged.
+            NewerFormat: A later version wrote it.
+            Fenced: Another driver has purged it since `scan`.
+        """
         attempt = self._attempts.get(window_id)
         if attempt is None:
             raise RecordNotFound(name=f"window {window_id}", where=self.describe())
@@ -275,11 +297,15 @@ class WindowLog:
         return replace(window, skips=skips)
 
     def append(self, draft: Draft) -> Window:
-        """Fix the next window for ever: adds the previous digest, clamps `planned_at`.
+        """Log the next window durably, chained to the previous one by its digest.
 
-        Fenced when another driver owns this window, or when we turn out to be below the mark. After
-        any other failure the log must be opened anew: whether the record is there is then found by
-        looking."""
+        `planned_at` never decreases. After a storage failure, open and scan the log again to find
+        out whether the record was written.
+
+        Raises:
+            Fenced: Another driver owns this window, or has purged past it.
+            PlanTooLarge: The record would exceed 64 MiB.
+        """
         last = self._last()
         assert draft.window_id == last.newest + 1, "windows are dense"
         moment = draft.planned_at
@@ -290,12 +316,13 @@ class WindowLog:
         data = codec.encode("window", draft.window_id, body)
         if len(data) > RECORD_BYTES_MAX:
             raise PlanTooLarge(window_id=draft.window_id, size=len(data), limit=RECORD_BYTES_MAX)
-        # A torn record stays where it is: setting it aside by rename took a good record away.
+        # A torn record stays in place: renaming it could take a good record from a slow driver.
         attempt = self._attempts[draft.window_id] + 1 if last.torn else 0
         self._create(self._windows, draft.window_id, attempt, data)
         self._names.add(records.record_name(draft.window_id, attempt))
         self._attempts[draft.window_id] = attempt
-        # What is handed on is what was written, not what was meant.
+        logger.debug("Logged the plan of window %d (%d bytes)", draft.window_id, len(data))
+        # Decode the stored bytes, so that the first run sees exactly what a replay will see.
         written = codec.decode(data, kind="window", record_id=draft.window_id, name="draft")
         window = from_json(written, digest=codec.digest(data))
         self._state = replace(last, newest=window.id, torn=False, window=window)
@@ -314,14 +341,15 @@ class WindowLog:
         return self._last().newest >= self.header.first
 
     def low_water_mark(self) -> int:
-        """Below it nothing is believed. One small listing: a mark lets go of the one before it."""
+        """Return the window below which records are ignored. Costs one small listing."""
         return self._marks.newest(self.header.first)
 
     def purge(self, floor: int, at_once: int | None = None) -> int:
-        """Let go of the plans below `floor`, the mark first; spares the newest plan (I5).
+        """Raise the mark to `floor` and delete the plans below it, except the newest plan (I5).
 
-        Deletes at most `at_once` records (None: all), and says how many. What stays, also after an
-        interruption, is debris, which `sweep` or the next purge deletes."""
+        Deletes at most `at_once` records (None: all) and returns the count. `sweep` or the next
+        purge deletes the rest, also after an interruption.
+        """
         last = self._last()
         floor = min(floor, last.newest)
         if floor > last.mark:
@@ -330,11 +358,12 @@ class WindowLog:
                 raise self._fenced(f"the low-water mark is already {reached}, past {floor}")
             self._state = replace(last, mark=floor, oldest=max(floor, last.oldest))
             self._attempts = {w: a for w, a in self._attempts.items() if w >= floor}
-            self._names.let_go(floor)
+            self._names.expire(floor)
+            logger.debug("Moved the low-water mark to window %d", floor)
         return self.sweep(at_once)
 
     def sweep(self, at_once: int | None = None) -> int:
-        """Delete debris below the mark, oldest first, at most `at_once` records; how many went."""
+        """Delete at most `at_once` plans below the mark, oldest first. Return the count."""
         self._last()
         return self._names.sweep(at_once)
 
@@ -343,7 +372,7 @@ class WindowLog:
         self._marks.create(floor)
 
     def plans_after(self, name: str, window_id: int) -> Iterator[tuple[int, Plan]]:
-        """What windowlog.contracts.InputContext.plans_after promises, for input `name`."""
+        """Implement `InputContext.plans_after` for the input `name`."""
         last = self._last()
         start = self.header.first - 1
         if window_id <= start and name in self.header.positions:
@@ -362,7 +391,7 @@ class WindowLog:
         return LogMemory(self.storage.within(records.INPUTS).within(name))
 
     def close(self) -> None:
-        """Release what the storage holds. The log must be opened anew afterwards."""
+        """Close the storage. Call `open` before using the log again."""
         self._state = None
         self.storage.close()
 
@@ -384,7 +413,7 @@ class WindowLog:
 
     @contextmanager
     def _unless_purged(self, window_id: int) -> Iterator[None]:
-        """A record that was listed and is gone: purged by another driver, or lost."""
+        """Raise Fenced if a listed record is missing because another driver purged it."""
         try:
             yield
         except RecordNotFound:

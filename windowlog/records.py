@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from windowlog import codec
 from windowlog.codec import format_time
-from windowlog.contracts import Checkpoint, Storage
+from windowlog.contracts import Checkpoint, Memory, Storage
 from windowlog.errors import (
     BadArgument,
     Fenced,
@@ -28,14 +28,12 @@ from windowlog.values import Json, Skip
 from windowlog.wiring import Adoption, Header, InputIdentity
 
 # ----------------------------------------------------------------------------
-# File name <-> window id: what is ours in a folder, and what is debris. The only place that knows
-# names.
+# Record names
 #
-# A numbered record is `000000000042.json`; a later attempt beside a torn one, or the second skip of
-# a window, is `000000000042.1.json`, `000000000042.2.json` …, and the highest attempt counts.
+# A numbered record is `000000000042.json`. A later attempt after a torn one, and each skip of a
+# window, is `000000000042.1.json`, `000000000042.2.json` and so on.
 #
-# What a run stages for a window has a name that no other attempt ever has:
-# `000000000042.RUN.TOKEN`.
+# Data staged for a window has a name that is unique to its attempt: `000000000042.RUN.TOKEN`.
 
 HEADERS = "headers"
 WINDOWS = "windows"
@@ -62,8 +60,7 @@ def parse_record_name(name: str) -> tuple[int, int] | None:
     if match is None:
         return None
     key = int(match[1]), int(match[2] or 0)
-    # One record, one name: a name written another way (thirteen digits with a leading zero) is not
-    # ours.
+    # Each record has exactly one name, so reject other spellings such as an extra leading zero.
     return key if record_name(*key) == name else None
 
 
@@ -89,8 +86,10 @@ def staged_window(name: str) -> int | None:
 
 
 def removable_names(names: Iterable[str], kept: Iterable[str], floor: int) -> list[str]:
-    """Of what is staged that which goes: of windows before `floor`, and not `kept`. Later ones may
-    be another driver's, at work just now."""
+    """Return the staged names of windows before `floor` that are not in `kept`.
+
+    Later ones may belong to another running driver.
+    """
     spared = set(kept)
     return [
         name
@@ -99,10 +98,6 @@ def removable_names(names: Iterable[str], kept: Iterable[str], floor: int) -> li
         and window_id < floor
         and name not in spared
     ]
-
-
-# ----------------------------------------------------------------------------
-# What may be the name of a record or of a sub-folder: the same for every storage.
 
 
 def check_name(name: object, argument: str = "name") -> None:
@@ -119,15 +114,15 @@ def check_name(name: object, argument: str = "name") -> None:
 
 
 # ----------------------------------------------------------------------------
-# Creating records beside other drivers: what only one may own, and what all would write.
+# Creating records while other drivers run
 
 
 def create_exclusively(storage: Storage, name: str, data: bytes) -> bool:
-    """True when `name` is there with these very bytes, which name the run; False if it is
-    another's.
+    """Create a record that only one driver may own. Return False if another driver owns it.
 
-    The name may be taken by ourselves: by a creation whose reply was lost, and which was tried
-    again."""
+    An existing record with the same bytes is ours, because the bytes contain the run id. That
+    happens when a response was lost and the request was retried.
+    """
     try:
         storage.create(name, data)
     except RecordExists:
@@ -141,8 +136,7 @@ def create_exclusively(storage: Storage, name: str, data: bytes) -> bool:
 
 
 def create_once(storage: Storage, name: str, data: bytes) -> bool:
-    """True when `name` was created; False when it is there already, whoever wrote it: every driver
-    would write the same."""
+    """Create a record that is the same for every driver. Return False if it already existed."""
     try:
         storage.create(name, data)
     except RecordExists:
@@ -154,10 +148,10 @@ def create_once(storage: Storage, name: str, data: bytes) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# The header of a log: its bytes and back; and as a folder has it.
+# The header
 
 HEADER_KIND = "header"
-# What to do about a log without one.
+# The remedy for a missing or damaged header.
 NO_HEADER = (
     "Restore the folder headers/ from a backup. Without a backup, `python -m windowed adopt "
     "PIPELINE --log --from INPUT=beginning` (or =end) starts a new log after the last window that"
@@ -168,8 +162,7 @@ NO_HEADER = (
 def new_header(
     pipeline: str, run_id: str, first: int, positions: Mapping[str, Json]
 ) -> tuple[Header, bytes]:
-    """A header under a new log id, in memory only, and the bytes it will have when it is
-    created."""
+    """Return a header with a new log id, and its bytes. Stores nothing."""
     log_id = str(uuid.uuid4())
     body: dict[str, Json] = {
         "log": log_id,
@@ -184,7 +177,7 @@ def new_header(
 
 
 def read_header(data: bytes, first: int) -> Header:
-    """The header that is stored as `data`. RecordTorn or NewerFormat if it cannot be had."""
+    """Decode a header, or raise RecordTorn or NewerFormat."""
     body = codec.decode(data, kind=HEADER_KIND, record_id=first, name=record_name(first))
     return Header(
         log_id=body["log"],
@@ -199,7 +192,7 @@ def read_header(data: bytes, first: int) -> Header:
 def stored_header(headers: Storage, first: int, where: str) -> Header:
     """The header in this folder of the log at `where`. LogUnusable if it is damaged."""
     name = record_name(first)
-    # It may have come into being after the listing was made durable.
+    # It may have been created after the listing was made durable.
     headers.sync(name)
     try:
         return read_header(headers.read(name), first)
@@ -208,20 +201,19 @@ def stored_header(headers: Storage, first: int, where: str) -> Header:
 
 
 # ----------------------------------------------------------------------------
-# The low-water mark: the highest record in a folder. Below it nothing is believed (I8).
+# The low-water mark
 
 MARK_KIND = "mark"
 
 
 class Marks:
-    """The marks of a log. A new one lets go of those before it, so the listing stays small."""
+    """The low-water marks of a log (I8). A new one replaces the old, so listings stay small."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
 
     def newest(self, first: int) -> int:
-        """The mark that counts, at least `first`: what an earlier log left in the folder lies below
-        the first window of this one. One small listing."""
+        """Return the current mark, at least `first`, which hides an earlier log's leftovers."""
         return max([first, *attempts_by_record(self._storage.list())])
 
     def create(self, floor: int) -> None:
@@ -231,12 +223,13 @@ class Marks:
         create_once(self._storage, name, codec.encode(MARK_KIND, floor, body))
 
     def advance(self, floor: int) -> int:
-        """Create the mark `floor` and let go of older ones; the mark that counts then, durable.
+        """Create the mark `floor`, delete older ones, and return the current, durable mark.
 
-        Nothing is changed when that is already past `floor`."""
+        Changes nothing if the mark is already past `floor`.
+        """
         older = list(attempts_by_record(self._storage.list()))
         if floor < max(older, default=floor):
-            with suppress(RecordNotFound):  # a higher one has let go of it
+            with suppress(RecordNotFound):  # a higher mark has replaced it
                 self._storage.sync(record_name(max(older)))
             return max(older)
         self.create(floor)
@@ -247,21 +240,18 @@ class Marks:
 
 
 # ----------------------------------------------------------------------------
-# What is recorded beside plans: skips and adoptions. Numbered from 1, created exclusively, never
-# changed.
+# Skips and adoptions
 
 
 class Notes:
-    """The skips and adoptions of a log. Plan n never changes: what people decide about it stands
-    beside it."""
+    """Users' decisions about plans. Each is a separate record, because plans never change."""
 
     def __init__(self, storage: Storage) -> None:
         self._skips = storage.within(SKIPS)
         self._adoptions = storage.within(ADOPTIONS)
 
     def skip(self, skip: Skip) -> Skip:
-        """Record a permission. The same part is recorded once only: the one that is there is
-        returned."""
+        """Record a skip and return it. If the part is already skipped, return that skip."""
         present = self.skips(skip.window_id)
         for other in present:
             if (other.input, other.part) == (skip.input, skip.part):
@@ -277,7 +267,7 @@ class Notes:
         return recorded
 
     def skips(self, window_id: int) -> tuple[Skip, ...]:
-        """The permissions beside plan `window_id`, in the order they were given."""
+        """Return the skips of a window, in the order in which they were recorded."""
         return tuple(
             Skip(window_id, b["input"], b["part"], b["amount"], b["reason"], number)
             for number, b in _read(self._skips, "skip", window_id)
@@ -312,7 +302,7 @@ class Notes:
         return tuple(adoption for window_id in noted for adoption in self.adoptions(window_id))
 
     def purge(self, floor: int) -> None:
-        """Let go of what stands beside plans below `floor`."""
+        """Delete the notes of windows below `floor`."""
         for storage in (self._skips, self._adoptions):
             for window_id, numbers in attempts_by_record(storage.list()).items():
                 for number in numbers if window_id < floor else ():
@@ -320,8 +310,8 @@ class Notes:
 
 
 def _adoption(window_id: int, number: int, body: Any) -> Adoption:
-    told = body["identity"]
-    identity = None if told is None else InputIdentity(told["kind"], told["place"])
+    stored = body["identity"]
+    identity = None if stored is None else InputIdentity(stored["kind"], stored["place"])
     return Adoption(window_id, body["input"], identity, body["end"], body["reason"], number)
 
 
@@ -341,7 +331,7 @@ def _read(storage: Storage, kind: str, window_id: int) -> Iterator[tuple[int, An
         try:
             body = codec.decode(data, kind=kind, record_id=window_id, name=name)
         except RecordTorn as torn:
-            # Not torn for who reads the plan: that is intact, and would be planned again.
+            # RecordTorn would make the caller think that the plan is torn, and plan it again.
             remedy = (
                 f"Restore that {kind} from a backup, or move it away and repeat the command that "
                 "recorded it."
@@ -351,13 +341,13 @@ def _read(storage: Storage, kind: str, window_id: int) -> Iterator[tuple[int, An
 
 
 # ----------------------------------------------------------------------------
-# An input's own durable records: versions by window, the highest wins, none is overwritten.
+# The memory of an input
 
 MEMORY_KIND = "memory"
 
 
-class LogMemory:
-    """windowlog.contracts.Memory in a folder of the log's storage."""
+class LogMemory(Memory):
+    """An input's durable records: one version per window, of which the highest is current."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -369,10 +359,10 @@ class LogMemory:
             name = record_name(version)
             try:
                 data = self._storage.read(name)
-                # It may have come into being after the listing was durable.
+                # It may have been created after the listing was durable.
                 self._storage.sync(name)
             except RecordNotFound:
-                # Another driver is alive: its next version but one let go of this.
+                # Another running driver has replaced this version.
                 older, version = version, self.version()
                 if version == older:
                     raise
@@ -381,8 +371,7 @@ class LogMemory:
         return None
 
     def damaged(self) -> tuple[tuple[str, ...], int | None]:
-        """The names of the damaged versions above the highest that is whole, and the window of that
-        one (None: there is none)."""
+        """Return the damaged names above the highest intact version, and its window or None."""
         names = []
         for version in sorted(self._versions(), reverse=True):
             name = record_name(version)
@@ -393,20 +382,19 @@ class LogMemory:
             except RecordTorn:
                 names.append(name)
             except RecordNotFound:
-                continue  # another driver is alive, and has let go of it
+                continue  # another running driver has deleted it
             else:
                 return tuple(names), version
         return tuple(names), None
 
     def version(self) -> int | None:
         """The highest version's window, without reading it."""
-        # Another driver's version may be visible and not yet durable: believe it only once it is
-        # (I1).
+        # Another driver's version may be visible but not yet durable (I1).
         self._storage.sync()
         return max(self._versions(), default=None)
 
     def save(self, window_id: int, data: bytes) -> None:
-        """Save the version of `window_id`, and let go of all but the one before it."""
+        """Save the version of `window_id`, and delete all older ones except the previous one."""
         older = [version for version in self._versions() if version < window_id]
         name = record_name(window_id)
         # The plans up to a window fix its version: whoever saved it saved the same.
@@ -415,12 +403,11 @@ class LogMemory:
                 self._storage.delete(record_name(version), durable=False)
 
     def beyond(self, window_id: int) -> list[int]:
-        """Versions past the log's newest window: of a log that was restored from an older
-        backup."""
+        """Return the versions after `window_id`, which a log restored from a backup can have."""
         return [version for version in self._versions() if version > window_id]
 
     def forget(self, versions: Iterable[int]) -> None:
-        """Let go of these versions."""
+        """Delete these versions."""
         for version in versions:
             self._storage.delete(record_name(version))
 
@@ -429,16 +416,14 @@ class LogMemory:
 
 
 # ----------------------------------------------------------------------------
-# The records of checkpoints, those of each log in a folder of its own, and the names of what they
-# name.
+# Checkpoints of the state, in one folder per log id
 #
 #     LOG/checkpoints/000000000040.json   the state after window 40: the digest of that window's
 #                                         record, the columns, the files with size and fingerprint
 #     LOG/states/000000000040.RUN.TOKEN   its rows: one attempt of one run, staged or saved
 #
-# A record is created exclusively and never changed. A second attempt at a window stands beside the
-# first: a start that found that one damaged makes the state anew, and the highest that can be used
-# counts.
+# A record is created exclusively and never changed. A start that finds one damaged rebuilds the
+# state and adds another attempt. The highest usable attempt is the valid one.
 
 CHECKPOINT_KIND = "checkpoint"
 CHECKPOINTS = "checkpoints"
@@ -447,8 +432,7 @@ STATES = "states"
 
 @dataclass(frozen=True, slots=True)
 class SavedFile:
-    """One file of a state: its name in the state's folder, size, rows, and what tells its bytes
-    from any others."""
+    """One file of a saved state. `name` is relative to the state's folder."""
 
     name: str
     bytes: int
@@ -458,7 +442,7 @@ class SavedFile:
 
 @dataclass(frozen=True, slots=True)
 class Saved:
-    """All that a record says. `columns` are column -> type, in the words of who wrote the rows."""
+    """The contents of a checkpoint record. `columns` maps names to the writer's type names."""
 
     checkpoint: Checkpoint
     pipeline: str
@@ -469,13 +453,12 @@ class Saved:
     key: tuple[str, ...] = ()
 
     def other_key(self, key: tuple[str, ...]) -> str:
-        """What is wrong with rows that another key tells apart, "" if nothing is: they may have one
-        of these keys twice."""
+        """Describe a key mismatch, or return "". Rows saved under another key may repeat ours."""
         return "" if self.key == key else f"has another key ({', '.join(self.key) or 'none'})"
 
 
 def folder_name(log_id: str, window_id: int, run_id: str) -> str:
-    """A name for the rows of one attempt, below the store's own folder: no two are ever alike."""
+    """Return a unique folder for the rows of one attempt, relative to the store's folder."""
     return f"{log_id}/{STATES}/{staged_name(window_id, run_id, uuid4().hex)}"
 
 
@@ -488,8 +471,10 @@ class CheckpointRecords:
         self._log_id = log_id
 
     def all(self) -> list[Saved]:
-        """Every record, durable, by window and attempt. What is damaged has a problem, and nothing
-        else; one that goes meanwhile was let go of. NewerFormat for one of a later version."""
+        """Return all records, made durable, in order of window and attempt.
+
+        A damaged record has only its `problem` set. Raises NewerFormat for a later format.
+        """
         self._records.sync()
         found = []
         for window_id, attempts in attempts_by_record(self._records.list()).items():
@@ -505,17 +490,16 @@ class CheckpointRecords:
         return found
 
     def find(self, checkpoint: Checkpoint) -> Saved:
-        """All that its record says. RecordNotFound if it is gone."""
+        """Read a checkpoint's record, or raise RecordNotFound."""
         return self._read(checkpoint.window_id, checkpoint.attempt)
 
     def present(self) -> set[tuple[int, int]]:
-        """Window and attempt of each."""
+        """Return the window and attempt of each record."""
         found = attempts_by_record(self._records.list())
         return {(window_id, each) for window_id, attempts in found.items() for each in attempts}
 
     def create(self, saved: Saved) -> Saved:
-        """Create the next attempt at the window, and read it back. Fenced where another driver is
-        at the same."""
+        """Create the window's next attempt and read it back. Raises Fenced after a lost race."""
         window_id = saved.checkpoint.window_id
         present = attempts_by_record(self._records.list()).get(window_id, [])
         attempt = max(present, default=-1) + 1

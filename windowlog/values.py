@@ -47,18 +47,17 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """What existed at one moment, in the input's own terms; never stored, given back only to its
-    own input."""
+    """A snapshot of what a source contains. Only its input interprets it; it is never stored."""
 
     detail: object
 
 
 @dataclass(frozen=True, slots=True)
 class Skip:
-    """A permission, recorded beside plan `window_id`, to do without one part of one input's plan.
+    """The user's decision to leave out one part of an input's plan in window `window_id`.
 
-    `number` counts a window's skips from 1 (0: not recorded yet). `amount` says in words how much
-    is given up.
+    `number` counts a window's skips from 1 (0: not recorded yet). `amount` describes how much data
+    is left out.
     """
 
     window_id: int

@@ -1,5 +1,4 @@
-"""Window: one step of the stream, and its JSON. The only place that knows a window record's field
-names."""
+"""Window: one step of the stream, and its JSON form."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Who takes part in a window: inputs and sinks as the log and the ledgers remember them. Frozen
-values."""
+"""Frozen values that describe inputs and sinks in the log and the ledgers."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ class SinkIdentity:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """A sink's memory: the window it holds, and everything needed to know that the window is ours.
+    """A sink's ledger entry: the window that it holds, and proof that the window is this log's.
 
     `digest` is that of window `window_id`'s record; for a sink that holds nothing yet `window_id`
     is the log's first - 1 and `digest` the header's. `positions` are the inputs' ends after the
@@ -47,9 +46,10 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class TargetState:
-    """What stands at a sink's target: whether it exists, and which other sinks hold windows of this
-    log in it. `other_windows` are those windows, in the same order; empty where they are not
-    told."""
+    """Whether a sink's target exists, and which other sinks hold windows of this log in it.
+
+    `other_windows` has their windows in the same order, or is empty if the sink cannot tell.
+    """
 
     exists: bool
     other_sinks: tuple[str, ...] = ()
@@ -76,9 +76,10 @@ class Adoption:
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The birth certificate of a log. `first` is its first window; `positions` where inputs start
-    (empty: at their own start). `digest` is what the first window's `previous` will be. `exists` is
-    False while it is only in memory.
+    """The first record of a log.
+
+    `first` is the log's first window, and `positions` says where inputs start (empty: at their own
+    start). `digest` becomes the first window's `previous`. `exists` is False until it is stored.
     """
 
     log_id: str

@@ -25,6 +25,7 @@ from tests.windowlog.mirror_promises import COUNTED, FAR, LOST, broken
 from windowlog import records as windowlog_records
 from windowlog.errors import StorageFailed
 from windowlog.log import WindowLog
+from windowlog.retry import RetryPolicy
 from windowlog.storage import MirroredStorage, mirror_sides
 from windowlog.window import Window
 
@@ -118,10 +119,16 @@ def drive(setting: Setting, number: int, run: int, perform: Perform) -> None:
     near, far = OneStep(perform, machine), OneStep(perform, FAR)
     storage = setting.kind(near, far, required=setting.required, clock_s=lambda: 0.0)
     log = WindowLog(storage)
-    with identified(run_id), pytest.MonkeyPatch.context() as patch, warnings.catch_warnings():
+    policy = RetryPolicy(max_pause_s=0 if setting.due else 60)
+    with (
+        identified(run_id),
+        policy.applied(),
+        pytest.MonkeyPatch.context() as patch,
+        warnings.catch_warnings(),
+    ):
         warnings.simplefilter("ignore")
         patch.setattr(windowlog_records, "datetime", Stopped)
-        patch.setattr(mirror_sides, "RETRY_S", 0.0 if setting.due else 60.0)
+        patch.setattr(mirror_sides.logger, "disabled", True)  # pytest would keep every record
         if number in setting.adopts:
             storage.pair.take_over()
         log.open(PIPELINE, run_id)

@@ -19,7 +19,9 @@ from windowlog.errors import (
 )
 from windowlog.log import WindowLog
 from windowlog.storage import MirroredStorage
-from windowlog.storage.mirror_sides import RETRY_S
+
+# The documented default pause before an unavailable mirror is tried again.
+RETRY_S = 60
 
 
 @pytest.fixture
@@ -89,7 +91,7 @@ def test_a_start_without_an_optional_mirror(world: World) -> None:
     world.switch[0] = False
     world.run(1)
     world.switch[0] = True
-    with pytest.warns(MirrorAway, match="windows count in memory:/one alone until it is back"):
+    with pytest.warns(MirrorAway, match="logged only in memory:/one until it is back"):
         log = world.driver()
     assert log.append(draft(2)).id == 2
     with pytest.raises(StorageFailed):

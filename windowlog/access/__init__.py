@@ -1,2 +1,1 @@
-"""How the outside is reached, once for all rooms: databases now, other services with their
-connectors."""
+"""Access to databases, HDFS and Spark that several packages share."""

@@ -1,7 +1,7 @@
-"""How Spark's tasks reach an HDFS: by the package `hdfs` alone, with what the driver knows.
+"""HDFS access for Spark tasks, using the `hdfs` package and the driver's credentials.
 
-`task_client` is sent to the workers by value, so it uses nothing of ours. What `login_of` gives may
-hold a token: it goes with the code that is sent, never as an option of a source, which Spark shows.
+`task_client` is sent to the workers by value, so it must not use this kit. The result of `login_of`
+may contain a token: send it with the code, never as a data source option, which Spark displays.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ if TYPE_CHECKING:
 
 
 def login_of(place: HdfsPlace) -> dict[str, Any]:
-    """For tasks that work as the same user as the driver; not with Kerberos, whose ticket they do
-    not have."""
+    """Return the driver's credentials for its tasks. Kerberos tickets cannot be passed on."""
     return {
         "url": ";".join(place.base(number) for number in range(len(place.name_nodes))),
         "user": user_of(place),
@@ -30,8 +29,7 @@ def login_of(place: HdfsPlace) -> dict[str, Any]:
 
 @contextmanager
 def task_client(login: Mapping[str, Any]) -> Iterator[Any]:
-    """In a task: the package's client, for as long as it is used. Errors come without the token,
-    which stands in each URL: Spark shows them to whoever sees the job."""
+    """Yield a client in a task. Removes the token from errors, which Spark shows in its UI."""
     from functools import partial
     from urllib.parse import quote_plus
 
@@ -39,10 +37,10 @@ def task_client(login: Mapping[str, Any]) -> Iterator[Any]:
     import requests
 
     with requests.Session() as session:
-        # Else the bytes that come would be compressed ones.
+        # Otherwise the raw response would be compressed.
         session.headers["Accept-Encoding"] = "identity"
         if login["ca_file"] is not None:
-            # Said of the session, it would yield to the environment's REQUESTS_CA_BUNDLE.
+            # Set per request, because REQUESTS_CA_BUNDLE overrides a session's setting.
             asked = partial(session.request, verify=login["ca_file"])
             session.request = asked  # type: ignore[method-assign]
         common = {"url": login["url"], "timeout": login["timeout"], "session": session}
@@ -53,7 +51,7 @@ def task_client(login: Mapping[str, Any]) -> Iterator[Any]:
         try:
             yield hdfs.TokenClient(token=token, **common)
         except Exception as error:  # noqa: BLE001 (whatever it is, it may name the URL)
-            said = str(error).replace(quote_plus(token), "…").replace(token, "…")
-            if "InvalidToken" in said:
-                said += ". Give the driver a fresh delegation token, and start again"
-            raise RuntimeError(f"{type(error).__name__}: {said}") from None
+            message = str(error).replace(quote_plus(token), "…").replace(token, "…")
+            if "InvalidToken" in message:
+                message += ". Give the driver a fresh delegation token, and start again"
+            raise RuntimeError(f"{type(error).__name__}: {message}") from None

@@ -14,13 +14,13 @@ from windowlog.access.urls import shown_place
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
-# Where an HDFS is and how to log in: a `webhdfs:` URL as a value. Pure functions.
+# webhdfs:// URLs
 
-# A name node that collects garbage is silent for some seconds; a dead one must not hold a run.
+# Long enough for a name node's garbage collection, short enough to notice a dead one.
 TIMEOUT_S = 20.0
 # A fail-over, or a name node that starts again, takes about this long.
 PATIENCE_S = 60.0
-# Scheme -> what is spoken, and the port that Hadoop 3 listens on.
+# Scheme -> protocol and Hadoop 3's default port.
 SCHEMES = {"webhdfs": ("http", 9870), "swebhdfs": ("https", 9871)}
 
 _URL = re.compile(r"(s?webhdfs)://([^/?#]*)(/[^?#]*)?(?:\?([^#]*))?")
@@ -66,9 +66,10 @@ class HdfsPlace:
 
 
 def parse_place(url: object, given: Mapping[str, object]) -> HdfsPlace:
-    """The place that `url` means; options in `given` that are not None go before the URL's own.
+    """Parse a WebHDFS URL. Options in `given` that are not None override those in the URL.
 
-    BadArgument, without the URL's options, for one that cannot be."""
+    Raises BadArgument, which never shows the URL's option values.
+    """
     found = _URL.fullmatch(url) if isinstance(url, str) else None
     if found is None:
         raise BadArgument(argument="url", value=shown_place(url), allowed=_ALLOWED)
@@ -85,7 +86,7 @@ def parse_place(url: object, given: Mapping[str, object]) -> HdfsPlace:
 
 
 def parse_folder(url: object, given: Mapping[str, object]) -> HdfsPlace:
-    """As `parse_place`. BadArgument also without a folder: the root is everybody's."""
+    """Like `parse_place`, but also refuse the root folder, which all users share."""
     place = parse_place(url, given)
     if not place.path:
         raise BadArgument(argument="url", value=place.text, allowed=_ALLOWED)
@@ -113,12 +114,12 @@ def _checked(options: dict[str, object]) -> dict[str, object]:
         if name in options:
             options[name] = _seconds(name, options[name])
     if "kerberos" in options:
-        options["kerberos"] = _truth(options["kerberos"])
+        options["kerberos"] = _boolean(options["kerberos"])
     for name in ("user", "token", "ca_file"):
         value = options.get(name, "x")
         if not isinstance(value, str | os.PathLike) or not os.fspath(value):
-            told = "…" if name == "token" else value
-            raise BadArgument(argument=name, value=told, allowed="Pass a non-empty string")
+            shown = "…" if name == "token" else value
+            raise BadArgument(argument=name, value=shown, allowed="Pass a non-empty string")
         if name in options:
             options[name] = str(value)
     if options.get("kerberos") and "token" in options:
@@ -137,7 +138,7 @@ def _seconds(name: str, value: object) -> float:
     return seconds
 
 
-def _truth(value: object) -> bool:
+def _boolean(value: object) -> bool:
     known = {"true": True, "false": False, True: True, False: False}
     if not isinstance(value, str | bool) or value not in known:
         raise BadArgument(argument="kerberos", value=value, allowed="Pass true or false")
@@ -145,8 +146,7 @@ def _truth(value: object) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# A folder of an HDFS as Spark is told of it, `hdfs://namenode:8020/out`, and where a driver reaches
-# it, `webhdfs://namenode:9870`. Pure functions.
+# hdfs:// paths, as Spark uses them
 
 _PATH = re.compile(r"hdfs://([A-Za-z0-9._-]+(?::[0-9]{1,5})?)/([^\0]*)", re.IGNORECASE)
 _SPARK_PATH = "an HDFS folder as Spark sees it, hdfs://NAMENODE:8020/FOLDER"
@@ -160,12 +160,12 @@ _RPC_PORT, _HTTP_PORT = "8020", "9870"
 
 
 def is_hdfs(path: object) -> bool:
-    """Is it meant as one?"""
+    """Return whether `path` has the scheme `hdfs:`."""
     return isinstance(path, str) and path.lower().startswith("hdfs:")
 
 
 def hdfs_path(path: Any) -> str:
-    """The path, without doubled slashes and with none at its end. BadArgument for what is none."""
+    """Return the path without doubled or trailing slashes, or raise BadArgument."""
     found = _PATH.fullmatch(path) if isinstance(path, str) else None
     if found is None:
         raise BadArgument(argument="path", value=shown_place(path), allowed=_ALLOWED_PATHS)
@@ -174,7 +174,7 @@ def hdfs_path(path: Any) -> str:
         allowed = f"{_ALLOWED_PATHS}. No name in it may be '.' or '..' or contain a colon"
         raise BadArgument(argument="path", value=path, allowed=allowed)
     if not _RESERVED.isdisjoint(parts):
-        # A snapshot keeps the old bytes of a file, and a file's number leads to its newest ones.
+        # Files are read by id, which leads to their current bytes instead of the snapshot's.
         allowed = (
             "Folders in a snapshot or below /.reserved are not supported. Copy the files to an "
             "ordinary folder, hdfs://NAMENODE:8020/FOLDER"
@@ -184,7 +184,7 @@ def hdfs_path(path: Any) -> str:
 
 
 def refuse_here(path: object, storage: object) -> None:
-    """BadArgument for a path of this machine with the URL of name nodes as its storage."""
+    """Raise BadArgument if a local path is combined with a WebHDFS storage."""
     if isinstance(path, os.PathLike):
         path = os.fspath(path)
     here = isinstance(path, str) and bool(path.strip()) and not _SCHEME.match(path)
@@ -197,8 +197,10 @@ def refuse_here(path: object, storage: object) -> None:
 
 
 def webhdfs_of(path: str) -> str:
-    """Where the name node of a path speaks WebHDFS: known where it is on Hadoop's own port, and so
-    is no name of a cluster. BadArgument elsewhere, which says what to give."""
+    """Return the default WebHDFS URL for an `hdfs:` path on port 8020.
+
+    Raises BadArgument for any other authority, which could be a cluster name or use other ports.
+    """
     authority = path.split("/")[2]
     host, _, port = authority.partition(":")
     if port != _RPC_PORT:
@@ -216,8 +218,19 @@ def inside(path: str) -> str:
 
 
 def name_nodes(url: object, given: Mapping[str, object]) -> HdfsPlace:
-    """How the name nodes of `url` are reached, with the options of `parse_place`; a place that was
-    made so is taken as it is. BadArgument also where the URL names a folder."""
+    """Parse the address of the name nodes, for the `storage=` of a file input or sink.
+
+    Args:
+        url: A WebHDFS URL without a folder, or an earlier result of this function.
+        given: Options named like the arguments of `HdfsStorage`. They override those in the URL.
+
+    Raises:
+        BadArgument: The URL or an option is invalid, or the URL has a folder.
+
+    Example:
+        >>> name_nodes("webhdfs://nn1,nn2", {"user": "etl"}).name_nodes
+        ('nn1:9870', 'nn2:9870')
+    """
     place = url if isinstance(url, HdfsPlace) else _parsed(url, given)
     if place.path:
         allowed = f"{NAME_NODES}. The folder belongs in path="
@@ -236,12 +249,14 @@ def _parsed(url: object, given: Mapping[str, object]) -> HdfsPlace:
 
 
 # ----------------------------------------------------------------------------
-# Whether two folders, each a path of this machine or a `webhdfs:` URL, share files.
+# Overlapping folders
 
 
 def contains_folder(folder: str, other: str) -> bool:
-    """Is `other` this folder, or in it? Looks at links, and touches nothing. False for what is
-    neither an absolute path nor such a URL."""
+    """Return whether `other` is `folder` or lies in it, following symbolic links.
+
+    Returns False unless both are absolute paths or WebHDFS URLs.
+    """
     outer, inner = _parsed_folder(folder), _parsed_folder(other)
     if outer is None or inner is None:
         return False

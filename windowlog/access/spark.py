@@ -9,20 +9,16 @@ from contextlib import contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
-# ----------------------------------------------------------------------------
-# Calls to Spark's JVM that Py4J does not log: at DEBUG it shows each of them whole, with options
-# and with code that is sent to tasks.
-
 _LOGGERS = ("py4j.clientserver", "py4j.java_gateway")
 
 
 @contextmanager
 def without_jvm_logs() -> Iterator[None]:
-    """While it lasts, what this thread says to the JVM, and hears, is in no log."""
+    """Hide this thread's JVM calls from Py4J's DEBUG log, which would show their secrets."""
     thread = threading.get_ident()
 
     def of_others(record: logging.LogRecord) -> bool:
-        """What another thread says stays."""
+        """Keep the records of other threads."""
         return record.thread != thread
 
     loggers = [logging.getLogger(name) for name in _LOGGERS]
@@ -35,26 +31,23 @@ def without_jvm_logs() -> Iterator[None]:
             logger.removeFilter(of_others)
 
 
-# ----------------------------------------------------------------------------
-# Python data sources of ours, made known to a Spark session.
-
-# What Spark says of a name that is taken.
+# Spark's error class for a name that is already registered.
 _TAKEN = "DATA_SOURCE_ALREADY_EXISTS"
-# Session -> names of sources -> the names that it knows them by.
+# Session -> a source's own name -> the name under which it is registered.
 _registered: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 
 
 def register_data_source(spark: Any, source: Any) -> str:
-    """Let a session know a data source, once. The name to load it by: `source.format_name`, which
-    its `name()` gives, or another one.
+    """Register a data source with a session, once, and return the name to load it by.
 
-    A session that came from another one's `newSession` refuses the names that the other one knows,
-    and finds nothing under them (Spark 4.2)."""
+    That is `source.format_name`, with a suffix if necessary: a session from `newSession` refuses
+    its parent's names but cannot load them either (Spark 4.2).
+    """
     known = _registered.setdefault(spark, {})
     kind, number = source, 1
     while source.format_name not in known:
         try:
-            # How its tasks log in goes with its code.
+            # The source's pickled code contains the tasks' credentials.
             with without_jvm_logs():
                 spark.dataSource.register(kind)
             known[source.format_name] = kind.format_name

@@ -15,17 +15,16 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Arguments that take a place, a URL or a folder's path: how they are shown and named in messages,
-# and which of them could be either. Pure.
+# Locations in messages
 
-# A user and a password go before the last @; options, which may hold a token, after a ? or alike.
+# Credentials come before the last @. Options, which may contain a token, follow ?, # or ;.
 _USER = re.compile(r"(?s)^([A-Za-z][A-Za-z0-9+.-]*:/*|/*).*@")
 _OPTIONS = re.compile(r"(?s)([?#;]).+")
 _HOST_AND_PORT = re.compile(r"[A-Za-z0-9._-]+:[0-9]{1,5}(/[^\0]*)?")
 
 
 def shown_place(value: object) -> object:
-    """The value for a message: of a URL all but what may be a secret."""
+    """Return a location for a message, without credentials and options."""
     if not isinstance(value, str):
         return value
     return _OPTIONS.sub(r"\1…", _USER.sub(r"\1…@", value))
@@ -33,8 +32,7 @@ def shown_place(value: object) -> object:
 
 @contextmanager
 def naming_argument(**names: str) -> Iterator[None]:
-    """A BadArgument inside is about an argument of ours that people do not see: it gets the name of
-    theirs, as in named(url="storage")."""
+    """Rename the argument in a BadArgument to the one the user passed: `url="storage"`."""
     try:
         yield
     except BadArgument as error:
@@ -42,15 +40,14 @@ def naming_argument(**names: str) -> Iterator[None]:
         if argument not in names:
             raise
         value, allowed = error.values["value"], error.values["allowed"]
-        said = BadArgument(argument=names[argument], value=value, allowed=allowed)
+        renamed = BadArgument(argument=names[argument], value=value, allowed=allowed)
     else:
         return
-    raise said from None
+    raise renamed from None
 
 
 def refuse_bare_address(argument: str, value: object, scheme: str) -> None:
-    """BadArgument for HOST:PORT/FOLDER, as text: a URL without its scheme, which would become a
-    folder of that name here. `scheme` is that of the URL."""
+    """Refuse HOST:PORT/FOLDER, a URL without its scheme that would become a local folder."""
     if isinstance(value, str) and _HOST_AND_PORT.fullmatch(value):
         allowed = (
             f"It looks like a host and a port. Write {scheme}://{value} for a folder on HDFS, or "
@@ -60,8 +57,7 @@ def refuse_bare_address(argument: str, value: object, scheme: str) -> None:
 
 
 # ----------------------------------------------------------------------------
-# SQLAlchemy engines: which URLs work, mapped to the drivers that are shipped, and never a password
-# in a message.
+# SQLAlchemy engines
 
 _ALLOWED = (
     "Pass a database URL such as duckdb:///counts.duckdb, sqlite:///counts.db or duckdb:///:memory:"
@@ -78,13 +74,12 @@ _NAMED = re.compile(
 
 
 def make_engine(url: str) -> Engine:
-    """An engine without a pool: who holds a connection decides how long. BadArgument for what is
-    not shipped."""
+    """Create an engine without a connection pool. Raises BadArgument for an unsupported URL."""
     return _unpooled(map_url(url))
 
 
 def engine_for_file(engine: Engine, name: str) -> Engine:
-    """Such an engine for the database file `name`, which is the same one in any working folder."""
+    """Create a similar engine for the database file `name`, using its absolute path."""
     return _unpooled(engine.url.set(database=str(Path(name).absolute())))
 
 
@@ -96,8 +91,11 @@ def _unpooled(url: str | URL) -> Engine:
 
 
 def map_url(url: str) -> str:
-    """`jdbc:` URLs as SQLAlchemy writes them. BadArgument for a database that is not supported, and
-    for a URL that DuckDB would take for a database in memory though nobody said so."""
+    """Convert a `jdbc:` URL to SQLAlchemy's form.
+
+    Raises BadArgument for an unsupported database, and for a URL that DuckDB would silently treat
+    as an in-memory database.
+    """
     text = url.removeprefix("jdbc:")
     text = re.sub(rf"^({_FILES}):(?!//)", r"\1:///", text)
     if not re.match(rf"({_FILES})(\+\w+)?://", text):
@@ -108,15 +106,14 @@ def map_url(url: str) -> str:
 
 
 def _named(text: str) -> str:
-    """`duckdb:///FILE?settings`. Behind two slashes FILE would be a server: DuckDB has none, and
-    forgets it; and no name at all is seldom meant."""
+    """Return `duckdb:///FILE?settings`. After two slashes FILE is a host, which DuckDB ignores."""
     scheme, _, place = text.partition("://")
     name, mark, settings = place.removeprefix("/").partition("?")
     return f"{scheme}:///{name or ':memory:'}{mark}{settings}"
 
 
 def misread_url_error(url: str, meant: str) -> BadArgument:
-    """The error for a URL that is not what its writer thinks; `meant` has no password in it."""
+    """Build the error for a mistyped URL. The suggestion `meant` must not contain a password."""
     allowed = f"Did you mean {meant}? The file name comes after three slashes"
     return BadArgument(argument="database", value=redacted(url), allowed=allowed)
 

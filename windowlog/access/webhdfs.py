@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import http.client
 import importlib.util
-import math
+import logging
 import os
 import socket
 import ssl
@@ -16,27 +16,30 @@ from urllib.parse import parse_qsl, quote, urlsplit
 
 from windowlog.access.hdfs_path import HdfsPlace
 from windowlog.errors import TOLD_S, StorageUnsuitable, tell
+from windowlog.retry import Backoff
+
+logger = logging.getLogger(__name__)
 
 # ----------------------------------------------------------------------------
-# What a failure below HTTP means, where certificates and encryption meet. No I/O.
+# TLS failures
 
-# OpenSSL's numbers: what a certificate is refused for, beside that nobody vouches for it.
-_NOT_YET_OR_NO_MORE = {9, 10}
+# OpenSSL's verification codes, other than for an unknown authority.
+_OUTSIDE_VALIDITY = {9, 10}
 _OTHER_NAME = {62, 64}
-# How OpenSSL's versions call an answer that is not encrypted.
+# What different OpenSSL versions call an unencrypted response.
 _PLAIN = {"HTTP_REQUEST", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL", "WRONG_VERSION_NUMBER"}
 # An alert of TLS 1.x.
 _ALERT = "\x15\x03"
 
 
 def tls_reason(cause: BaseException, node: str) -> tuple[str, str] | None:
-    """(kind, reason) of a refusal; None where it is about something else."""
+    """Return the (kind, reason) of a TLS failure, or None for any other error."""
     if isinstance(cause, ssl.SSLCertVerificationError):
         reason = f"the certificate of {node} is refused ({cause.verify_message.rstrip('.')})"
         if cause.verify_code in _OTHER_NAME:
             return "SSL name", reason
-        return "SSL time" if cause.verify_code in _NOT_YET_OR_NO_MORE else "SSL", reason
-    # One that OpenSSL has not made itself has no such attribute.
+        return "SSL time" if cause.verify_code in _OUTSIDE_VALIDITY else "SSL", reason
+    # Only errors raised by OpenSSL itself have this attribute.
     if isinstance(cause, ssl.SSLError) and getattr(cause, "reason", None) in _PLAIN:
         return "SSL scheme", f"{node} does not speak https"
     if isinstance(cause, http.client.BadStatusLine) and str(cause).startswith(_ALERT):
@@ -45,19 +48,15 @@ def tls_reason(cause: BaseException, node: str) -> tuple[str, str] | None:
 
 
 # ----------------------------------------------------------------------------
-# What an answer of WebHDFS means, and what it means that there is none. No I/O.
+# The outcomes of a request
 #
-# Three outcomes beside success, told apart because a caller does something else after each:
-#
-#     Refusal      the server said no: nothing was done, and asking again gives the same answer
-#     Unavailable  nothing was done, and another name node, or a later moment, may say something
-#     else
-#     Unanswered   the request may have taken effect, now or a little later: look before you ask
-#     again
+#     Refusal      nothing was done, and a retry would get the same response
+#     Unavailable  nothing was done, and another name node or a later retry may succeed
+#     Unanswered   the request may take effect, now or a little later: check before retrying
 
-# Said before anything is done: the other name node is active, or this one takes no changes yet.
+# Raised before any change: this name node is on standby or does not accept changes yet.
 _NOT_NOW = {"RetriableException", "SafeModeException", "StandbyException"}
-# Said when something between the servers went wrong, at an unknown moment.
+# Raised when communication between the servers failed at an unknown point.
 _UNSURE = {
     "BlockMissingException",
     "ClosedChannelException",
@@ -71,19 +70,19 @@ _UNSURE = {
     "SocketException",
     "SocketTimeoutException",
 }
-# How a name node falls over a text that is no token: before it has done anything.
+# Raised, before any change, by a name node that cannot parse a token.
 _GARBLED = {"IndexOutOfBoundsException", "NegativeArraySizeException"}
-# What is wrong with a token stands behind all that is in it.
+# Long enough for token errors, whose cause follows all the token's fields.
 _LENGTH_MAX = 500
-# What a name node's other port says to whoever speaks HTTP.
+# Part of the response of a name node's RPC port to an HTTP request.
 _IPC = "Hadoop IPC port"
-# Parts of reasons, by which a person is told what to look at.
+# Fragments of reasons, by which `explain_hdfs_error` selects a remedy.
 NAME_UNKNOWN = "its host name cannot be resolved"
 NOT_WEBHDFS = "that is not a WebHDFS response"
 
 
 class _Outcome(Exception):
-    """`reason` is for messages and has no secret in it: a URL with its token never gets here."""
+    """A failed request. `reason` never contains the URL, which may have a token in it."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -91,7 +90,7 @@ class _Outcome(Exception):
 
 
 class Refusal(_Outcome):
-    """The server's no; `kind` is the short name of its Java exception, or HTTP and the status."""
+    """The server refused. `kind` is its Java exception's short name, or "HTTP" and the status."""
 
     def __init__(self, kind: str, reason: str) -> None:
         super().__init__(reason)
@@ -107,19 +106,19 @@ class Unanswered(_Outcome):
 
 
 def outcome_of_response(response: Any, node: str) -> Exception | None:
-    """None for success; else what the answer means. `response` is one of the package requests."""
+    """Classify a response of the `requests` package. Return None for success."""
     if response.status_code < 400:
         return None
-    said = _remote_exception(response)
-    if said is None:
+    remote = _remote_exception(response)
+    if remote is None:
         if response.status_code in (401, 403):
-            return Refusal(f"HTTP {response.status_code}", _shut_out(response, node))
+            return Refusal(f"HTTP {response.status_code}", _denial_reason(response, node))
         if _IPC in response.text:
             reason = f"{node} is the port for Spark's hdfs://, not the web port"
             return Refusal("IPC port", reason)
-        # A web server that is starting, or stopping, or is none of HDFS.
+        # The web server is starting, stopping, or not part of HDFS.
         return Unanswered(f"{node} sent an HTTP {response.status_code} {NOT_WEBHDFS}")
-    kind, message = said
+    kind, message = remote
     if kind in _GARBLED and "delegation=" in (response.url or ""):
         return Refusal("InvalidToken", f"{node} cannot read the delegation token ({kind})")
     if kind in _NOT_NOW:
@@ -129,7 +128,7 @@ def outcome_of_response(response: Any, node: str) -> Exception | None:
     return Refusal(kind, message)
 
 
-def _shut_out(response: Any, node: str) -> str:
+def _denial_reason(response: Any, node: str) -> str:
     if "negotiate" in response.headers.get("www-authenticate", "").lower():
         return f"{node} requires a valid Kerberos ticket or a delegation token"
     return f"{node} denies access to this user"
@@ -138,18 +137,17 @@ def _shut_out(response: Any, node: str) -> str:
 def _remote_exception(response: Any) -> tuple[str, str] | None:
     """(kind, the first line of its message), or None where the answer is something else."""
     try:
-        said = response.json()["RemoteException"]
-        kind = str(said["exception"]).rpartition("$")[2]
+        remote = response.json()["RemoteException"]
+        kind = str(remote["exception"]).rpartition("$")[2]
         # Some exceptions carry the server's whole stack in their message, and some have none.
-        lines = str(said["message"] or "").strip().splitlines() or [f"{kind}, no reason given"]
+        lines = str(remote["message"] or "").strip().splitlines() or [f"{kind}, no reason given"]
         return kind, lines[0][:_LENGTH_MAX]
     except (ValueError, KeyError, TypeError):
         return None
 
 
 def outcome_of_failure(failure: Exception, node: str, timeout_s: float) -> Exception:
-    """What an exception of the package requests means. Its own text is not used: it has the URL,
-    and with it the token."""
+    """Classify an exception of `requests` without using its text, which contains the token."""
     import requests
 
     causes = list(_causes(failure))
@@ -170,8 +168,7 @@ def outcome_of_failure(failure: Exception, node: str, timeout_s: float) -> Excep
 
 
 def _causes(failure: BaseException | None) -> Iterator[BaseException]:
-    """The exception and those that it stands for, outermost first; the wrappings of requests and
-    urllib3 keep theirs in `args` and `reason`."""
+    """Yield an exception and its causes. requests and urllib3 keep some in `args` and `reason`."""
     seen: set[int] = set()
     waiting = [failure]
     while waiting:
@@ -193,14 +190,14 @@ def _why(causes: list[BaseException]) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Who we are to an HDFS: a name, a token or a ticket; and whom we believe that it is one.
+# Authentication
 
-# A connection to a machine that is there takes milliseconds; one that is not there says nothing.
+# A live host accepts a connection in milliseconds, and a dead one never responds.
 CONNECT_S_MAX = 5.0
 
 
 def need_packages(place: HdfsPlace) -> None:
-    """StorageUnsuitable where one is not installed."""
+    """Raise StorageUnsuitable if a required client package is not installed."""
     _need_package("hdfs", place, "hdfs")
     if place.kerberos:
         _need_package("requests_kerberos", place, "hdfs,kerberos")
@@ -213,7 +210,7 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     import requests
 
     session = requests.Session()
-    # Else the length that is promised would be that of compressed bytes.
+    # Otherwise Content-Length would count compressed bytes.
     session.headers["Accept-Encoding"] = "identity"
     common = {
         "url": place.base(number),
@@ -230,19 +227,18 @@ def log_in(place: HdfsPlace, number: int) -> Any:
 
 
 def user_of(place: HdfsPlace) -> str:
-    """Who we are, where the cluster trusts names."""
+    """Return the user name for simple authentication."""
     return place.user or os.environ.get("HADOOP_USER_NAME") or getuser()
 
 
 def _check_authority(place: HdfsPlace) -> None:
-    """The HTTP library would say that the connection broke."""
+    """Check `ca_file` early, since the HTTP library reports a bad one as a broken connection."""
     if place.ca_file is None or not place.base(0).startswith("https:"):
         return
     kind = "capath" if os.path.isdir(place.ca_file) else "cafile"
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(**{kind: place.ca_file})
     except OSError as error:
-        # Of a file that has no certificate, OpenSSL says why.
         why = "it holds no certificate" if isinstance(error, ssl.SSLError) else error.strerror
         raise Refusal("SSL file", f"{place.ca_file} cannot be used ({why})") from None
 
@@ -257,12 +253,11 @@ def _need_package(package: str, place: HdfsPlace, extra: str) -> None:
 
 
 # ----------------------------------------------------------------------------
-# What tells a proxy that speaks WebHDFS from a name node. No I/O.
+# Detecting proxies
 
 
 def proxy_refusal(node: str) -> Refusal:
-    """HttpFS, or whatever else carries files itself: it does not know `renameoptions`, and says
-    200 where it has not renamed."""
+    """Refuse a proxy such as HttpFS: it ignores `renameoptions` and answers 200 to a failure."""
     return Refusal("proxy", f"{node} is not a name node, but HttpFS or another proxy")
 
 
@@ -270,36 +265,40 @@ def is_proxy_response(response: Any, verb: str) -> bool:
     """Does an answer to CREATE, OPEN or GETFILECHECKSUM show a proxy?"""
     location = response.headers.get("location", "")
     if not location:
-        # A creation that leads nowhere is no name node's answer either, but may be half of one.
+        # For CREATE, a missing redirect may also be a truncated response.
         return verb != "CREATE"
     return dict(parse_qsl(urlsplit(location).query)).get("data") == "true"
 
 
 # ----------------------------------------------------------------------------
-# WebHdfs: a client of one HDFS with one or more name nodes, over the package `hdfs`.
+# The client
 #
-# Of that package we use one client for each name node: who we are, Kerberos, connections. Which
-# name node is asked, and what is repeated, is decided here: the package repeats a creation or a
-# rename blindly on the next name node, though the first one may have carried it out.
+# The `hdfs` package provides authentication and connections, with one client per name node.
+# Failover and retries are done here, because that package blindly repeats a creation or rename on
+# the next name node although the first may have performed it.
 
-# Between two rounds over the name nodes: short at first, for a connection that only broke.
-PAUSE_S_MIN = 0.05
+# The longest pause between two rounds over the name nodes.
 PAUSE_S_MAX = 2.0
-# Each block is on its disk, not only in memory, before its file counts as written; so this does not
-# rest on how the cluster is set up (dfs.datanode.synconclose).
+# Sync each block to disk regardless of the cluster's dfs.datanode.synconclose.
 _DURABLE = "CREATE,SYNC_BLOCK"
 # What is not named here is a GET.
 _METHODS = dict.fromkeys(("CREATE", "MKDIRS", "RENAME", "SETTIMES"), "PUT") | {"DELETE": "DELETE"}
 
 
 class WebHdfs:
-    """The verbs of WebHDFS, asked until there is an answer or `patience_s` has passed.
+    """WebHDFS operations with failover and retries. Not thread-safe.
 
-    Raises Refusal, Unavailable or Unanswered. `repeat=False` is for what must not be done twice:
-    then the first Unanswered is raised, after which the caller looks. The name node that answered
-    last is asked first. Creating the object touches nothing; use from one thread. `say` is told
-    once of each wait of some seconds. `clock` and `sleep` are for tests. StorageUnsuitable where
-    the package hdfs is not installed.
+    Operations raise Refusal, or Unavailable or Unanswered once `patience_s` has passed. The name
+    node that responded last is tried first. The constructor does no I/O.
+
+    Args:
+        place: The name nodes, credentials and timeouts.
+        clock: Returns the time in seconds.
+        sleep: Waits for a number of seconds.
+        say: Gets one notice for each wait of more than a few seconds.
+
+    Raises:
+        StorageUnsuitable: The `hdfs` package is not installed.
     """
 
     def __init__(
@@ -319,8 +318,11 @@ class WebHdfs:
         self._process_id = os.getpid()
 
     def ask(self, verb: str, path: str, *, repeat: bool = True, **options: str) -> Any:
-        """The JSON of the name node's answer, None where it has none."""
-        return self._persist(lambda number: self._json(number, verb, path, options), repeat)
+        """Send a request to a name node and return its JSON, or None for an empty response.
+
+        Pass `repeat=False` if it must not happen twice: the first Unanswered is then raised.
+        """
+        return self._with_retries(lambda number: self._json(number, verb, path, options), repeat)
 
     def status(self, path: str) -> Any:
         """What the name node knows of a file or folder; None if there is none."""
@@ -332,62 +334,63 @@ class WebHdfs:
             raise
 
     def move(self, path: str, new_path: str) -> None:
-        """Rename once, never over anything. Unanswered: look where it is."""
+        """Rename without overwriting. After Unanswered, the caller must check the result."""
         options = {"destination": new_path, "renameoptions": "NONE"}
         answer = self.ask("RENAME", path, repeat=False, **options)
         if answer is not None:
-            # A name node says nothing to these options; who says {"boolean": …} has not read them.
+            # A name node sends no body here. A {"boolean": …} means that the options were ignored.
             raise proxy_refusal(self._place.name_nodes[self._first])
 
     def write(self, path: str, data: bytes) -> None:
-        """A new file with `data`, durable, in folders that are made where they are missing.
+        """Create a durable file, and any missing folders.
 
-        Unanswered: there may be a file, whole or in part; use another path then."""
-        silent: list[str] = []
-        self._persist(lambda number: self._write(number, path, data, silent), repeat=False)
+        After Unanswered a whole or partial file may exist, so retry with another path.
+        """
+        excluded: list[str] = []
+        self._with_retries(lambda number: self._write(number, path, data, excluded), repeat=False)
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
-        """A file's bytes from `offset` on, all of them or at most `length`; never fewer than
-        there are, without an error."""
+        """Read from `offset` to the end, or `length` bytes. A truncated response is retried."""
         options = {"offset": str(offset)} | ({} if length is None else {"length": str(length)})
-        silent: list[str] = []
-        data: bytes = self._persist(lambda n: self._read(n, path, options, silent), repeat=True)
+        excluded: list[str] = []
+        data: bytes = self._with_retries(
+            lambda n: self._read(n, path, options, excluded), repeat=True
+        )
         return data
 
     def checksum(self, path: str) -> dict[str, Any]:
-        """A file's `algorithm`, `bytes` and `length`, as HDFS tells files apart."""
-        silent: list[str] = []
-        found = self._persist(lambda n: self._checksum(n, path, silent), repeat=True)
+        """Return HDFS's checksum of a file: `algorithm`, `bytes` and `length`."""
+        excluded: list[str] = []
+        found = self._with_retries(lambda n: self._checksum(n, path, excluded), repeat=True)
         answer: dict[str, Any] = found["FileChecksum"]
         return answer
 
-    def attempts(self) -> Iterator[None]:
-        """One after the other with growing pauses, until `patience_s` has passed: for a caller who
-        looks, and then tries again in another way."""
-        limit = self._clock() + self._place.patience_s
-        pause_s = PAUSE_S_MIN
-        while True:
-            yield
-            if self._clock() + pause_s > limit:
-                return
+    def attempts(self) -> Iterator[Backoff]:
+        """Yield once per attempt, with growing pauses in between, until the time is up."""
+        backoff = Backoff(self._place.patience_s, max_pause_s=PAUSE_S_MAX, clock=self._clock)
+        yield backoff
+        while (pause_s := backoff.next_pause_s()) is not None:
             self._sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+            yield backoff
 
     def close(self) -> None:
-        """Let go of the connections. The next call makes new ones."""
+        """Close the connections. The next call reconnects."""
         clients, self._clients = self._clients, {}
         if self._process_id == os.getpid():
             for client in clients.values():
                 client._session.close()
 
-    def _persist(self, attempt: Callable[[int], Any], repeat: bool) -> Any:
+    def _with_retries(self, attempt: Callable[[int], Any], repeat: bool) -> Any:
         failures: dict[int, Exception] = {}
-        told_s = self._clock() + TOLD_S
-        for _ in self.attempts():
-            if failures and self._clock() >= told_s:
-                told_s = math.inf
+        announced = False
+        for backoff in self.attempts():
+            if failures:
                 why = "; ".join(map(str, failures.values()))
-                self._tell(f"waiting up to {self._place.patience_s:g} s for HDFS: {why}")
+                level = logging.WARNING if backoff.failures == 1 else logging.DEBUG
+                logger.log(level, "Retrying HDFS for up to %g s: %s", backoff.timeout_s, why)
+                if not announced and backoff.elapsed_s >= TOLD_S:
+                    announced = True
+                    self._tell(f"waiting up to {backoff.timeout_s:g} s for HDFS: {why}")
             failures.clear()
             while len(failures) < len(self._place.name_nodes):
                 number = self._first
@@ -397,24 +400,27 @@ class WebHdfs:
                     failures[number] = failure
                     self._first = (number + 1) % len(self._place.name_nodes)
                     if isinstance(failure, Unanswered) and not repeat:
+                        logger.warning("The result of an HDFS request is unknown: %s", failure)
                         raise
-        raise _together([failures[each] for each in sorted(failures)])
+        raise _combined([failures[each] for each in sorted(failures)])
 
     def _json(self, number: int, verb: str, path: str, options: Mapping[str, str]) -> Any:
         response = self._send(number, verb, path, options)
         return _body(response, self._place.name_nodes[number]) if response.content else None
 
-    def _write(self, number: int, path: str, data: bytes, silent: list[str]) -> None:
+    def _write(self, number: int, path: str, data: bytes, excluded: list[str]) -> None:
         options = {"overwrite": "false", "createflag": _DURABLE}
-        location = self._data_node(number, "CREATE", path, options, silent)
-        self._at_data_node(number, "PUT", location, silent, data)
+        location = self._data_node(number, "CREATE", path, options, excluded)
+        self._at_data_node(number, "PUT", location, excluded, data)
 
-    def _checksum(self, number: int, path: str, silent: list[str]) -> Any:
-        response, node = self._get(number, "GETFILECHECKSUM", path, {}, silent)
+    def _checksum(self, number: int, path: str, excluded: list[str]) -> Any:
+        response, node = self._get(number, "GETFILECHECKSUM", path, {}, excluded)
         return _body(response, node)
 
-    def _read(self, number: int, path: str, options: Mapping[str, str], silent: list[str]) -> bytes:
-        response, node = self._get(number, "OPEN", path, options, silent)
+    def _read(
+        self, number: int, path: str, options: Mapping[str, str], excluded: list[str]
+    ) -> bytes:
+        response, node = self._get(number, "OPEN", path, options, excluded)
         data: bytes = response.content
         promised = response.headers.get("content-length")
         # Without a length a broken connection looks like the file's end, unless it comes in chunks:
@@ -425,15 +431,15 @@ class WebHdfs:
         return data
 
     def _get(
-        self, number: int, verb: str, path: str, options: Mapping[str, str], silent: list[str]
+        self, number: int, verb: str, path: str, options: Mapping[str, str], excluded: list[str]
     ) -> tuple[Any, str]:
-        """A data node's answer, and which one it is."""
-        location = self._data_node(number, verb, path, options, silent)
+        """Return a data node's response and address."""
+        location = self._data_node(number, verb, path, options, excluded)
         node = urlsplit(location).netloc
         try:
-            return self._at_data_node(number, "GET", location, silent), node
+            return self._at_data_node(number, "GET", location, excluded), node
         except Refusal as refusal:
-            # Only a name node knows what is not there: it says so, or that there is a file.
+            # Only the name node can say for certain that a file does not exist.
             if refusal.kind == "FileNotFoundException" and self._is_file(number, path):
                 raise Unanswered(f"{node}: {refusal.reason}") from None
             raise
@@ -443,15 +449,16 @@ class WebHdfs:
         return bool(status["type"] == "FILE")
 
     def _data_node(
-        self, number: int, verb: str, path: str, options: Mapping[str, str], silent: list[str]
+        self, number: int, verb: str, path: str, options: Mapping[str, str], excluded: list[str]
     ) -> str:
-        """Where the name node sends us; not to data nodes that were silent before."""
-        more = {"excludedatanodes": ",".join(silent)} if silent else {}
+        """Return the URL that the name node redirects to, avoiding data nodes that failed."""
+        more = {"excludedatanodes": ",".join(excluded)} if excluded else {}
         try:
             response = self._send(number, verb, path, {**options, **more})
         except Unanswered as failure:
-            # Nothing has begun: what the name node does here is to choose. It may have none left.
-            silent.clear()
+            # Nothing has changed, since the name node only picks a data node. We may have excluded
+            # all of them.
+            excluded.clear()
             raise Unavailable(failure.reason) from None
         if is_proxy_response(response, verb):
             raise proxy_refusal(self._place.name_nodes[number])
@@ -461,13 +468,18 @@ class WebHdfs:
         return location
 
     def _at_data_node(
-        self, number: int, method: str, location: str, silent: list[str], data: bytes | None = None
+        self,
+        number: int,
+        method: str,
+        location: str,
+        excluded: list[str],
+        data: bytes | None = None,
     ) -> Any:
         node = urlsplit(location).netloc
         try:
             return self._request(number, method, location, node, data=data)
         except Unavailable:
-            silent += _addresses(node)
+            excluded += _addresses(node)
             raise
 
     def _send(self, number: int, verb: str, path: str, options: Mapping[str, str]) -> Any:
@@ -480,7 +492,7 @@ class WebHdfs:
         import requests
 
         if self._place.ca_file is not None:
-            # Said of a session, it would yield to the environment's REQUESTS_CA_BUNDLE.
+            # Set per request, because REQUESTS_CA_BUNDLE overrides a session's setting.
             more["verify"] = self._place.ca_file
         failed: Exception | None
         try:
@@ -510,33 +522,32 @@ def _body(response: Any, node: str) -> Any:
 
 
 def _addresses(node: str) -> list[str]:
-    """The addresses of HOST:PORT: a name node knows data nodes to leave out by these alone."""
+    """Resolve HOST:PORT, because `excludedatanodes` works only with IP addresses."""
     try:
         return socket.gethostbyname_ex(node.rpartition(":")[0])[2]
     except OSError:
         return []
 
 
-def _together(failures: list[Exception]) -> Exception:
-    """One outcome for a round in which no name node helped. It may have taken effect if it may have
-    on any of them."""
+def _combined(failures: list[Exception]) -> Exception:
+    """Combine the failures of all name nodes. The result is Unanswered if any of them is."""
     reason = "; ".join(dict.fromkeys(str(failure) for failure in failures))
     unsure = any(isinstance(failure, Unanswered) for failure in failures)
     return Unanswered(reason) if unsure else Unavailable(reason)
 
 
 # ----------------------------------------------------------------------------
-# A rename on HDFS whose answers may be lost.
+# Renaming when responses can be lost
 
 TAKEN = "FileAlreadyExistsException"
 
 
 def move_surely(web: WebHdfs, path: str, new_path: str, number: int) -> Refusal | None:
-    """Rename file or folder `number`, over nothing. None once it is done, else why it is refused:
-    kind TAKEN where something stands at `new_path`. Unanswered, Unavailable.
+    """Rename the file or folder with the id `number`, without overwriting.
 
-    The number, which it keeps under every name, tells whether a rename whose answer was lost has
-    come to pass."""
+    Returns None on success, else the Refusal (kind TAKEN if `new_path` exists). After a lost
+    response, the id shows whether the rename happened. Raises Unanswered or Unavailable.
+    """
     for _ in web.attempts():
         refused: Refusal | None = None
         try:
@@ -551,7 +562,7 @@ def move_surely(web: WebHdfs, path: str, new_path: str, number: int) -> Refusal 
         if there is not None and there["fileId"] == number and path != new_path:
             return None
         if there is not None and refused is None:
-            # Of a file and a folder HDFS says so in words that may as well mean a fault.
+            # HDFS reports a clash between a file and a folder like an I/O failure.
             refused = Refusal(TAKEN, f"{new_path} already exists")
         if refused is not None:
             return refused

@@ -1,15 +1,15 @@
-"""The disk under every durable record: `open_storage` finds the one that a place means."""
+"""Storages for the window log. To add one, see `windowlog.storage.by_url`."""
 
 from __future__ import annotations
 
 import os
 import re
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
-from windowlog.access.hdfs_path import SCHEMES
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument
+from windowlog.storage.by_url import storage_for, url_storages
 from windowlog.storage.hdfs import HdfsStorage
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
@@ -27,37 +27,46 @@ __all__ = [
 
 Place: TypeAlias = "str | os.PathLike[str] | Storage"
 
-# Also with too few slashes: nobody means a folder `webhdfs:` beside his program.
+# Also matches a URL with too few slashes, so that a typo does not create a folder `webhdfs:`.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:[A-Za-z0-9+.-]+:)?/")
-_ALLOWED = (
-    "Pass the path of a local folder, webhdfs://NAMENODE:9870/FOLDER, or a Storage object such as"
-    " MemoryStorage()"
-)
 
 
 def open_storage(where: Place) -> Storage:
-    """The storage at `where`: a folder's path, the `webhdfs:` or `swebhdfs:` URL of one on HDFS, or
-    a Storage, which is returned as it is.
+    """Return the storage at a location, without reading or creating anything.
 
-    Touches nothing. Raises BadArgument for anything else, other URLs included.
+    Args:
+        where: A local path, a URL such as `webhdfs://…`, or a Storage, which is returned as it is.
+
+    Raises:
+        BadArgument: The value is none of these, or no storage supports the URL's scheme.
+
+    Example:
+        >>> open_storage("/var/lib/wordcount").describe()
+        '/var/lib/wordcount'
     """
-    if isinstance(where, str):
-        url = _SCHEME.match(where)
-        if url is not None and url[1] in SCHEMES and where.startswith(f"{url[1]}://"):
-            with naming_argument(url="where"):
-                return HdfsStorage(where)
-        if url is not None:
-            raise BadArgument(argument="where", value=shown_place(where), allowed=_ALLOWED)
-        refuse_bare_address("where", where, "webhdfs")
-    elif isinstance(where, Storage):
-        return where
-    elif not isinstance(where, os.PathLike):
-        raise BadArgument(argument="where", value=where, allowed=_ALLOWED)
+    if isinstance(where, str) and _SCHEME.match(where):
+        scheme, separator, _ = where.partition("://")
+        kind = storage_for(scheme) if separator else None
+        if kind is None:
+            raise _unsupported(where)
+        with naming_argument(url="where"):
+            return kind(where)
+    if not Storage.missing_methods(where):
+        return cast("Storage", where)
+    if not isinstance(where, str | os.PathLike):
+        raise _unsupported(where)
+    refuse_bare_address("where", where, "webhdfs")
     return LocalStorage(where)
 
 
+def _unsupported(where: object) -> BadArgument:
+    urls = ", ".join(kind.url_example for kind in url_storages() if kind.url_example)
+    allowed = f"Pass the path of a local folder, {urls}, or a Storage such as MemoryStorage()"
+    return BadArgument(argument="where", value=shown_place(where), allowed=allowed)
+
+
 def open_sides(where: Place, mirror: Place | None, *, required: bool) -> Storage:
-    """The storage of a log at `where`, with a mirror if one is named. Touches nothing."""
+    """Return the storage of a log, mirrored if `mirror` is given. Does no I/O."""
     if not isinstance(required, bool):
         allowed = "Pass True or False"
         raise BadArgument(argument="mirror_required", value=required, allowed=allowed)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from windowlog.access.hdfs_path import parse_folder
+from windowlog.access.hdfs_path import SCHEMES, parse_folder
 from windowlog.access.webhdfs import (
     NAME_UNKNOWN,
     NOT_WEBHDFS,
@@ -30,12 +30,13 @@ from windowlog.errors import (
     StorageUnsuitable,
 )
 from windowlog.records import check_name
+from windowlog.storage.by_url import UrlStorage
 
 # ----------------------------------------------------------------------------
-# What an outcome of WebHDFS means for a storage, and what a person can do about it. Pure.
+# Errors and their remedies
 
 _FOLDER = "Part of the path is a file, not a folder. Use another path."
-_RIGHTS = (
+_PERMISSIONS = (
     "Give this user read, write and execute permission on the folder (hdfs dfs -chown, -chmod), "
     "or use another user or folder."
 )
@@ -60,9 +61,9 @@ _PROXY = (
     "Connect to the name nodes directly (dfs.namenode.http-address): a rename through a proxy can"
     " silently overwrite a file."
 )
-# Trying again cannot help before a person has changed something.
+# Refusals that a retry cannot fix.
 _UNSUITABLE = {
-    "AccessControlException": _RIGHTS,
+    "AccessControlException": _PERMISSIONS,
     "AuthenticationException": _LOGIN,
     "AuthorizationException": _LOGIN,
     "HTTP 401": _LOGIN,
@@ -101,13 +102,13 @@ _NO_NAME_NODE = (
 
 
 def explain_hdfs_error(outcome: Exception, where: str, doing: str) -> KitError:
-    """StorageUnsuitable or StorageFailed for what happened while `doing` ("creating 42.json")."""
+    """Turn a WebHDFS failure into a storage error. `doing` is, say, "creating 42.json"."""
     assert isinstance(outcome, Refusal | Unanswered | Unavailable)
     reason = f"{doing} failed ({outcome.reason})"
     if not isinstance(outcome, Refusal):
-        return StorageFailed(where=where, reason=reason, remedy=_awaited(outcome.reason))
+        return StorageFailed(where=where, reason=reason, remedy=_timeout_remedy(outcome.reason))
     if "is not a directory" in outcome.reason:
-        # Asked for what lies below a file, HDFS speaks of rights.
+        # HDFS reports a path below a file as a permission error.
         return StorageUnsuitable(where=where, reason=reason, remedy=_FOLDER)
     if "maximum path component name limit" in outcome.reason:
         return StorageUnsuitable(where=where, reason=reason, remedy=_NAME)
@@ -117,35 +118,34 @@ def explain_hdfs_error(outcome: Exception, where: str, doing: str) -> KitError:
     return StorageFailed(where=where, reason=reason, remedy=remedy)
 
 
-def _awaited(reason: str) -> str:
-    """What to look at where it was waited for in vain."""
+def _timeout_remedy(reason: str) -> str:
+    """Return the remedy for a request that was retried until its time was up."""
     if "safe mode" in reason.lower():
         return _SAFE_MODE
     if NAME_UNKNOWN in reason:
         return _HOST
-    # A port that hangs up when encryption begins may be Spark's, or that of a server that starts.
-    doubtful = NOT_WEBHDFS in reason or "SSL: " in reason
-    return _NO_NAME_NODE if doubtful else _CLUSTER
+    # A port that closes during the TLS handshake may be the RPC port, or a server starting up.
+    wrong_port = NOT_WEBHDFS in reason or "SSL: " in reason
+    return _NO_NAME_NODE if wrong_port else _CLUSTER
 
 
 # ----------------------------------------------------------------------------
-# HdfsStorage: durable records as files in a folder of an HDFS, through WebHDFS.
+# The storage
 #
-# How a record comes into being, so that a cut at any point leaves nothing half:
+# A record is created in two steps, so that a crash never leaves a partial record:
 #
-#     1. a temporary file beside it is written and closed, each block on its disk; its name begins
-#        with a dot, is like no other, and is never used again
-#     2. it is renamed to the record's name with renameoptions=NONE, which refuses a name that is
-#        taken, by a file or a folder
+#     1. Write and close a temporary file, with each block synced to disk. Its name is random,
+#         starts with a dot and is never reused.
+#     2. Rename it with renameoptions=NONE, which fails if a file or folder has the name.
 #
-# An answer may be lost after either step. A temporary file in doubt is left behind, and another one
-# written. A rename in doubt is looked up: nobody else knows the temporary name, so while it is
-# there the rename has not happened, and once it is gone it has. Name nodes write each change to
-# their log before they answer, so a rename that was answered is durable; one that somebody else has
-# seen may not be, and `sync` makes sure of it by a change of its own (I1).
+# The response to either step can be lost. After step 1 we write another temporary file. After step
+# 2 we check the temporary name: nobody else knows it, so the rename has happened exactly if that
+# file is gone. A name node writes each change to its edit log before it responds, so an
+# acknowledged rename is durable. A rename that we have only seen may not be, which is why `sync`
+# makes a change of its own (I1).
 
-# A creation takes some 100 ms, and with all its waiting some minutes: what is an hour older than
-# another record here belongs to a process that died.
+# Creating a record takes minutes at most, retries included. A temporary file that is an hour older
+# than another record belongs to a dead process.
 STALE_S = 3600.0
 
 _TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}\.tmp")
@@ -153,17 +153,33 @@ _MISSING = "FileNotFoundException"
 _UNSURE = "the response was lost, and too much time has passed to find out the result"
 
 
-class HdfsStorage:
-    """Records in a folder of an HDFS: `webhdfs://namenode:9870/state/wordcount`. Obeys `Storage`.
+class HdfsStorage(UrlStorage):
+    """Stores records as files in an HDFS folder, through WebHDFS.
 
-    Several name nodes stand side by side (`webhdfs://nn1:9870,nn2:9870/…`); `swebhdfs` is https.
-    Options, also after a `?` in the URL: `user` (`user.name`; none: $HADOOP_USER_NAME, else the
-    system's), `token` (`delegation`), `kerberos`, `ca_file`, `timeout_s` for one answer and
-    `patience_s` for one verb with all that is tried again. Creating the object touches nothing;
-    use from one thread. Raises BadArgument for a URL that cannot be; StorageUnsuitable where
-    records cannot be kept (rights, log-in, a file where a folder is wanted); StorageFailed, an
-    OSError, when HDFS does not answer, is in safe mode, or a quota is used up.
+    Records appear atomically and durably, even if a response is lost. The constructor does no I/O.
+    Arguments override the options in the URL. Not thread-safe.
+
+    Args:
+        url: `webhdfs://nn1:9870,nn2:9870/folder`, or `swebhdfs://…` for https.
+        user: The name for simple authentication. Default: $HADOOP_USER_NAME, else the login name.
+        token: A delegation token to log in with. Default: none.
+        kerberos: Log in with the Kerberos ticket. Default: False.
+        ca_file: A PEM file of trusted certificate authorities. Default: the system's.
+        timeout_s: Seconds to wait for one response. Default: 20.
+        patience_s: Seconds for which one operation is retried. Default: 60.
+
+    Raises:
+        BadArgument: The URL or an option is invalid.
+        StorageUnsuitable: Permissions, credentials or the path are wrong, or a package is missing.
+        StorageFailed: HDFS does not respond, is in safe mode, or has reached a quota.
+
+    Example:
+        >>> HdfsStorage("webhdfs://nn1,nn2/state/wordcount", user="etl").describe()
+        'webhdfs://nn1:9870,nn2:9870/state/wordcount'
     """
+
+    schemes = tuple(SCHEMES)
+    url_example = "webhdfs://NAMENODE:9870/FOLDER"
 
     def __init__(
         self,
@@ -189,20 +205,16 @@ class HdfsStorage:
         self._folder = place.path
         self._root = place.text.removesuffix(place.path or "/")
         self._leftovers: tuple[str, ...] = ()
-
-    @property
-    def folder(self) -> str:
-        """Its URL, without options: no input may read it."""
-        return f"{self._root}{self._folder}"
+        self.folder: str = self.describe()
 
     def read(self, name: str) -> bytes:
-        """All bytes of a record. RecordNotFound if there is none."""
+        """Return the whole record, or raise RecordNotFound."""
         path = self._path(name)
         with self._explaining(f"reading {name}", missing=name):
             return self._web.read(path)
 
     def create(self, name: str, data: bytes) -> None:
-        """Create a record, whole or not at all; durable. RecordExists if the name is taken."""
+        """Create a record atomically and durably, or raise RecordExists."""
         path = self._path(name)
         with self._explaining(f"creating {name}"):
             for _ in self._web.attempts():
@@ -213,19 +225,19 @@ class HdfsStorage:
                     last = failure
                     self._leftovers += (temporary,)
                     continue
-                if self._show(f"{self._folder}/{temporary}", name, path):
+                if self._publish(f"{self._folder}/{temporary}", name, path):
                     self._sweep()
                     return
                 last = Unanswered("another process deleted its temporary file")
             raise last
 
     def list(self) -> list[str]:
-        """Names of the records, sorted; without sub-folders and unfinished creations."""
+        """Return the sorted names of the records, without subfolders and temporary files."""
         with self._explaining("listing it"):
             entries = self._entries()
         names = [entry["pathSuffix"] for entry in entries]
         newest = max((entry["modificationTime"] for entry in entries), default=0)
-        # A listing changes nothing. What it saw, the next creation sweeps. By the servers' clock.
+        # Listing must change nothing, so the next `create` deletes these. Ages are by server time.
         self._leftovers = tuple(
             entry["pathSuffix"]
             for entry in entries
@@ -247,15 +259,16 @@ class HdfsStorage:
                 raise self._taken(refused, target)
 
     def delete(self, name: str, *, durable: bool = True) -> None:
-        """Remove a record; nothing happens if it is not there. Always durable.
+        """Delete a record if it exists, always durably.
 
-        After StorageFailed it may still come to pass: do not use the name again."""
+        After StorageFailed the deletion may still happen later, so do not reuse the name.
+        """
         path = self._path(name)
         with self._explaining(f"deleting {name}"):
             self._web.ask("DELETE", path, recursive="false")
 
     def sync(self, name: str | None = None) -> None:
-        """Make durable what another process may have left half way: a record, or the listing.
+        """Make a record, or the listing, durable in case its writer died before doing so.
 
         RecordNotFound if there is no such record; a folder that is not there has nothing to sync.
         """
@@ -263,16 +276,17 @@ class HdfsStorage:
         with self._explaining(f"syncing {name or 'it'}", missing=name):
             if path is not None and self._file_id(path) is None:
                 raise RecordNotFound(name=name, where=self.describe())
-            # What is seen may not be in the name node's log yet. The log is written in order, and a
-            # change is answered when it is in it: this one, and so all that was seen before.
+            # What we saw may not be in the edit log yet. That log is written in order, so once this
+            # change is acknowledged, everything that we saw before it is durable.
             moment = str(int(time.time() * 1000))
             self._web.ask("SETTIMES", self._folder or "/", modificationtime=moment)
 
     def within(self, folder: str) -> HdfsStorage:
-        """The storage of a sub-folder. Creates nothing: it comes into being with a record."""
+        """Return the storage of a subfolder, which is created with its first record."""
         check_name(folder, "folder")
         inner = copy.copy(self)
         inner._folder = f"{self._folder}/{folder}"
+        inner.folder = inner.describe()
         inner._leftovers = ()
         return inner
 
@@ -281,7 +295,7 @@ class HdfsStorage:
         return f"{self._root}{self._folder or '/'}"
 
     def close(self) -> None:
-        """Let go of the connections, those of sub-folders too; the next call makes new ones."""
+        """Close the connections, including those of subfolders. The next call reconnects."""
         self._web.close()
 
     def _path(self, name: str) -> str:
@@ -290,8 +304,7 @@ class HdfsStorage:
 
     @contextmanager
     def _explaining(self, doing: str, missing: str | None = "") -> Iterator[None]:
-        """Give an outcome its place, meaning and remedy. What is not there is record `missing`;
-        None: nothing to be said."""
+        """Translate WebHDFS failures. "Not found" means the record `missing`; None ignores it."""
         try:
             yield
         except (Refusal, Unavailable, Unanswered) as outcome:
@@ -302,45 +315,49 @@ class HdfsStorage:
                 raise RecordNotFound(name=missing, where=self.describe()) from None
             raise explain_hdfs_error(outcome, self.describe(), doing) from None
 
-    def _show(self, temporary: str, name: str, path: str) -> bool:
-        """Rename the temporary file to the record. False if it is gone though nothing was in doubt:
-        somebody took it away. RecordExists."""
-        began, doubt = time.time(), False
+    def _publish(self, temporary: str, name: str, path: str) -> bool:
+        """Rename the temporary file to the record, or raise RecordExists.
+
+        Returns False if another process deleted the temporary file.
+        """
+        began, response_lost = time.time(), False
         for _ in self._web.attempts():
             try:
                 self._web.move(temporary, path)
                 return True
             except Unanswered as failure:
-                # Look first: asking again blindly could only tell that it is gone.
-                doubt, last = True, failure
+                # Check first: a blind retry could only report that the source is gone.
+                response_lost, last = True, failure
                 if self._web.status(temporary) is None:
-                    return self._surely(name, began)
+                    return self._confirm_renamed(name, began)
                 if self._web.status(path) is None:
                     continue
                 refused: KitError | Refusal = RecordExists(name=name, where=self.describe())
             except Refusal as refusal:
                 if refusal.kind == _MISSING:
-                    return self._surely(name, began) if doubt else False
+                    return self._confirm_renamed(name, began) if response_lost else False
                 refused = self._taken(refusal, name)
-            if self._withdrawn(temporary, doubt):
+            if self._withdraw(temporary, response_lost):
                 raise refused
-            return self._surely(name, began)
+            return self._confirm_renamed(name, began)
         raise last
 
-    def _withdrawn(self, temporary: str, doubt: bool) -> bool:
-        """Remove the temporary file of a creation that was refused. False if a rename whose answer
-        was lost has moved it: only an answer to this very removal can tell."""
+    def _withdraw(self, temporary: str, response_lost: bool) -> bool:
+        """Delete the temporary file of a refused creation.
+
+        Returns False if an unacknowledged rename moved it first. Only the response to this very
+        request can tell, so it is not retried.
+        """
         try:
             found = self._web.ask("DELETE", temporary, repeat=False, recursive="false")
         except (Refusal, Unavailable, Unanswered):
-            if doubt:
+            if response_lost:
                 raise
             return True
-        return not doubt or bool(found["boolean"])
+        return not response_lost or bool(found["boolean"])
 
-    def _surely(self, name: str, began: float) -> bool:
-        """True: a temporary file that is gone was renamed, by us. Unless so much time has passed
-        that another process may have swept it."""
+    def _confirm_renamed(self, name: str, began: float) -> bool:
+        """Conclude that we renamed a missing temporary file, unless a sweep could have taken it."""
         if abs(time.time() - began) > STALE_S / 2:
             remedy = "Run again: the next run checks whether the record exists."
             reason = f"creating {name} failed ({_UNSURE})"
@@ -353,7 +370,7 @@ class HdfsStorage:
         return refusal
 
     def _file_id(self, path: str) -> Any:
-        """The number that a file keeps under every name; None if there is no file."""
+        """Return the file's id, which survives renames, or None if there is no file."""
         status = self._web.status(path)
         return status["fileId"] if status is not None and status["type"] == "FILE" else None
 
@@ -373,7 +390,7 @@ class HdfsStorage:
     def _sweep(self) -> None:
         """Remove what killed processes left long ago."""
         leftovers, self._leftovers = self._leftovers, ()
-        # Debris harms nobody, so a failure here is no reason to fail a creation.
+        # Leftovers are harmless, so a failure here must not fail the creation.
         with suppress(Refusal, Unavailable, Unanswered):
             for name in leftovers:
                 self._web.ask("DELETE", f"{self._folder}/{name}", recursive="false")

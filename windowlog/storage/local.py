@@ -10,6 +10,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from windowlog.contracts import Storage
 from windowlog.errors import (
     BadArgument,
     KitError,
@@ -22,9 +23,9 @@ from windowlog.errors import (
 from windowlog.records import check_name
 
 # ----------------------------------------------------------------------------
-# What an error of the operating system means for a storage, and what a person can do about it.
+# Errors and their remedies
 
-# The place is wrong: trying again cannot help before a person has changed something.
+# Errors that a retry cannot fix.
 _UNSUITABLE = {
     errno.ENOTDIR: "Part of the path is a file, not a folder. Use another path.",
     errno.EACCES: "Give this user read, write and execute permission, or use another folder.",
@@ -33,7 +34,7 @@ _UNSUITABLE = {
     errno.ENAMETOOLONG: "Use a shorter path.",
     errno.ELOOP: "The symbolic links in the path form a loop. Fix them, or use another path.",
 }
-# The place is right, and the fault may pass.
+# Transient errors.
 _FULL = "Free some space on that disk, then run again."
 _FAILED = {errno.ENOSPC: _FULL, errno.EDQUOT: _FULL}
 _CHECK = "Check the disk and its mount, then run again."
@@ -42,7 +43,7 @@ _NO_LINKS = {errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS}
 
 
 def explain_os_error(error: OSError, where: str, doing: str) -> KitError:
-    """StorageUnsuitable or StorageFailed for what happened while `doing` ("creating 42.json")."""
+    """Turn an OSError into a storage error. `doing` is, say, "creating 42.json"."""
     reason = f"{doing} failed ({error.strerror or error})"
     if error.errno in _UNSUITABLE:
         return StorageUnsuitable(where=where, reason=reason, remedy=_UNSUITABLE[error.errno])
@@ -51,7 +52,7 @@ def explain_os_error(error: OSError, where: str, doing: str) -> KitError:
 
 
 def lacks_links(error: OSError, where: str) -> StorageUnsuitable | None:
-    """The refusal of a file system that answers `error` to a hard link; None for other errors."""
+    """Return the error to raise if `error` means that hard links are unsupported, else None."""
     if error.errno not in _NO_LINKS:
         return None
     return StorageUnsuitable(
@@ -62,24 +63,24 @@ def lacks_links(error: OSError, where: str) -> StorageUnsuitable | None:
 
 
 # ----------------------------------------------------------------------------
-# Disk: what is known to be durable in one tree of folders, and the failure that ended it.
+# Durable files and folders
 #
-# What this takes from the world: fsync of a file and of a folder survives a power cut (on macOS it
-# does not empty the drive's own cache).
+# Assumes that a synced file or folder survives a power cut. On macOS, fsync does not flush the
+# drive's own cache.
 
 _FILE = os.O_RDONLY | os.O_CLOEXEC
 _FOLDER = _FILE | os.O_DIRECTORY
 
 
 class Disk:
-    """The folders of one storage. Raises OSError; after a failed fsync `failure` says so (I7)."""
+    """Syncs the folders of one storage. Raises OSError; `failure` records a failed fsync (I7)."""
 
     def __init__(self) -> None:
         self.failure: str | None = None
         self._settled: set[str] = set()
 
     def forget(self) -> None:
-        """Know nothing: as in a new process."""
+        """Reset to the state of a new process."""
         self.failure = None
         self._settled.clear()
 
@@ -102,20 +103,20 @@ class Disk:
         self._sync(path, _FOLDER)
 
     def settle(self, folder: str) -> None:
-        """Make durable that `folder` exists: its entry, and those of the folders above it.
+        """Sync the directory entries of `folder` and its ancestors, once per folder.
 
-        Where they were there before, too: the process that made them may have been killed before it
-        synced them, and a folder that vanishes takes its records along. Once for each folder.
+        Existing folders need this too: their creator may have been killed before it synced them,
+        and a lost folder takes its records with it.
         """
         if folder not in self._settled:
-            # Where the folder itself cannot be synced, better to know before a record shows in it.
+            # If the folder cannot be synced, fail before a record becomes visible in it.
             self.sync_folder(folder)
             self._settle_real(os.path.realpath(folder))
             self._settled.add(folder)
 
     def make_folders(self, folder: str) -> list[str]:
-        """Make `folder` and what is missing above it; those that were made, outer ones first."""
-        # One that was known has been removed by somebody: what is known no longer holds.
+        """Create `folder` and its missing ancestors. Return those created, outermost first."""
+        # A folder that we had synced may have been deleted, so the cache is invalid.
         self._settled.clear()
         made: list[str] = []
         _make_folders(folder, made)
@@ -125,12 +126,12 @@ class Disk:
         above = os.path.dirname(folder)
         if folder in self._settled or above == folder:
             return
-        # Above a mount point lies another disk, which knows nothing of what is created here.
+        # Stop at a mount point: the parent is on another file system.
         if os.stat(above).st_dev == os.stat(folder).st_dev:
             try:
                 self.sync_folder(above)
             except PermissionError:
-                # Where this user may not write, no process of ours made a folder to be lost.
+                # We cannot have created an entry in a folder that we may not write to.
                 if os.access(above, os.W_OK):
                     raise
             self._settle_real(above)
@@ -147,9 +148,9 @@ class Disk:
         try:
             os.fsync(descriptor)
         except OSError as error:
-            # Some network and FUSE mounts know no fsync of a *folder* and answer EINVAL: there the
-            # server decides when an entry is durable. EIO is a lost write, and is never let pass;
-            # nor is fsync asked again, for it would say yes over what was lost.
+            # Some network and FUSE mounts cannot fsync a *folder* and return EINVAL; there the
+            # server decides when an entry is durable. EIO is a lost write. It is never ignored or
+            # retried, because a second fsync would succeed although the data is gone.
             if folder and error.errno == errno.EINVAL:
                 return
             self.failure = f"an fsync failed: {error.strerror or error}"
@@ -157,21 +158,20 @@ class Disk:
 
 
 def remove(path: str) -> None:
-    """Remove a temporary file if that can be. What stays is debris that no listing shows."""
+    """Try to delete a temporary file. A leftover is harmless and never listed."""
     with suppress(OSError):
         os.unlink(path)
 
 
 def remove_folders(made: list[str]) -> None:
-    """Remove folders just made, if that can be. One that another process uses by now stays."""
+    """Try to delete folders just created. One that another process now uses stays."""
     with suppress(OSError):
         for folder in reversed(made):
             os.rmdir(folder)
 
 
 def _make_folders(folder: str, made: list[str]) -> None:
-    # It exists where another process was faster, before or after we made what is above it; or it is
-    # a file, and then creating a record in it says so.
+    # Either another process was faster, or the path is a file, which creating a record will report.
     with suppress(FileExistsError):
         try:
             os.mkdir(folder)
@@ -182,19 +182,19 @@ def _make_folders(folder: str, made: list[str]) -> None:
 
 
 # ----------------------------------------------------------------------------
-# LocalStorage: durable records as files in a folder of this machine.
+# The storage
 #
-# How a record comes into being, so that a cut at any point leaves nothing half:
+# A record is created in five steps, so that a crash never leaves a partial record:
 #
-#     1. a temporary file beside it is written and fsynced; its name begins with a dot, unlisted
-#     2. the folder's own entry, and those of the folders above, are made durable (once)
-#     3. link(temporary, record) shows the whole record at once, and fails if the name is taken
-#     4. the temporary name is removed; a leftover is debris
-#     5. the folder is fsynced, so that the record's name survives a power cut
+#     1. Write and fsync a temporary file. Its name starts with a dot, so it is never listed.
+#     2. Make the entries of the folder and its ancestors durable (once).
+#     3. link(temporary, record) shows the whole record at once, and fails if the name is taken.
+#     4. Remove the temporary name. A leftover is harmless.
+#     5. Fsync the folder, so that the record's name survives a power cut.
 #
-# A record that can be seen has durable bytes in a durable folder, therefore; only its name may
-# still be lost, and `sync` makes sure of that before a listing is believed (I1). From the file
-# system this takes that link is atomic and refuses a name that is taken.
+# A visible record therefore has durable bytes in a durable folder. Only its name can still be lost,
+# which `sync` rules out before a listing is trusted (I1). This assumes that link is atomic and
+# refuses an existing name.
 
 # A creation takes milliseconds: what is an hour old belongs to a process that died. One that was
 # only paused finds its temporary file gone and begins again: sweeping too early is safe as well.
@@ -204,45 +204,52 @@ _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 _TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}\.tmp")
 
 
-class LocalStorage:
-    """Records in the folder `path` (`~` is expanded; kept as an absolute path). Obeys `Storage`.
+class LocalStorage(Storage):
+    """Stores records as files in a local folder.
 
-    Creating the object touches nothing; the folder comes into being with its first record. Use from
-    one thread. Raises BadArgument for a path that cannot be; StorageUnsuitable for a place that
-    cannot keep records (not a folder, not writable, no hard links); StorageFailed, an OSError, for
-    a disk that is full or fails. After a failed fsync every later call is refused with
-    PreviousFailure (I7) until `close`: what the disk has kept, only a new start can find out.
+    Records appear atomically and survive a power cut. The folder is created with its first record,
+    not by the constructor. Not thread-safe.
+
+    Args:
+        path: The folder. `~` is expanded, and a relative path starts at the working directory.
+
+    Raises:
+        BadArgument: `path` is not a valid path.
+        StorageUnsuitable: The path is not a writable folder, or hard links are unsupported.
+        StorageFailed: The disk is full or failing.
+        PreviousFailure: An earlier fsync failed. All calls are refused until `close` (I7).
+
+    Example:
+        >>> storage = LocalStorage("state")
+        >>> storage.create("greeting", b"hello")
+        >>> LocalStorage("state").read("greeting")
+        b'hello'
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
-        self._folder = _absolute(path)
+        self.folder: str = _absolute(path)
         self._disk = Disk()
         self._leftovers: tuple[str, ...] = ()
 
-    @property
-    def folder(self) -> str:
-        """Its absolute path."""
-        return self._folder
-
     def read(self, name: str) -> bytes:
-        """All bytes of a record. RecordNotFound if there is none."""
+        """Return the whole record, or raise RecordNotFound."""
         path = self._path(name)
         with self._explaining(f"reading {name}"):
             try:
                 with open(path, "rb", buffering=0) as stream:
                     return stream.readall()
             except FileNotFoundError:
-                raise RecordNotFound(name=name, where=self._folder) from None
+                raise RecordNotFound(name=name, where=self.folder) from None
 
     def create(self, name: str, data: bytes) -> None:
-        """Create a record, whole or not at all; durable. RecordExists if the name is taken."""
+        """Create a record atomically and durably, or raise RecordExists."""
         path = self._path(name)
-        temporary = f"{self._folder}/.{name}.{secrets.token_hex(8)}.tmp"
+        temporary = f"{self.folder}/.{name}.{secrets.token_hex(8)}.tmp"
         with self._explaining(f"creating {name}"):
             try:
                 self._create(temporary, path, data)
             except FileNotFoundError:
-                made = self._disk.make_folders(self._folder)
+                made = self._disk.make_folders(self.folder)
                 try:
                     self._create(temporary, path, data)
                 except BaseException:
@@ -250,14 +257,14 @@ class LocalStorage:
                     raise
 
     def list(self) -> list[str]:
-        """Names of the records, sorted; without sub-folders and unfinished creations."""
+        """Return the sorted names of the records, without subfolders and temporary files."""
         with self._explaining("listing it"):
             try:
-                with os.scandir(self._folder) as entries:
+                with os.scandir(self.folder) as entries:
                     names = [entry.name for entry in entries if not entry.is_dir()]
             except FileNotFoundError:
                 return []
-        # A listing changes nothing. What it saw, the next creation sweeps, without one of its own.
+        # Listing must change nothing, so the next `create` deletes these.
         self._leftovers = tuple(name for name in names if _TEMPORARY.fullmatch(name))
         return sorted(name for name in names if name[0] != ".")
 
@@ -265,22 +272,22 @@ class LocalStorage:
         """Move a record to a free name; durable. RecordExists if taken, RecordNotFound if missing.
 
         Link and unlink: a kill between them leaves both names, and repeating the call finishes the
-        move. So it is no arbiter: of two processes that move one record, both may succeed.
+        move. It is not exclusive: of two processes that move one record, both may succeed.
         """
         path, new_path = self._path(source), self._path(target)
         with self._explaining(f"renaming {source}"):
             try:
                 self._link(path, new_path)
             except FileNotFoundError:
-                raise RecordNotFound(name=source, where=self._folder) from None
+                raise RecordNotFound(name=source, where=self.folder) from None
             except RecordExists:
                 if not _same_file(path, new_path):
                     raise
-            # The new name first: in a power cut no order is sure, and both names could be lost.
-            self._disk.sync_folder(self._folder)
+            # Sync the new name first. Otherwise a power cut could lose both names.
+            self._disk.sync_folder(self.folder)
             with suppress(FileNotFoundError):
                 os.unlink(path)
-            self._disk.sync_folder(self._folder)
+            self._disk.sync_folder(self.folder)
 
     def delete(self, name: str, *, durable: bool = True) -> None:
         """Remove a record; nothing happens if it is not there.
@@ -292,85 +299,85 @@ class LocalStorage:
             with suppress(FileNotFoundError):
                 os.unlink(path)
             if durable:
-                # Even if it was gone: another's removal need not be durable yet, and ours must be.
+                # Sync even if it was gone: another process's deletion may not be durable yet.
                 with suppress(FileNotFoundError):
-                    self._disk.sync_folder(self._folder)
+                    self._disk.sync_folder(self.folder)
 
     def sync(self, name: str | None = None) -> None:
-        """Make durable what another process may have left half way: a record, or the listing.
+        """Make a record, or the listing, durable in case its writer died before doing so.
 
         RecordNotFound if there is no such record; a folder that is not there has nothing to sync.
         """
-        path = self._folder if name is None else self._path(name)
+        path = self.folder if name is None else self._path(name)
         with self._explaining(f"syncing {name or 'it'}"):
             try:
                 if name is not None:
                     self._disk.sync_file(path)
-                self._disk.sync_folder(self._folder)
+                self._disk.sync_folder(self.folder)
             except FileNotFoundError:
                 if name is not None:
-                    raise RecordNotFound(name=name, where=self._folder) from None
+                    raise RecordNotFound(name=name, where=self.folder) from None
 
     def within(self, folder: str) -> LocalStorage:
-        """The storage of a sub-folder. Creates nothing: it comes into being with a record."""
+        """Return the storage of a subfolder, which is created with its first record."""
         check_name(folder, "folder")
         inner = copy.copy(self)
-        inner._folder = f"{self._folder}/{folder}"
+        inner.folder = f"{self.folder}/{folder}"
         inner._leftovers = ()
         return inner
 
     def describe(self) -> str:
         """The folder's absolute path."""
-        return self._folder
+        return self.folder
 
     def close(self) -> None:
-        """Nothing stays open between calls. What is called next is a new start, also after I7."""
+        """Forget an earlier failure (I7). No file stays open between calls."""
         self._disk.forget()
 
     def _path(self, name: str) -> str:
         check_name(name)
-        return f"{self._folder}/{name}"
+        return f"{self.folder}/{name}"
 
     @contextmanager
     def _explaining(self, doing: str) -> Iterator[None]:
         """Refuse work after a failed fsync (I7); give an OSError its path, meaning and remedy."""
         if self._disk.failure is not None:
-            raise PreviousFailure(what=f"Storage {self._folder}", reason=self._disk.failure)
+            raise PreviousFailure(what=f"Storage {self.folder}", reason=self._disk.failure)
         try:
             yield
         except KitError:
             raise
         except OSError as error:
-            raise explain_os_error(error, self._folder, doing) from error
+            raise explain_os_error(error, self.folder, doing) from error
 
     def _create(self, temporary: str, path: str, data: bytes) -> None:
         """FileNotFoundError if the folder is not there."""
         descriptor = os.open(temporary, _NEW_FILE, 0o666)
         try:
             self._disk.write(descriptor, data)
-            self._disk.settle(self._folder)
+            self._disk.settle(self.folder)
             self._link(temporary, path)
             self._sweep(temporary)
         finally:
             remove(temporary)
-        self._disk.sync_folder(self._folder)
+        self._disk.sync_folder(self.folder)
 
     def _link(self, path: str, new_path: str) -> None:
         try:
             os.link(path, new_path)
         except FileExistsError:
             name = os.path.basename(new_path)
-            raise RecordExists(name=name, where=self._folder) from None
+            raise RecordExists(name=name, where=self.folder) from None
         except OSError as error:
-            raise lacks_links(error, self._folder) or error from error
+            raise lacks_links(error, self.folder) or error from error
 
     def _sweep(self, temporary: str) -> None:
         """Remove what killed processes left long ago, by the disk's own clock: our file's time."""
         leftovers, self._leftovers = self._leftovers, ()
-        # Debris harms nobody, so a failure here is no reason to fail a creation.
+        # Leftovers are harmless, so a failure here must not fail the creation.
         with suppress(OSError):
             for name in leftovers:
-                path = f"{self._folder}/{name}"
+                path = f"{self.folder}/{name}"
                 if os.stat(path).st_mtime < os.stat(temporary).st_mtime - STALE_S:
                     os.unlink(path)
 

@@ -1,18 +1,24 @@
-"""MemoryStorage: the model of the other storages; for tests, and for logs that need not last."""
+"""MemoryStorage: the reference storage, for tests and for logs that need not last."""
 
 from __future__ import annotations
 
 import threading
 
+from windowlog.contracts import Storage
 from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.records import check_name
 
 
-class MemoryStorage:
-    """Records in memory. Obeys `Storage`; safe from several threads.
+class MemoryStorage(Storage):
+    """Stores records in memory. Thread-safe.
 
-    What `within` gives shares the tree: two storages of one sub-folder see the same records. To
-    play a restart, hand the same object to the next run; nothing in it is ever lost or half.
+    To simulate a restart, pass the same object to the next run.
+
+    Example:
+        >>> storage = MemoryStorage()
+        >>> storage.within("notes").create("greeting", b"hello")
+        >>> storage.within("notes").list()
+        ['greeting']
     """
 
     def __init__(self) -> None:
@@ -21,7 +27,7 @@ class MemoryStorage:
         self._lock = threading.Lock()
 
     def read(self, name: str) -> bytes:
-        """All bytes of a record. RecordNotFound if there is none."""
+        """Return the whole record, or raise RecordNotFound."""
         with self._lock:
             return self._existing(name)
 

@@ -4,6 +4,7 @@ synchronized.
 
 from __future__ import annotations
 
+import logging
 import socket
 import uuid
 from collections.abc import Callable, Sequence
@@ -33,16 +34,19 @@ from windowlog.errors import (
 )
 from windowlog.records import MEMORY_KIND as MEMORY
 from windowlog.records import read_header
+from windowlog.retry import RetryPolicy
 from windowlog.values import Json
 
+logger = logging.getLogger(__name__)
+
 # ----------------------------------------------------------------------------
-# Which folder and which mirror are the two sides of one log: the records that say so.
+# Pairings: the records that tie a local folder to its mirror
 #
 #     pairings/000000000000.json   on the local side only: the folder's own id
-#     pairings/000000000001.json   on both sides: the first pairing (the highest counts)
+#     pairings/000000000001.json   on both sides: the first pairing (the highest is current)
 #
-# A pairing is created exclusively on the mirror, and then copied to the local side: whoever creates
-# the next one has taken over.
+# A pairing is created exclusively on the mirror and then copied to the local side. The driver that
+# creates the next one takes over.
 
 PAIRING_KIND = "pairing"
 _FOLDER_KIND = "folder"
@@ -51,11 +55,16 @@ _FOLDER = records.record_name(0)
 
 @dataclass(frozen=True, slots=True)
 class Pairing:
-    """From this moment on (`number`, counted from 1) `folder` and the mirror are log `pair`.
+    """Declares that a local folder and the mirror are the two sides of one log.
 
-    `folder` is the id of the local folder whose driver made it: where the mirror is not `required`
-    only that one may count windows alone. `local` and `mirror` say where, `host` on which machine,
-    for messages. Without a `pair` the log has no mirror any more.
+    Attributes:
+        number: The pairing's sequence number, from 1.
+        pair: The id of the mirrored log, or "" once mirroring is turned off.
+        folder: The id of the local folder that created the pairing.
+        required: If False, that folder, and no other, may log windows without the mirror.
+        local: The folder's location, for messages.
+        mirror: The mirror's location, for messages.
+        host: The folder's machine, for messages.
     """
 
     number: int
@@ -68,7 +77,7 @@ class Pairing:
 
     @property
     def place(self) -> str:
-        """The folder, as a person finds it."""
+        """The folder's path and host, for messages."""
         return f"{self.local} on {self.host}"
 
     def was_at(self, where: str) -> bool:
@@ -76,7 +85,7 @@ class Pairing:
         return (self.local, self.host) == (where, socket.gethostname())
 
     def record(self) -> tuple[str, bytes]:
-        """Its name and bytes."""
+        """Return the name and bytes of the pairing's record."""
         body: dict[str, Json] = {
             "pair": self.pair,
             "folder": self.folder,
@@ -90,8 +99,15 @@ class Pairing:
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """What one side says: its newest pairing, its own id (a local one's), name and bytes of its
-    newest header, and the highest number of a pairing there."""
+    """A snapshot of one side.
+
+    Attributes:
+        where: Its location, for messages.
+        pairing: Its current pairing, if any.
+        folder: Its own id, if it is a local folder.
+        header: The name and bytes of its newest header.
+        number: Its highest pairing number, including one that turned mirroring off.
+    """
 
     where: str
     pairing: Pairing | None
@@ -100,18 +116,18 @@ class Side:
     number: int = 0
 
     def gave_up(self, theirs: Pairing) -> bool:
-        """Has this folder been a log without a mirror since the mirror's pairing `theirs`?"""
+        """Return whether this folder turned mirroring off after the mirror's pairing."""
         return self.pairing is None and self.number >= theirs.number
 
     def same_log(self, mirror: Side) -> bool:
-        """Is the mirror one that this folder, which gave it up, had?"""
+        """Return whether `mirror` is a former mirror of this folder."""
         theirs = mirror.pairing
         paired = theirs is not None and theirs.folder == self.folder
         return paired or self.header == mirror.header
 
 
 def read_side(storage: Storage) -> Side:
-    """Read one side. What is there is durable before it is believed."""
+    """Take a snapshot of one side, making its pairings durable first."""
     pairings, headers = storage.within(records.PAIRINGS), storage.within(records.HEADERS)
     pairings.sync()
     folder = _folder_in(pairings) if _FOLDER in pairings.list() else None
@@ -128,7 +144,7 @@ def read_side(storage: Storage) -> Side:
 
 
 def newest_pairing(pairings: Storage) -> Pairing | None:
-    """The pairing that counts in this folder, None if there is none."""
+    """Return the current pairing in this folder, if any."""
     number = max(records.attempts_by_record(pairings.list()), default=0)
     if not number:
         return None
@@ -141,7 +157,7 @@ def newest_pairing(pairings: Storage) -> Pairing | None:
 
 
 def folder_id(storage: Storage) -> str:
-    """The id of a local folder, which gets one if it has none."""
+    """Return the id of a local folder, creating it if necessary."""
     pairings = storage.within(records.PAIRINGS)
     data = codec.encode(_FOLDER_KIND, 0, {"folder": str(uuid.uuid4())})
     try:
@@ -152,7 +168,7 @@ def folder_id(storage: Storage) -> str:
 
 
 def give_up_mirror(storage: Storage) -> None:
-    """From now on the log in `storage` has no mirror."""
+    """Turn mirroring off for the log in `storage`."""
     side = read_side(storage)
     name, data = Pairing(side.number + 1, "", "", False, side.where, "").record()
     storage.within(records.PAIRINGS).create(name, data)
@@ -164,37 +180,33 @@ def _folder_in(pairings: Storage) -> str:
 
 
 # ----------------------------------------------------------------------------
-# What the two sides of a log with a mirror are to each other. Pure but for `check_alone`.
-#
-# docs/mirror.md has the cases.
+# Checking that two sides belong together (docs/mirror.md lists the cases)
 
 _MIRROR_COMMAND = pipeline_command("adopt", "--mirror")
 _FOLDER_COMMAND = pipeline_command("adopt", "--folder")
 
 
-class Meaning(Enum):
-    """What two sides are to each other: both empty; a log that is to get a mirror; a folder that
-    joins what the mirror has; a pair."""
+class Relation(Enum):
+    """How a local folder and a mirror relate to each other."""
 
-    NEW = "new"
-    FILL = "fill"
-    JOIN = "join"
-    KEPT = "kept"
+    NEW = "new"  # Both are empty.
+    FILL = "fill"  # An existing log gets a mirror.
+    JOIN = "join"  # A new folder continues from the mirror.
+    PAIRED = "paired"
 
-    def said(self) -> str:
-        """In words."""
-        if self is Meaning.JOIN:
+    def describe(self) -> str:
+        """Return the status that `show` prints."""
+        if self is Relation.JOIN:
             return "the local folder is empty: the next start fills it from the mirror"
-        if self is Meaning.FILL:
+        if self is Relation.FILL:
             return "the mirror is incomplete: the next start fills it from the local folder"
-        return "level" if self is Meaning.KEPT else "not paired yet: the first window does it"
+        return "level" if self is Relation.PAIRED else "not paired yet: the first window does it"
 
 
-def judge_sides(local: Side, mirror: Side) -> Meaning:
-    """What the two sides are to each other. MirrorMismatch or MirrorNotAdopted when they are not
-    one log's."""
+def judge_sides(local: Side, mirror: Side) -> Relation:
+    """Return how the sides relate, or raise MirrorMismatch or MirrorNotAdopted."""
     if mirror.folder is not None and mirror.folder == local.folder:
-        raise _one_place(local, mirror)
+        raise _same_location(local, mirror)
     if mirror.pairing is None:
         return _unpaired(local, mirror)
     ours, theirs = local.pairing, mirror.pairing
@@ -207,7 +219,7 @@ def judge_sides(local: Side, mirror: Side) -> Meaning:
         remedy = "Remove mirror=, set it to an empty location, or bring this mirror up to date."
         raise mismatch_error(local, mirror, reason, remedy, fill=local.same_log(mirror))
     if theirs.folder == local.folder:
-        return Meaning.KEPT
+        return Relation.PAIRED
     if ours is not None and ours.number < theirs.number:
         reason = f"another folder, {theirs.place}, has taken over the log from the mirror"
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
@@ -216,7 +228,7 @@ def judge_sides(local: Side, mirror: Side) -> Meaning:
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
     if not theirs.required:
         raise _not_adopted(local, mirror, theirs)
-    return Meaning.KEPT if ours is not None else Meaning.JOIN
+    return Relation.PAIRED if ours is not None else Relation.JOIN
 
 
 def _another_log(local: Side, mirror: Side, theirs: Pairing) -> MirrorMismatch:
@@ -230,7 +242,7 @@ def _another_log(local: Side, mirror: Side, theirs: Pairing) -> MirrorMismatch:
     return mismatch_error(local, mirror, reason, remedy)
 
 
-def _unpaired(local: Side, mirror: Side) -> Meaning:
+def _unpaired(local: Side, mirror: Side) -> Relation:
     if local.pairing is not None:
         reason = (
             "the mirror has no record of this log (it is empty, not mounted, or the wrong location)"
@@ -238,17 +250,17 @@ def _unpaired(local: Side, mirror: Side) -> Meaning:
         remedy = "Check mirror=. If the mirror is lost, fill a new one from this folder."
         raise mismatch_error(local, mirror, reason, remedy, fill=True)
     if mirror.header is None:
-        return Meaning.NEW if local.header is None else Meaning.FILL
+        return Relation.NEW if local.header is None else Relation.FILL
     if local.header is None:
-        return Meaning.JOIN
+        return Relation.JOIN
     if local.header == mirror.header:
-        return Meaning.FILL
+        return Relation.FILL
     reason = "they contain two different logs"
     raise mismatch_error(local, mirror, reason, "Check mirror=. A new mirror must be empty.")
 
 
-def _one_place(local: Side, mirror: Side) -> MirrorMismatch:
-    """An id is made in the folder itself, and never copied to a mirror."""
+def _same_location(local: Side, mirror: Side) -> MirrorMismatch:
+    """Build the error for equal folder ids. The kit never copies an id to a mirror."""
     reason = (
         "the mirror has this folder's own id, so it is either the same location under another "
         "name (a second mount or host name), which is no backup, or a copy of the folder"
@@ -272,7 +284,7 @@ def _move_away(local: Side, theirs: Pairing) -> str:
 def mismatch_error(
     local: Side, mirror: Side, reason: str, remedy: str, *, fill: bool = False
 ) -> MirrorMismatch:
-    """The error; `fill`: with the command that fills the mirror from the folder."""
+    """Build a MirrorMismatch. With `fill`, it offers the command that refills the mirror."""
     fills = ("Copy this folder's records to the mirror", _MIRROR_COMMAND)
     return MirrorMismatch(
         where=local.where,
@@ -284,7 +296,7 @@ def mismatch_error(
 
 
 def older_mirror_error(local: Side, mirror: Side) -> MirrorMismatch:
-    """The error for a mirror that lacks what it had."""
+    """Build the error for a mirror that has lost records."""
     reason = (
         "the mirror lacks records that were written to it (it is an older copy, or has lost them)"
     )
@@ -310,7 +322,7 @@ def _not_adopted(local: Side, mirror: Side, theirs: Pairing) -> MirrorNotAdopted
 
 
 def taken_over_error(local: Side, mirror: Side, evidence: str) -> Fenced:
-    """The error for a driver whose pairing is not the newest any more."""
+    """Build the error for a driver whose pairing has been replaced."""
     pipeline = local.where
     header = mirror.header or local.header
     number = records.parse_record_name(header[0]) if header is not None else None
@@ -320,8 +332,8 @@ def taken_over_error(local: Side, mirror: Side, evidence: str) -> Fenced:
 
 
 def check_alone(storage: Storage) -> None:
-    """MirrorUnnamed if `storage`, opened as a log without a mirror, is one side of a pair."""
-    if getattr(storage, "mirror", None) is not None:
+    """Raise MirrorUnnamed if `storage` is one side of a pair and was opened without the other."""
+    if storage.mirror is not None:
         return
     found = newest_pairing(storage.within(records.PAIRINGS))
     if found is not None and found.pair:
@@ -334,83 +346,78 @@ def check_alone(storage: Storage) -> None:
         )
 
 
-# ----------------------------------------------------------------------------
-# The id of a log's local folder, which its mirror has not.
-
-_NAME = records.record_name(0)
-
-
 def own_id(local: Storage, mirror: Storage, before: Side) -> str:
-    """The folder's id; made, if it had none `before`: one that it had was judged. MirrorMismatch if
-    the mirror has got it, too: then both are one place, and nothing is left behind there."""
+    """Return the folder's id, creating it if the snapshot `before` had none.
+
+    If the new id appears on the mirror too, both sides are one location. The id is then deleted
+    again and MirrorMismatch is raised.
+    """
     found = folder_id(local)
-    if before.folder is None and _NAME in mirror.within(records.PAIRINGS).list():
+    if before.folder is None and _FOLDER in mirror.within(records.PAIRINGS).list():
         theirs = read_side(mirror)
         if theirs.folder == found:
-            local.within(records.PAIRINGS).delete(_NAME)
+            local.within(records.PAIRINGS).delete(_FOLDER)
             judge_sides(replace(before, folder=found), theirs)
     return found
 
 
 # ----------------------------------------------------------------------------
-# FarStorage: a storage that remembers which error was its own, so that an outage of the mirror is
-# never taken for a fault of this machine's disk.
+# Outages of the mirror
 
 _Result = TypeVar("_Result")
 
 
-class FarStorage:
-    """Any storage; obeys `Storage` as that does. `outage(error)` says whether an error is an outage
-    of it: it does not answer, is full, does not let us in, or failed before."""
+class MonitoredStorage(Storage):
+    """Wraps the mirror and remembers its last failure.
+
+    Both sides raise the same error classes, so only the origin of an error distinguishes an outage
+    of the mirror from a fault of the local disk.
+    """
 
     def __init__(self, inner: Storage, errors: list[Exception] | None = None) -> None:
         self._inner = inner
-        # Shared by all sub-folders; the last one only.
+        self.folder = Storage.adapt(inner).folder
+        # Holds only the last error, and is shared by all subfolders.
         self._errors: list[Exception] = [] if errors is None else errors
 
-    def outage(self, error: Exception) -> bool:
-        """Is it the last one of this storage, and not what a verb may say?"""
+    def is_outage(self, error: Exception) -> bool:
+        """Return whether `error` is this storage's last failure."""
         return error in self._errors
 
-    @property
-    def folder(self) -> str:
-        """The storage's inside, if that has one."""
-        return str(self._inner.folder)  # type: ignore[attr-defined]
-
     def read(self, name: str) -> bytes:
-        """As the storage inside."""
+        """Read a record."""
         return self._call(lambda: self._inner.read(name))
 
     def create(self, name: str, data: bytes) -> None:
-        """As the storage inside."""
+        """Create a record."""
         self._call(lambda: self._inner.create(name, data))
 
     def list(self) -> list[str]:
-        """As the storage inside."""
+        """List the records."""
         return self._call(self._inner.list)
 
     def rename(self, source: str, target: str) -> None:
-        """As the storage inside."""
+        """Rename a record."""
         self._call(lambda: self._inner.rename(source, target))
 
     def delete(self, name: str, *, durable: bool = True) -> None:
-        """As the storage inside."""
+        """Delete a record."""
         self._call(lambda: self._inner.delete(name, durable=durable))
 
     def sync(self, name: str | None = None) -> None:
-        """As the storage inside."""
+        """Make a record or the listing durable."""
         self._call(lambda: self._inner.sync(name))
 
-    def within(self, folder: str) -> FarStorage:
-        """The sub-folder, with the same memory."""
-        return FarStorage(self._inner.within(folder), self._errors)
+    def within(self, folder: str) -> MonitoredStorage:
+        """Return a subfolder whose failures count as this storage's."""
+        return MonitoredStorage(self._inner.within(folder), self._errors)
 
     def describe(self) -> str:
-        """As the storage inside."""
+        """Return the mirror's location."""
         return self._inner.describe()
 
     def close(self) -> None:
-        """As the storage inside; what went wrong before is forgotten."""
+        """Close the mirror and forget its last failure."""
         self._errors.clear()
         self._inner.close()
 
@@ -429,18 +436,13 @@ def _is_outage(error: Exception) -> bool:
     return isinstance(error, OSError)
 
 
-# ----------------------------------------------------------------------------
-# Absence: the time that a mirror is away, and what is said about it.
-
-# A mirror that is away is asked again after a while, and ten times as long as that took: an outage
-# then costs a tenth of the time at most.
-RETRY_S = 60.0
-RETRY_SHARE = 10
+# The pause is at least this many times as long as the failed attempt, so that an outage costs at
+# most a tenth of the run's time.
+_PAUSE_PER_ATTEMPT = 10
 
 
-class Absence:
-    """Whether the mirror is asked: `why` says why it is not, None while it is. `local` and `mirror`
-    say where they are, `clock_s` the time in seconds."""
+class Outage:
+    """Tracks an outage of an optional mirror. `why` is its cause, or None if there is none."""
 
     def __init__(self, local: str, mirror: str, clock_s: Callable[[], float]) -> None:
         self.why: str | None = None
@@ -450,10 +452,14 @@ class Absence:
         self._retry_s = 0.0
 
     def begin(self, error: Exception, began_s: float) -> None:
-        """It failed with this error; the question was put at `began_s`. Said once."""
+        """Record a failed attempt that began at `began_s`. Warns once per outage."""
         new, self.why = self.why is None, _reason(error)
         now_s = self._clock_s()
-        self._retry_s = now_s + max(RETRY_S, RETRY_SHARE * (now_s - began_s))
+        pause_s = max(RetryPolicy().max_pause_s, _PAUSE_PER_ATTEMPT * (now_s - began_s))
+        self._retry_s = now_s + pause_s
+        logger.warning(
+            "Mirror %s is unavailable (%s); retrying in %.0f s", self._mirror, self.why, pause_s
+        )
         if new:
             text = (
                 f"the mirror {self._mirror} is unavailable: windows are logged only in "
@@ -462,41 +468,41 @@ class Absence:
             warn(MirrorAway(text))
 
     def due(self) -> bool:
-        """Is it away, and to be asked again by now?"""
+        """Return whether it is time to try the mirror again."""
         return self.why is not None and self._clock_s() >= self._retry_s
 
     def end(self) -> None:
-        """It is back, and level."""
+        """Report that the mirror is back and in sync."""
+        logger.info("Mirror %s is back and in sync", self._mirror)
         warn(MirrorBack(f"the mirror {self._mirror} is back and in sync"))
 
     def error(self) -> StorageFailed:
-        """For what cannot be done meanwhile."""
+        """Build the error for an operation that needs the mirror."""
         reason = f"the mirror is unavailable ({self.why})"
         return StorageFailed(where=self._mirror, reason=reason, remedy="Try again when it is back.")
 
 
 def _reason(error: Exception) -> str:
-    """Why it is away; not what an error says of runs that stop: this one goes on."""
+    """Return the cause without the remedy, which is written for runs that stop."""
     if isinstance(error, StorageFailed):
         return f"{error.values.get('where')}: {error.values.get('reason')}"
     return str(error).splitlines()[0] if str(error) else type(error).__name__
 
 
 # ----------------------------------------------------------------------------
-# Bringing one folder of a log and of its mirror level: every record on both sides, none changed.
+# Synchronizing the sides
 #
-# What one side deleted may come back from the other. That harms nobody: what the log lets go of is
-# below a mark, or older than what counts, and the name of its record is never used for another one.
+# Two sides are "level" when every record is on both. A record that one side deleted may come back
+# from the other. That is harmless: it is below a mark or superseded, and its name is not reused.
 #
-# Below inputs/ a name may be used anew: `adopt` and `reset` let go of what an input remembered past
-# the log's newest window, and a later window of that number has another memory. Where the mirror
-# decides, the local side therefore has there what the mirror has, and nothing else. That loses
-# nothing that counts: each of these records was on the mirror first, so what is not on it now has
-# been let go of; and a mirror that lost it, with the pairing, the headers or the newest window, is
-# refused before.
+# Names below inputs/ can be reused: `adopt` and `reset` delete input memories past the log's newest
+# window, and a later window with that number saves a different one. If the mirror decides, the
+# local inputs/ is therefore made an exact copy of the mirror's. This loses nothing. Each record was
+# on the mirror first, so one that is missing there was deleted on purpose; and a mirror that has
+# lost its pairing, headers or newest window is refused before this point.
 
-# Who reads while records arrive finds each with what it needs: notes before plans, what lets go of
-# plans after them. The header last: without it a mirror that is being filled is not believed.
+# The copy order lets a concurrent reader find all that a record needs: notes before plans, marks
+# after them. The header is last, because a mirror without one is not trusted.
 _ORDER = (records.SKIPS, records.ADOPTIONS, records.WINDOWS, records.INPUTS, records.MARKS)
 # The folders that every log has, in that order.
 FIXED = (*(path for path in _ORDER if path != records.INPUTS), records.HEADERS)
@@ -504,8 +510,8 @@ FIXED = (*(path for path in _ORDER if path != records.INPUTS), records.HEADERS)
 _ENDS = (records.HEADERS, records.WINDOWS)
 
 
-class Differs(Exception):
-    """Record `name` has other bytes on the other side, in `where`."""
+class RecordDiffers(Exception):
+    """The record `name` in `where` differs from its copy on the other side."""
 
     def __init__(self, name: str, where: str) -> None:
         super().__init__(name, where)
@@ -513,9 +519,8 @@ class Differs(Exception):
         self.where = where
 
 
-class Lacks(Exception):
-    """The side that decides lacks `name`, which the other one has, and which comes after all that
-    it has: it has lost records."""
+class RecordsLost(Exception):
+    """The deciding side has lost records: the other side has the newer record `name`."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -523,38 +528,41 @@ class Lacks(Exception):
 
 
 def put_record(storage: Storage, name: str, data: bytes) -> None:
-    """Let `storage` have the record, durably: created now, or there already. Differs."""
+    """Ensure that `storage` has this record durably. Raises RecordDiffers if it has other bytes."""
     try:
         storage.create(name, data)
     except RecordExists:
-        with suppress(RecordNotFound):  # it has been let go of meanwhile
+        with suppress(RecordNotFound):  # purged in the meantime
             if storage.read(name) != data:
-                raise Differs(name, storage.describe()) from None
+                raise RecordDiffers(name, storage.describe()) from None
             storage.sync(name)
 
 
 class FolderPairs:
-    """The folders of a log, each on both sides. Touches nothing but in `level`."""
+    """The folders of a log, each on both sides. Only `level` does I/O."""
 
     def __init__(self, local: Storage, mirror: Storage) -> None:
-        # Those of every log; those of inputs are told of by `know`.
+        # The folders of inputs are added by `register`.
         self._sides: dict[str, tuple[Storage, Storage]] = {
             path: (local.within(path), mirror.within(path)) for path in FIXED
         }
 
-    def know(self, path: str, local: Storage, mirror: Storage) -> None:
-        """`path` is a folder of this log."""
+    def register(self, path: str, local: Storage, mirror: Storage) -> None:
+        """Add a folder of this log."""
         self._sides.setdefault(path, (local, mirror))
 
     def known(self) -> list[str]:
-        """All of them, in the order in which records come."""
+        """Return all folders in copy order."""
         return sorted(self._sides, key=_rank)
 
     def level(
         self, paths: Sequence[str], *, mirror_decides: bool, check: Callable[[], None]
     ) -> None:
-        """Bring these folders level, in this order: Differs and Lacks before the first change, and
-        before that `check`, too, which says whether the mirror is still the one that was meant."""
+        """Synchronize these folders, in this order.
+
+        RecordDiffers and RecordsLost are raised before the first change. `check` also runs
+        before it, and raises if the mirror has been replaced.
+        """
         found = []
         for path in paths:
             local, mirror = self._sides[path]
@@ -576,19 +584,21 @@ class FolderPairs:
 def _stale(
     path: str, local: Storage, mirror: Storage, ours: set[str], theirs: set[str]
 ) -> set[str]:
-    """What the local side lets go of, where the mirror decides. Lacks, where that has lost the
-    newest record of a folder whose newest record is never deleted."""
+    """Return the local records to delete when the mirror decides.
+
+    Raises RecordsLost if the mirror has lost its newest header or window.
+    """
     if path.startswith(f"{records.INPUTS}/"):
         return (ours - theirs) | _outdated(local, mirror, ours & theirs)
     beyond = [name for name in sorted(ours - theirs) if name > max(theirs, default="")]
     if beyond and path in _ENDS:
-        raise Lacks(beyond[0])
-    # What lies above the mirror's oldest is no purge of its: left alone, for a person to use.
+        raise RecordsLost(beyond[0])
+    # Records above the mirror's oldest were not purged. Keep them for a manual repair.
     return {name for name in ours - theirs if name < min(theirs, default="")}
 
 
 def _outdated(local: Storage, mirror: Storage, both: set[str]) -> set[str]:
-    """Whose name has been used anew. A record that is damaged on the mirror is not what counts."""
+    """Return the names reused for other bytes, ignoring records damaged on the mirror."""
     found = set()
     for name in both:
         with suppress(RecordNotFound, RecordTorn):
@@ -601,7 +611,7 @@ def _outdated(local: Storage, mirror: Storage, both: set[str]) -> set[str]:
 
 
 def _listed(local: Storage, mirror: Storage) -> tuple[set[str], set[str]]:
-    """The local side first: where the mirror goes first, what is listed here is on it by then."""
+    """List both sides, local first: a required mirror then has all that the local list has."""
     local.sync()
     ours = set(local.list())
     mirror.sync()
@@ -614,17 +624,18 @@ def _compare_newest(local: Storage, mirror: Storage, both: set[str]) -> None:
         name = max(both)
         with suppress(RecordNotFound):
             if local.read(name) != mirror.read(name):
-                raise Differs(name, mirror.describe())
+                raise RecordDiffers(name, mirror.describe())
 
 
 def _copy(source: Storage, target: Storage, names: set[str]) -> None:
     for name in sorted(names):
         with suppress(RecordNotFound):
             put_record(target, name, source.read(name))
+            logger.debug("Copied %s to %s", name, target.describe())
 
 
 def _rank(path: str) -> tuple[int, str]:
-    """When the folder `path` comes, of all folders of a log that are brought level."""
+    """Return the sort key of a folder in copy order."""
     first = path.split("/")[0]
     if first == records.HEADERS:
         return len(_ORDER) + 1, path

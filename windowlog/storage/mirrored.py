@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import copy
+import logging
 import os
 import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import cast
 
 from windowlog import records
 from windowlog.contracts import Storage
@@ -16,13 +18,13 @@ from windowlog.errors import BadArgument, RecordNotFound, StorageFailed
 from windowlog.records import check_name, create_exclusively
 from windowlog.storage.mirror_sides import (
     FIXED,
-    Absence,
-    Differs,
-    FarStorage,
     FolderPairs,
-    Lacks,
-    Meaning,
+    MonitoredStorage,
+    Outage,
     Pairing,
+    RecordDiffers,
+    RecordsLost,
+    Relation,
     Side,
     folder_id,
     judge_sides,
@@ -35,75 +37,76 @@ from windowlog.storage.mirror_sides import (
     taken_over_error,
 )
 
-# ----------------------------------------------------------------------------
-# Pair: the two sides of one log as a driver finds and changes them, for all its folders at once.
-#
-#     start    look at both sides and judge; nothing is changed
-#     begin    the first change: a pairing, if there is none or another is wanted; both sides level
-#     check    after each creation: is our pairing still the newest one?
-#
-# docs/mirror.md has the cases, windowlog/judging.py the judgement.
+logger = logging.getLogger(__name__)
 
-# Of several drivers that make the first pairing at once, one does; the others look again.
+# ----------------------------------------------------------------------------
+# State shared by all folders of a mirrored log (docs/mirror.md lists the cases)
+#
+#     start    read both sides and check that they belong together
+#     begin    before the first write: create a pairing if needed, and synchronize the sides
+#     check    after each creation: verify that our pairing is still the newest
+
+# If several drivers create the first pairing at once, one wins and the others read it again.
 RACES_MAX = 5
 
 
 class Pair:
-    """What the storages of all folders of one mirrored log share. Use from one thread. Made by
-    MirroredStorage."""
+    """The pairing and outage state of a MirroredStorage and its subfolders. Not thread-safe."""
 
     def __init__(
-        self, local: Storage, mirror: FarStorage, required: bool, clock_s: Callable[[], float]
+        self, local: Storage, mirror: MonitoredStorage, required: bool, clock_s: Callable[[], float]
     ) -> None:
         self._local = local
         self._mirror = mirror
-        self._required = required
+        self.required = required
         self._clock_s = clock_s
         self._folders = FolderPairs(local, mirror)
         self._forget()
 
     def _forget(self) -> None:
-        self._absence = Absence(self._local.describe(), self._mirror.describe(), self._clock_s)
+        self._outage = Outage(self._local.describe(), self._mirror.describe(), self._clock_s)
         self._sides: tuple[Side, Side] | None = None
-        self._meaning = Meaning.NEW
-        # The one that says who decides, and the one that is to be the newest on the mirror: while a
-        # new one is made these are two.
+        self._relation = Relation.NEW
+        # `_pairing` says which side decides, and `_newest` is what we expect on the mirror. They
+        # differ only while a new pairing is being created.
         self._pairing: Pairing | None = None
         self._newest: Pairing | None = None
         self._begun = False
 
-    def know(self, path: str, local: Storage, mirror: Storage) -> None:
-        """`path` is a folder of this log. Touches nothing."""
-        self._folders.know(path, local, mirror)
+    def register(self, path: str, local: Storage, mirror: Storage) -> None:
+        """Add a folder of this log. Does no I/O."""
+        self._folders.register(path, local, mirror)
 
     @property
     def away(self) -> str | None:
-        """Why the mirror is not asked; None while it is."""
-        return self._absence.why
+        """Why the mirror is unavailable, or None if it is available."""
+        return self._outage.why
 
     @property
     def mirror_decides(self) -> bool:
-        """Which side is believed, and goes first."""
+        """Whether the mirror is the side that is read, and written first."""
         self.start()
-        if self._meaning is Meaning.KEPT and self._pairing is not None:
+        if self._relation is Relation.PAIRED and self._pairing is not None:
             return self._pairing.required
-        return self._meaning is Meaning.JOIN or (self._meaning is Meaning.NEW and self._required)
+        return self._relation is Relation.JOIN or (self._relation is Relation.NEW and self.required)
 
     @property
     def kept(self) -> bool:
-        """Are these two sides a pair already?"""
+        """Whether the two sides are already paired."""
         self.start()
-        return self._meaning is Meaning.KEPT
+        return self._relation is Relation.PAIRED
 
     def standing(self) -> str:
-        """How the two sides are to each other, in words."""
+        """Return the status that `show` prints."""
         if not self.kept:
-            return self._meaning.said()
+            return self._relation.describe()
         return f"away ({self.away})" if self.away is not None else "level"
 
     def start(self) -> None:
-        """Look at both sides, unless that is done. MirrorMismatch, MirrorNotAdopted, or the
-        mirror's error when it is away and may not be."""
+        """Read and check both sides, once.
+
+        Raises MirrorMismatch, MirrorNotAdopted, or the error of a mirror that is needed.
+        """
         if self._sides is not None:
             return
         local = read_side(self._local)
@@ -111,68 +114,66 @@ class Pair:
         try:
             mirror = read_side(self._mirror)
         except Exception as error:
-            if not self._mirror.outage(error) or not self._may_go_alone(local):
+            if not self._mirror.is_outage(error) or not self._may_go_alone(local):
                 raise
             unseen = Side(self._mirror.describe(), local.pairing, number=local.number)
-            self._judged(Meaning.KEPT, local, unseen)
-            self._absence.begin(error, began_s)
+            self._remember(Relation.PAIRED, local, unseen)
+            self._outage.begin(error, began_s)
             return
-        self._judged(judge_sides(local, mirror), local, mirror)
+        self._remember(judge_sides(local, mirror), local, mirror)
         try:
             if self.kept:
-                # Marks are read without a sync, and what they let go of must have been offered
-                # before.
+                # Marks are read without a sync, so the plans that they purge must be copied first.
                 self.level(*FIXED)
         except BaseException:
             self._sides = None
             raise
 
-    def _judged(self, meaning: Meaning, local: Side, mirror: Side) -> None:
-        self._sides, self._meaning = (local, mirror), meaning
+    def _remember(self, relation: Relation, local: Side, mirror: Side) -> None:
+        self._sides, self._relation = (local, mirror), relation
         self._pairing = self._newest = mirror.pairing
 
     def _may_go_alone(self, local: Side) -> bool:
         pairing = local.pairing
-        if self._required or pairing is None or pairing.required:
+        if self.required or pairing is None or pairing.required:
             return False
         return pairing.folder == local.folder
 
     def begin(self) -> None:
-        """Make the pairing that is wanted, unless that is done, and bring both sides level. Fenced
-        when others are faster again and again."""
+        """Create a pairing if needed and synchronize. Raises Fenced after too many lost races."""
         self.start()
         for _ in range(RACES_MAX):
-            if self._begun or self.away is not None or self._settled():
+            if self._begun or self.away is not None or self._ensure_pairing():
                 self._begun = True
                 return
             self._sides = None
             self.start()
             if self.kept:
-                # What was read before was read of one side, by another judgement.
+                # Earlier reads saw only one side, because the sides were not paired yet.
                 self.level_all()
-        raise taken_over_error(*self._seen(), "it keeps pairing this log's folder and mirror")
+        raise taken_over_error(*self._snapshots(), "it keeps pairing this log's folder and mirror")
 
-    def _settled(self) -> bool:
+    def _ensure_pairing(self) -> bool:
         made = self._pairing
-        if made is not None and made.required == self._required:
+        if made is not None and made.required == self.required:
             # A folder that joins, or a driver that died before it had copied the mirror's record.
-            if self._seen()[0].pairing != made:
+            if self._snapshots()[0].pairing != made:
                 folder_id(self._local)
                 self.level_all()
-                self._keep(made)
+                self._store_pairing(made)
             return True
-        if self._meaning in (Meaning.FILL, Meaning.KEPT):
+        if self._relation in (Relation.FILL, Relation.PAIRED):
             self.level_all()
         return self._pair(made.pair if made is not None else str(uuid.uuid4()))
 
     def _pair(self, pair: str) -> bool:
         """Make the next pairing, under our folder's id. False if another driver was faster."""
-        local, mirror = self._seen()
+        local, mirror = self._snapshots()
         made = Pairing(
             number=1 + max(local.number, mirror.number),
             pair=pair,
             folder=own_id(self._local, self._mirror, local),
-            required=self._required,
+            required=self.required,
             local=local.where,
             mirror=mirror.where,
         )
@@ -180,62 +181,65 @@ class Pair:
         if not create_exclusively(self._mirror.within(records.PAIRINGS), name, data):
             return False
         self._newest = made
-        if self._meaning is not Meaning.NEW:
-            # What others created until then is there by now; what comes later finds our pairing.
+        logger.info("Paired %s with the mirror %s", local.where, mirror.where)
+        if self._relation is not Relation.NEW:
+            # Copy what other drivers wrote so far. Their later writes will see our pairing.
             self.level_all()
-        self._keep(made)
+        self._store_pairing(made)
         return True
 
-    def _keep(self, made: Pairing) -> None:
-        """Copy the pairing, once all else is here: a folder that has it may go alone."""
+    def _store_pairing(self, made: Pairing) -> None:
+        """Copy the pairing to the local side. This is last: it lets the folder continue alone."""
         name, data = made.record()
         with self.explaining():
             put_record(self._local.within(records.PAIRINGS), name, data)
-        local, mirror = self._seen()
+        local, mirror = self._snapshots()
         self._sides = replace(local, pairing=made, number=made.number), mirror
-        self._pairing, self._newest, self._meaning = made, made, Meaning.KEPT
+        self._pairing, self._newest, self._relation = made, made, Relation.PAIRED
 
     def take_over(self) -> None:
         """`adopt --folder`: this folder is the log's from now on, and goes on from the mirror."""
-        self._judged(Meaning.JOIN, *self.sides())
+        self._remember(Relation.JOIN, *self.sides())
         self._adopt()
 
     def refill(self) -> None:
         """`adopt --mirror`: the mirror gets what this folder has."""
-        self._judged(Meaning.FILL, *self.sides())
+        self._remember(Relation.FILL, *self.sides())
         self.level_all()
         self._adopt()
 
     def _adopt(self) -> None:
         made = self._pairing
         if not self._pair(made.pair if made is not None else str(uuid.uuid4())):
-            raise taken_over_error(*self._seen(), "it created a pairing at the same time")
+            raise taken_over_error(*self._snapshots(), "it created a pairing at the same time")
         self._begun = True
 
     def sides(self) -> tuple[Side, Side]:
-        """What local side and mirror say, read now and not judged."""
+        """Return fresh, unchecked snapshots of the local side and the mirror."""
         return read_side(self._local), read_side(self._mirror)
 
     def level_all(self) -> None:
-        """Bring every known folder level, as `level`."""
+        """Synchronize every registered folder."""
         self.level(*self._folders.known())
 
     def level(self, *paths: str) -> None:
-        """Bring these folders level, by the word of the side that decides."""
+        """Synchronize these folders, following the side that decides."""
         with self.explaining(), self.outages():
             if self.away is None:
                 decides = self.mirror_decides
                 self._folders.level(paths, mirror_decides=decides, check=self._compare)
 
     def check(self, *, elsewhere: bool = False) -> None:
-        """Fenced if there is a newer pairing than ours (`elsewhere`: one of another folder);
-        MirrorMismatch if ours is gone, or another log's is in its place."""
+        """Raise Fenced if our pairing was superseded, or MirrorMismatch if it is gone.
+
+        With `elsewhere`, a newer pairing of our own folder is accepted.
+        """
         with self.outages():
             if self.away is None:
                 self._compare(elsewhere=elsewhere)
 
     def _compare(self, *, elsewhere: bool = False) -> None:
-        """The pairing itself, not its number: those of two logs may have the same."""
+        """Compare whole pairings, because two logs can have the same pairing number."""
         ours, theirs = self._newest, newest_pairing(self._mirror.within(records.PAIRINGS))
         if ours == theirs:
             return
@@ -252,99 +256,111 @@ class Pair:
                 f"pairing {theirs.number} of folder and mirror has replaced this driver's pairing "
                 f"{known}"
             )
-            raise taken_over_error(*self._seen(), evidence)
+            raise taken_over_error(*self._snapshots(), evidence)
         local, mirror = self.sides()
         judge_sides(local, mirror)
         raise older_mirror_error(local, mirror)
 
     def reachable(self) -> bool:
-        """Is the mirror to be asked? One that was away, and is due, is looked at, and brought
-        level."""
-        if self._absence.due():
+        """Return whether to use the mirror. If a retry is due, reconnect and synchronize first."""
+        if self._outage.due():
             with self.outages():
                 self._mirror.close()
                 self._compare()
-                self._absence.why = None
+                self._outage.why = None
                 self.level_all()
             if self.away is None:
-                self._absence.end()
+                self._outage.end()
         return self.away is None
 
     @contextmanager
     def outages(self) -> Iterator[None]:
-        """What the mirror's own errors end, where it is not required: from then on it is away."""
+        """Turn a failure of an optional mirror into an outage instead of raising it."""
         began_s = self._clock_s()
         try:
             yield
         except Exception as error:
-            if not self._may_be_away() or not self._mirror.outage(error):
+            if not self._may_be_away() or not self._mirror.is_outage(error):
                 raise
-            self._absence.begin(error, began_s)
+            self._outage.begin(error, began_s)
 
     def _may_be_away(self) -> bool:
         made = self._pairing
-        if made is None or made.required or self._required or not self.kept:
+        if made is None or made.required or self.required or not self.kept:
             return False
-        return self._seen()[0].pairing == made  # else it was not filled to the end
+        return self._snapshots()[0].pairing == made  # otherwise the folder is only partly filled
 
     def away_error(self) -> StorageFailed:
-        """For what cannot be done while the mirror is away."""
-        return self._absence.error()
+        """Build the error for an operation that needs the mirror during an outage."""
+        return self._outage.error()
 
     @contextmanager
     def explaining(self) -> Iterator[None]:
-        """Records that differ or are lacking, as errors that a person can act on."""
+        """Translate differing or lost records into MirrorMismatch."""
         try:
             yield
-        except Differs as found:
-            self.check()  # where somebody has taken over, that is why
+        except RecordDiffers as found:
+            self.check()  # a takeover would be the real cause
             reason = f"record {found.name} in {found.where} differs from its copy on the other side"
             remedy = (
                 "Find out which copy belongs to the log, and move the other one (or its folder) "
                 "away."
             )
-            raise mismatch_error(*self._seen(), reason, remedy) from None
-        except Lacks:
-            raise older_mirror_error(*self._seen()) from None
+            raise mismatch_error(*self._snapshots(), reason, remedy) from None
+        except RecordsLost:
+            raise older_mirror_error(*self._snapshots()) from None
 
     def close(self) -> None:
-        """Let go of both sides. What is called next is a new start."""
+        """Close both sides. The next call reads and checks them again."""
         self._forget()
         try:
             self._local.close()
         finally:
             self._mirror.close()
 
-    def _seen(self) -> tuple[Side, Side]:
+    def _snapshots(self) -> tuple[Side, Side]:
         assert self._sides is not None, "start() comes first"
         return self._sides
 
 
 def _follows(ours: Pairing, theirs: Pairing) -> bool:
-    """Is it a later one of the same log, or the end of it?"""
+    """Return whether `theirs` is a later pairing of the same log, or turns mirroring off."""
     return theirs.number > ours.number and theirs.pair in (ours.pair, "")
 
 
 # ----------------------------------------------------------------------------
-# MirroredStorage: the records of a log on two sides, a local one and its mirror.
+# The storage
 #
-#     create, required      mirror (exclusive: it decides), look at the pairings, local
-#     create, not required  local (exclusive: it decides), look at the pairings, mirror, look again
+#     create, required      mirror (exclusive: it decides), check the pairing, local
+#     create, not required  local (exclusive: it decides), check the pairing, mirror, check again
 #     delete                mirror, local
-#     sync                  what one side lacks is brought from the other, before it is believed
-#
-# A verb returns when both sides have its effect, or, where the mirror is not required and away, the
-# local one. docs/mirror.md has the cases; `Pair` what all folders of a log share.
+#     sync                  copy what either side lacks, before it is trusted
 
 
-class MirroredStorage:
-    """Records in `local` and in `mirror`, any two storages. Obeys `Storage`; use from one thread.
+class MirroredStorage(Storage):
+    """Stores each record in two storages. `WindowLog(…, mirror=…)` creates one.
 
-    `required`: every record that counts is on both sides, and while the mirror is away nothing
-    goes on. Not required: it goes on in `local`, with a warning (MirrorAway); nothing is deleted
-    then, and what the mirror lacks it gets when it is back. Touches nothing on construction. Raises
-    what the two raise, MirrorMismatch and MirrorNotAdopted when they are not one log's, and Fenced
-    when another folder or mirror has been adopted since.
+    A write returns when both sides have it, except during an outage of an optional mirror. The
+    constructor does no I/O. Errors of either side pass through. Not thread-safe.
+
+    Args:
+        local: The side on the driver's machine.
+        mirror: The side that outlives that machine.
+        required: If False, an outage of the mirror is a MirrorAway warning instead of an error.
+            Nothing is deleted until the mirror has caught up. Default: True.
+        clock_s: Returns the time in seconds. Default: `time.monotonic`.
+
+    Raises:
+        BadArgument: The two locations overlap.
+        MirrorMismatch: The sides do not belong to the same log.
+        MirrorNotAdopted: An optional mirror is paired with another folder.
+        Fenced: Another folder or mirror has been adopted since.
+
+    Example:
+        >>> from windowlog.storage import LocalStorage
+        >>> MirroredStorage(LocalStorage("log"), LocalStorage("copy")).create("greeting", b"hello")
+        >>> LocalStorage("copy").read("greeting")
+        b'hello'
     """
 
     def __init__(
@@ -362,24 +378,20 @@ class MirroredStorage:
             )
             raise BadArgument(argument="mirror", value=mirror.describe(), allowed=allowed)
         self.local: Storage = local
-        self.mirror: Storage = FarStorage(mirror)
+        self.mirror: Storage = MonitoredStorage(mirror)
         self.required = required
         self.pair = Pair(local, self.mirror, required, clock_s)
         self._path = ""
-        self.pair.know("", self.local, self.mirror)
-
-    @property
-    def folder(self) -> str:
-        """The local side's, if that has one."""
-        return str(self.local.folder)  # type: ignore[attr-defined]
+        self.pair.register("", self.local, self.mirror)
+        self.folder = Storage.adapt(local).folder
 
     def begin(self) -> None:
-        """Before the first change: both sides level, and known to be one log's. Repeatable."""
+        """Pair and synchronize the sides before the first write. Idempotent."""
         self.pair.begin()
 
     def read(self, name: str) -> bytes:
-        """All bytes of a record. RecordNotFound if there is none."""
-        return self._believed().read(name)
+        """Return the whole record, or raise RecordNotFound."""
+        return self._deciding_side().read(name)
 
     def create(self, name: str, data: bytes) -> None:
         """Create a record, on both sides. RecordExists if the name is taken."""
@@ -387,8 +399,8 @@ class MirroredStorage:
         self.pair.begin()
         if self.pair.mirror_decides:
             self.mirror.create(name, data)
-            # A mount point that nothing is mounted on takes records too: nothing of them is to be
-            # here, or this side is ahead when the mirror is back.
+            # An unmounted mount point accepts records too. Check before the local write, or this
+            # side would be ahead of the real mirror.
             self.pair.check()
             with self.pair.explaining():
                 put_record(self.local, name, data)
@@ -396,21 +408,21 @@ class MirroredStorage:
             reachable = self.pair.reachable()
             self.local.create(name, data)
             if reachable:
-                self._offer(name, data)
+                self._copy_to_mirror(name, data)
             self.pair.check()
 
-    def _offer(self, name: str, data: bytes) -> None:
-        # A driver that was paused since may have been replaced: what it puts on the mirror then is
-        # in the way of the one that goes on. If that one is here, it finds this record here, and
-        # must find it there.
+    def _copy_to_mirror(self, name: str, data: bytes) -> None:
+        # This driver may have been paused and replaced, and its record would then block the new
+        # driver. But a new driver of the same folder sees the record locally, so in that case the
+        # mirror must get it too.
         self.pair.check(elsewhere=True)
         if self.pair.away is None:
             with self.pair.explaining(), self.pair.outages():
                 put_record(self.mirror, name, data)
 
     def list(self) -> list[str]:
-        """Names of the records, of the side that decides."""
-        return self._believed().list()
+        """Return the names of the records on the side that decides."""
+        return self._deciding_side().list()
 
     def rename(self, source: str, target: str) -> None:
         """Move a record to a free name, on both sides. Not while the mirror is away."""
@@ -427,8 +439,7 @@ class MirroredStorage:
         second.delete(source)
 
     def delete(self, name: str, *, durable: bool = True) -> None:
-        """Remove a record from both sides. While the mirror is away: not at all, and an error if
-        it was to be durable."""
+        """Delete a record on both sides. In an outage, do nothing, or raise if `durable`."""
         check_name(name)
         self.pair.start()
         if self.pair.reachable():
@@ -443,8 +454,8 @@ class MirroredStorage:
         """Make durable, and bring to both sides, what another process may have left half way."""
         levels = self.pair.kept and self.pair.reachable()
         if name is not None or not levels:
-            self._believed().sync(name)
-        if levels and (name is None or not self._follows(name)):
+            self._deciding_side().sync(name)
+        if levels and (name is None or not self._on_other_side(name)):
             self.pair.level(self._path)
 
     def within(self, folder: str) -> MirroredStorage:
@@ -452,26 +463,27 @@ class MirroredStorage:
         check_name(folder, "folder")
         inner = copy.copy(self)
         inner.local, inner.mirror = self.local.within(folder), self.mirror.within(folder)
+        inner.folder = Storage.adapt(inner.local).folder
         inner._path = f"{self._path}/{folder}".lstrip("/")
-        inner.pair.know(inner._path, inner.local, inner.mirror)
+        inner.pair.register(inner._path, inner.local, inner.mirror)
         return inner
 
     def describe(self) -> str:
-        """Both sides."""
+        """Return the locations of both sides."""
         return f"{self.local.describe()} (mirror {self.mirror.describe()})"
 
     def close(self) -> None:
-        """Let go of both sides. What is called next is a new start: it looks at both anew."""
+        """Close both sides. The next call reads and checks them again."""
         self.pair.close()
 
-    def _believed(self) -> Storage:
+    def _deciding_side(self) -> Storage:
         return self.mirror if self.pair.mirror_decides else self.local
 
     def _in_order(self) -> tuple[Storage, Storage]:
         decides = self.pair.mirror_decides
         return (self.mirror, self.local) if decides else (self.local, self.mirror)
 
-    def _follows(self, name: str) -> bool:
+    def _on_other_side(self, name: str) -> bool:
         """Does the other side have this record too, durably?"""
         try:
             with self.pair.outages():
@@ -482,8 +494,7 @@ class MirroredStorage:
 
 
 def _overlap(one: str, other: str) -> bool:
-    """Is one of two places the other, or in it? A folder of this machine may be reached by links,
-    too."""
+    """Return whether either location contains the other, following local symbolic links."""
     if one.startswith("/") and other.startswith("/"):
         one, other = os.path.realpath(one), os.path.realpath(other)
     one, other = f"{one.rstrip('/')}/", f"{other.rstrip('/')}/"
@@ -491,7 +502,6 @@ def _overlap(one: str, other: str) -> bool:
 
 
 def pair_of(storage: object) -> Pair | None:
-    """What the two sides of this storage share; None if it has one side only. A storage that
-    another stands in front of is meant, too."""
-    pair = getattr(storage, "pair", None)
-    return pair if isinstance(pair, Pair) else None
+    """Return the Pair of a MirroredStorage, or of a proxy for one; None for any other storage."""
+    mirrored = isinstance(Storage.adapt(storage).mirror, MonitoredStorage)
+    return cast("MirroredStorage", storage).pair if mirrored else None

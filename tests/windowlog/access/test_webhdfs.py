@@ -32,6 +32,7 @@ from windowlog.access.webhdfs import (
     outcome_of_response,
 )
 from windowlog.errors import StorageFailed, StorageUnsuitable
+from windowlog.retry import RetryPolicy
 from windowlog.storage import HdfsStorage
 
 HIDDEN = "hunter2"
@@ -60,7 +61,8 @@ def test_pauses_grow_and_end_with_the_patience() -> None:
             web.ask("LISTSTATUS", "/x")
         assert fake.asked == len(pauses) + 1
         web.close()
-    assert 28 < sum(pauses) <= 30
+    assert sum(pauses) == pytest.approx(30)
+    pauses.pop()  # the last one is cut short at the deadline
     assert pauses == sorted(pauses)
     assert pauses[-1] == PAUSE_S_MAX
     assert max(later / earlier for earlier, later in itertools.pairwise(pauses)) == 2
@@ -289,3 +291,18 @@ def test_https_asks_for_a_certificate_that_is_known(tmp_path: Path) -> None:
             HdfsStorage(url).list()
         with pytest.raises(StorageUnsuitable, match="state standby"):
             HdfsStorage(url, ca_file=certificate).list()
+
+
+def test_retries_follow_the_retry_policy_and_are_logged_without_the_token(caplog):
+    """The policy overrides `patience_s`, and only the first retry is a warning."""
+    caplog.set_level("DEBUG", "windowlog")
+    pauses = []
+    policy = RetryPolicy(request_timeout_s=1, max_pause_s=0.25)
+    with FakeNameNode("StandbyException") as fake, policy.applied():
+        place = parse_place(f"webhdfs://{fake.authority}/x", {"token": HIDDEN})
+        with pytest.raises(Unavailable):
+            WebHdfs(place, lambda: sum(pauses), pauses.append).ask("LISTSTATUS", "/x")
+    assert pauses == pytest.approx([0.05, 0.1, 0.2, 0.25, 0.25, 0.15])
+    assert [record.levelname for record in caplog.records] == ["WARNING"] + ["DEBUG"] * 5
+    assert caplog.messages[0].startswith(f"Retrying HDFS for up to 1 s: {fake.authority}")
+    assert HIDDEN not in caplog.text
