@@ -142,12 +142,14 @@ class Ledger:
             return None
         rows = connection.execute(self._select, self._key).mappings().all()
         if len(rows) > 1:
-            finding = f"it has {len(rows)} rows of this sink: leave the one of the newest window"
+            finding = (
+                f"it has {len(rows)} rows for this sink: keep only the one with the newest window"
+            )
             raise self._unsuitable(finding)
         try:
             return _held(rows[0]) if rows else None
         except ValueError as error:
-            finding = f"the row of this sink is not what a ledger writes ({error}): restore it"
+            finding = f"the row of this sink is invalid ({error}): restore it from a backup"
             raise self._unsuitable(finding) from error
 
     def others_beside(self, connection: Connection, run_id: str) -> list[tuple[str, str, str, str]]:
@@ -239,7 +241,7 @@ def _held(row: Any) -> Held:
     positions = json.loads(row["positions"])
     numbers = isinstance(row["window_id"], int) and isinstance(row["skips"], int)
     if not (numbers and isinstance(positions, dict)):
-        raise ValueError("window_id and skips are numbers, positions an object")
+        raise ValueError("window_id and skips must be integers, and positions a JSON object")
     return Held(
         log_id=row["log_id"],
         window_id=row["window_id"],

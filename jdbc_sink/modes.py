@@ -49,7 +49,9 @@ class EndRefused(Exception):
     """What own work gets that tries to end the transaction."""
 
     def __init__(self) -> None:
-        super().__init__("this transaction is the sink's: it is not ended here")
+        super().__init__(
+            "This transaction belongs to the sink. Do not commit, roll back or close it."
+        )
 
 
 class Guard:
@@ -418,7 +420,7 @@ class ReplaceWindow(Mode):
         """The column is ours."""
         for column in kinds:
             if column.lower() == self.column.lower():
-                yield f"column {column} is in the frame, and is filled with the window's number"
+                yield f"column {column} is in the frame, but is reserved for the window id"
 
     def beforehand(self, terms: Terms) -> list[str]:
         """Take away what the window wrote before."""
@@ -442,7 +444,7 @@ def _missing(kinds: Mapping[str, str], wanted: Sequence[str]) -> Iterator[str]:
 def _unordered(kinds: Mapping[str, str], types: Types, compared: Sequence[str]) -> Iterator[str]:
     for column in compared:
         if column in kinds and not types.has_order(kinds[column]):
-            yield f"column {column} is {kinds[column]}, which has no least and greatest"
+            yield f"column {column} is {kinds[column]}, which cannot be ordered"
 
 
 # ----------------------------------------------------------------------------
@@ -494,16 +496,20 @@ def accumulate(
     for argument, columns, how in hows:
         combine += [(column, how) for column in _names(argument, columns)]
     if not combine:
-        raise BadArgument(argument="add", value=add, allowed="a column in add, min, max or last")
+        raise BadArgument(
+            argument="add",
+            value=add,
+            allowed="Name at least one column in add=, min=, max= or last=",
+        )
     order = _order(order_by, keys)
     if order is not None and not last:
-        allowed = "None, as no column is in last"
+        allowed = "It applies only to columns in last=. Pass last=, or remove order_by="
         raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
     if order is not None and order not in max:
         combine.append((order, "max"))
     named = [*keys, *(column for column, _ in combine)]
     if len({name.lower() for name in named}) < len(named):
-        allowed = "columns that are named once, in key, add, min, max, last or order_by"
+        allowed = "Name each column only once across key, add, min, max, last and order_by"
         raise BadArgument(argument="accumulate", value=named, allowed=allowed)
     return Accumulate(keys, tuple(combine), order)
 
@@ -514,14 +520,14 @@ def replace_window(*, column: str = "window_id") -> Mode:
     BadArgument unless column is a name."""
     given: Any = column
     if not isinstance(given, str) or not given.strip():
-        raise BadArgument(argument="column", value=column, allowed="a column name")
+        raise BadArgument(argument="column", value=column, allowed="Pass a column name")
     return ReplaceWindow((), column)
 
 
 def _keys(key: Sequence[str]) -> tuple[str, ...]:
     keys = _names("key", key)
     if not keys or len({name.lower() for name in keys}) < len(keys):
-        allowed = "a list of at least one column, each named once"
+        allowed = "Pass a list of at least one column, each named once"
         raise BadArgument(argument="key", value=key, allowed=allowed)
     return keys
 
@@ -529,7 +535,7 @@ def _keys(key: Sequence[str]) -> tuple[str, ...]:
 def _names(argument: str, columns: Sequence[str]) -> tuple[str, ...]:
     given: Any = columns
     if isinstance(given, str) or not all(isinstance(name, str) and name for name in given):
-        raise BadArgument(argument=argument, value=columns, allowed="a list of column names")
+        raise BadArgument(argument=argument, value=columns, allowed="Pass a list of column names")
     return tuple(columns)
 
 
@@ -539,7 +545,7 @@ def _order(order_by: str | None, keys: tuple[str, ...]) -> str | None:
     given: Any = order_by
     folded = [key.lower() for key in keys]
     if not isinstance(given, str) or not given or given.lower() in folded:
-        allowed = "the name of a column that is not in the key, or None"
+        allowed = "Pass the name of a column that is not in the key, or None"
         raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
     return order_by
 
@@ -606,9 +612,13 @@ def sql(*statements: str) -> Mode:
     for text in statements:
         given: Any = text
         if not isinstance(given, str) or not given.strip():
-            raise BadArgument(argument="statements", value=text, allowed="SQL statements as text")
+            raise BadArgument(
+                argument="statements",
+                value=text,
+                allowed="Pass each SQL statement as a non-empty string",
+            )
     if not any(ROWS in text for text in statements):
-        allowed = "at least one statement with {rows}, the window's rows"
+        allowed = "At least one statement must read the window's rows from {rows}"
         raise BadArgument(argument="statements", value=statements, allowed=allowed)
     return OwnStatements((), tuple(statements))
 
@@ -623,7 +633,9 @@ def call(function: Effect) -> Mode:
     a window that is replayed would do that twice. The table must be there. BadArgument unless it
     can be called, and does its work when it is: `async def` and functions with `yield` do not."""
     if not callable(function):
-        raise BadArgument(argument="function", value=function, allowed="a function to call")
+        raise BadArgument(
+            argument="function", value=function, allowed="Pass a function(connection, rows, window)"
+        )
     if any(puts_off(function) for puts_off in _PUT_OFF):
         raise _put_off(function)
     return OwnFunction((), function)
@@ -638,5 +650,5 @@ def check_done(function: Effect, result: object) -> None:
 
 
 def _put_off(function: Effect) -> BadArgument:
-    allowed = "a function that does its work when it is called, without async and yield"
+    allowed = "Its body does not run when it is called. Pass a function without async and yield"
     return BadArgument(argument="function", value=function, allowed=allowed)

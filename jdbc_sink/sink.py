@@ -42,7 +42,9 @@ def checked_table_name(argument: str, value: Any) -> TableName:
     """`name` or `schema.name`."""
     parts = value.split(".") if isinstance(value, str) else []
     if len(parts) not in (1, 2) or not all(part.strip() and part.isprintable() for part in parts):
-        raise BadArgument(argument=argument, value=value, allowed="a name, or schema.name")
+        raise BadArgument(
+            argument=argument, value=value, allowed="Pass a table name as 'name' or 'schema.name'"
+        )
     return TableName(parts[-1], parts[0] if len(parts) == 2 else None)
 
 
@@ -54,7 +56,7 @@ def checked_table_modes(
     for name, _ in found.values():
         # Rows and ledger in one table would end both.
         if str(name).lower() == str(ledger).lower():
-            allowed = f"another table than the ledger {ledger}: see ledger_table"
+            allowed = f"The ledger is stored in {ledger}. Choose another table or ledger_table="
             raise BadArgument(argument="table", value=str(name), allowed=allowed)
     return found
 
@@ -68,24 +70,28 @@ def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableNam
             )
         }
     if table is not None or mode is not None:
-        allowed = "None, as tables= is given: it names tables and modes"
+        allowed = "Pass either tables=, or table= and mode=, but not both"
         name = "table" if table is not None else "mode"
         raise BadArgument(argument=name, value=table or mode, allowed=allowed)
     if not isinstance(tables, Mapping) or not tables:
-        allowed = "a dict of table name -> mode"
+        allowed = "Pass a dict of table names and modes, such as {'words': append()}"
         raise BadArgument(argument="tables", value=tables, allowed=allowed)
     found = {
         key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key]))
         for key in tables
     }
     if len({str(name).lower() for name, _ in found.values()}) < len(found):
-        raise BadArgument(argument="tables", value=list(tables), allowed="each table once")
+        raise BadArgument(
+            argument="tables",
+            value=list(tables),
+            allowed="Name each table once; letter case is ignored",
+        )
     return found
 
 
 def _mode(argument: str, mode: Any) -> Mode:
     if not isinstance(mode, Mode):
-        allowed = "append(), upsert(…), accumulate(…), replace_window(), sql(…) or call(…)"
+        allowed = "Pass append(), upsert(…), accumulate(…), replace_window(), sql(…) or call(…)"
         raise BadArgument(argument=argument, value=mode, allowed=allowed)
     return mode
 
@@ -100,10 +106,10 @@ def dead_letter_table(
     name = checked_table_name("dead_letters", value)
     others = [ledger, *(table for table, _ in modes.values())]
     if str(name).lower() in {str(other).lower() for other in others}:
-        allowed = "a table that is neither the ledger nor filled by this sink"
+        allowed = "Pass a table that is neither the ledger nor filled by this sink"
         raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
     if not all(mode.makes_table for _, mode in modes.values()):
-        allowed = "None with sql(…) and call(…), which see the window as a whole"
+        allowed = "The modes sql(…) and call(…) cannot reject single rows. Remove dead_letters="
         raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
     return name
 
@@ -120,11 +126,14 @@ def check_options(**given: Any) -> None:
     """Words that are known, times from 0 (…_s), whole numbers from 1 (all others)."""
     for argument, value in given.items():
         if argument in _WORDS:
-            good, allowed = value in _WORDS[argument], " or ".join(map(repr, _WORDS[argument]))
+            good = value in _WORDS[argument]
+            allowed = f"Supported values: {', '.join(map(repr, _WORDS[argument]))}"
         elif argument.endswith("_s"):
-            good, allowed = _is_number(value, int | float) and 0 <= value < 1e9, "seconds from 0"
+            good = _is_number(value, int | float) and 0 <= value < 1e9
+            allowed = "Pass a number of seconds, 0 or more"
         else:
-            good, allowed = _is_number(value, int) and value >= 1, "a whole number from 1"
+            good = _is_number(value, int) and value >= 1
+            allowed = "Pass a whole number of 1 or more"
         if not good:
             raise BadArgument(argument=argument, value=value, allowed=allowed)
 
@@ -135,7 +144,9 @@ def _is_number(value: Any, kind: Any) -> bool:
 
 def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
     """The folder for spools, here or on HDFS; None: a temporary one."""
-    allowed = "a folder that driver and executors share, webhdfs://NAMENODE:9870/FOLDER, or None"
+    allowed = (
+        "Pass a folder that the driver and the executors share, or webhdfs://NAMENODE:9870/FOLDER"
+    )
     if spool is None:
         return folder_beside(database)
     if isinstance(spool, str) and re.match("s?webhdfs:", spool):
@@ -155,7 +166,7 @@ def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
 
 def _without_ticket(place: HdfsPlace) -> HdfsPlace:
     if place.kerberos:
-        allowed = "a delegation token instead of Kerberos, whose ticket tasks do not have"
+        allowed = "Spark tasks have no Kerberos ticket. Use a delegation token instead"
         raise BadArgument(argument="spool", value=place.text, allowed=allowed)
     return place
 

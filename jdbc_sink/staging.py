@@ -124,7 +124,7 @@ def take_files(folder: Path, manifest: str, schema: pyarrow.Schema) -> Spool:
     try:
         listed = json.loads((folder / manifest).read_text(encoding="utf-8"))
     except FileNotFoundError as error:
-        raise Incomplete("the list of its files is not there") from error
+        raise Incomplete("the list of its files is missing") from error
     nulls: dict[str, int] = {}
     for file in listed:
         _check(folder / file["name"], file["rows"], schema)
@@ -141,7 +141,7 @@ def _check(path: Path, rows: int, schema: pyarrow.Schema) -> None:
     except (OSError, pyarrow.ArrowException) as error:
         raise Incomplete(f"{path.name} cannot be read: {error}") from error
     if found != rows:
-        raise Incomplete(f"{path.name} has {found} rows, {rows} were counted")
+        raise Incomplete(f"{path.name} has {found} rows, but {rows} were counted")
     if not columns.equals(schema):
         raise Incomplete(f"{path.name} has other columns: {columns}")
 
@@ -320,7 +320,7 @@ class HdfsSpools:
         with self._asking(f"reading {name}"):
             status = self._web.status(path)
             if status is None:
-                raise Incomplete(f"{name} is not there")
+                raise Incomplete(f"{name} is missing")
             with target.open("xb") as stream:
                 for offset in range(0, status["length"], _PIECE_BYTES):
                     stream.write(self._web.read(path, offset, _PIECE_BYTES))

@@ -63,7 +63,7 @@ class Connections:
         keep: bool,
     ) -> None:
         if _autocommits(engine):
-            allowed = "an engine without AUTOCOMMIT: rows and ledger must be one transaction"
+            allowed = "Pass an engine without AUTOCOMMIT, so that rows and ledger commit together"
             raise BadArgument(argument="engine", value="AUTOCOMMIT", allowed=allowed)
         self._engine = engine
         self._place = place
@@ -263,7 +263,7 @@ class Holding:
             # finds out.
             self.connections.drop()
             if sent:
-                self.failure = f"window {window.id}: it was stopped during the commit"
+                self.failure = f"window {window.id}: the run was stopped during the commit"
             raise
         else:
             if not moved:

@@ -265,7 +265,7 @@ def broken_text(array: pyarrow.Array) -> tuple[str, str] | None:
     if not is_text(array.type) or _is_utf8(array):
         return None
     row = first_failing(array, lambda part: not _is_utf8(part))
-    return shown_value(_binary(row)[0].as_py()), "it is no text: these bytes are not UTF-8"
+    return shown_value(_binary(row)[0].as_py()), "these bytes are not UTF-8 text"
 
 
 def _binary(texts: pyarrow.Array) -> pyarrow.Array:

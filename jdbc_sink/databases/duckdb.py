@@ -210,20 +210,23 @@ _FACTS = sql.text(
 _OTHER_SETTINGS = "with a different configuration"
 # What DuckDB says -> what helps. The first that is found counts.
 _REMEDIES = (
-    ("is a SQLite database", "Write sqlite:///FILE for it, or name another file."),
-    ("Is a directory", "Name a file in that folder."),
-    ("No such file or directory", "Make the folder, or correct the path."),
-    ("Permission denied", "Give this user the right to read and write the file and its folder."),
-    ("Read-only file system", "Name a file on a file system that can be written."),
-    ("No space left", "Free some space; nothing is written twice."),
-    ("File too large", "Raise the limit on file sizes (ulimit -f); nothing is written twice."),
-    ("not a valid DuckDB", "Name another file, or move this one away: it is no DuckDB database."),
-    ("Could not read enough bytes", "It is cut off: restore it, or move it away."),
+    ("is a SQLite database", "Use the URL sqlite:///FILE for it, or choose another file."),
+    ("Is a directory", "Add a file name to the path."),
+    ("No such file or directory", "Create the folder, or correct the path."),
+    ("Permission denied", "Give this user permission to read and write the file and its folder."),
+    ("Read-only file system", "Choose a file on a writable file system."),
+    ("No space left", "Free some space and run again."),
+    ("File too large", "Raise the file size limit (ulimit -f) and run again."),
+    ("not a valid DuckDB", "It is not a DuckDB database. Move it, or choose another file."),
+    (
+        "Could not read enough bytes",
+        "The file is truncated. Restore it from a backup, or move it away.",
+    ),
     (
         "replaying WAL",
         "Its FILE.wal is damaged: restore both files from one backup.",
     ),
-    ("version number", "Another version of duckdb wrote it: use that one, or a newer one."),
+    ("version number", "Another version of duckdb wrote it. Install that version or a newer one."),
 )
 # In place of a transaction's id: after an error it answers no question, and keeps nothing.
 _ABORTED = -1
@@ -281,11 +284,14 @@ class DuckDbPlace:
         collation, readonly = connection.execute(_FACTS).one()
         connection.rollback()
         if readonly:
-            return "it is opened read-only", "Take access_mode from its settings: a sink writes."
+            return "it is opened read-only", "Remove access_mode from its settings."
         if collation and collation.lower() != "binary":
             # Also the ledger's key is compared so: two pipelines could be taken for one.
             reason = f"its setting default_collation={collation} makes distinct keys equal"
-            return reason, "Unset it; give a collation to the columns that need one."
+            return (
+                reason,
+                "Remove that setting, and set a collation only on the columns that need one.",
+            )
         return None
 
     def begin(self, connection: Connection, lock_wait_s: float) -> None:
@@ -603,16 +609,16 @@ def _checked_total(column: str, scale: int) -> str:
 def _changed(kind: pyarrow.DataType) -> str:
     """Why DuckDB would take this type and alter its values; empty if it would not."""
     if opaque_type(kind):
-        return f"DuckDB would store the insides of a {opaque_type(kind)}, cast it"
+        return f"DuckDB would store the internal encoding of a {opaque_type(kind)}, so cast it"
     if arrow.is_null(kind):
-        return "it has no type of its own, cast it"
+        return "it has no concrete type, so cast it"
     if arrow.is_decimal(kind) and kind.scale < 0:
-        return "its scale is negative, cast it"
+        return "its scale is negative, so cast it"
     if arrow.is_date64(kind):
-        return "parts of a day would be cut, cast it"
+        return "the time of day would be lost, so cast it"
     zoned = arrow.is_timestamp(kind) and kind.tz is not None
     if arrow.is_interval(kind) or ((zoned or arrow.is_duration(kind)) and kind.unit == "ns"):
-        return "nanoseconds would be cut to microseconds, cast it"
+        return "nanoseconds would be cut to microseconds, so cast it"
     if arrow.is_dictionary(kind):
         return _changed(kind.value_type)
     inner = (_changed(kind.field(number).type) for number in range(kind.num_fields))
@@ -646,13 +652,13 @@ def finding(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
             return broken
         value = _outside(array)
         if value is not None:
-            return value, "it is outside of what DuckDB has values for"
+            return value, "it is outside the range that DuckDB supports"
     for each in maps(column):
         if arrow.is_nested(each.type.value_type.field(0).type):
             return _refused(column)
         value = repeated_key(each)
         if value is not None:
-            return value, "a map of DuckDB has each key once"
+            return value, "DuckDB does not allow a duplicate key in a map"
     return None
 
 

@@ -118,9 +118,9 @@ def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
     connection. sqlite3's own error if they cannot be written."""
     if getattr(driver, "autocommit", None) is True:
         reason = "with its setting autocommit=True a commit does nothing"
-        return reason, "Leave that setting away: rows and ledger must be one transaction."
+        return reason, "Remove that setting, so that rows and ledger commit together."
     if _pragma(driver, "query_only"):
-        return "its setting query_only forbids to write", "Take it away: a sink writes."
+        return "its setting query_only prevents writing", "Set PRAGMA query_only=OFF."
     files = {row[1].lower(): row[2] for row in driver.execute("PRAGMA database_list")}
     there = sorted(schema for schema in schemas if schema in files)
     for schema in there:
@@ -139,7 +139,7 @@ def _flaw_of_file(driver: Any, schema: str, file: str) -> tuple[str, str] | None
     if not file:
         if schema == "main":
             return None  # which lives as long as the sink
-        reason = f"its schema {schema} is gone with the connection"
+        reason = f"its schema {schema} is lost when the connection closes"
         return reason, "Put tables and ledger into a file."
     journal = str(_pragma(driver, f'"{schema}".journal_mode')).lower()
     synchronous = int(_pragma(driver, f'"{schema}".synchronous'))
@@ -148,8 +148,8 @@ def _flaw_of_file(driver: Any, schema: str, file: str) -> tuple[str, str] | None
         return reason, "Use journal_mode delete, truncate, persist or wal."
     if synchronous == 0 or (synchronous == 1 and journal == "wal"):
         setting = _SYNCHRONOUS[synchronous]
-        reason = f"its setting synchronous={setting} forgets commits in a power cut"
-        return reason, "Set it to full."
+        reason = f"its setting synchronous={setting} can lose commits in a power failure"
+        return reason, "Set PRAGMA synchronous=FULL."
     return None
 
 
@@ -183,7 +183,10 @@ def engine_for(given: Any, *, by_url: bool) -> tuple[Engine, bool]:
     if by_url:
         return _shared(), True
     # Its database belongs to one connection of its pool, which a failed window would close.
-    allowed = "a file, or the URL sqlite:///:memory:, which keeps its database as long as the sink"
+    allowed = (
+        "Its data would be lost with the connection. Pass an engine for a file, or the URL"
+        " sqlite:///:memory:"
+    )
     raise BadArgument(argument="engine", value="a SQLite database in memory", allowed=allowed)
 
 
@@ -215,15 +218,15 @@ def _shared() -> Engine:
 
 # What SQLite says -> what helps. The first that is found counts.
 _REMEDIES = (
-    ("unable to open database file", "Make the folder, or correct the path or its permissions."),
-    ("readonly database", "Give this user the right to write the file and its folder."),
-    ("file is not a database", "Name another file, or move this one away: it is no database."),
+    ("unable to open database file", "Create the folder, or correct the path or its permissions."),
+    ("readonly database", "Give this user permission to write the file and its folder."),
+    ("file is not a database", "It is not a SQLite database. Move it, or choose another file."),
     (
         "malformed",
         "It is damaged: restore it, or recover what is readable with `sqlite3 .recover`.",
     ),
-    ("disk is full", "Free some space; nothing is written twice."),
-    ("disk I/O error", "Look at the disk and its space; nothing is written twice."),
+    ("disk is full", "Free some space and run again."),
+    ("disk I/O error", "Check the disk and its free space, then run again."),
 )
 _OTHERWISE = "Check the URL, and that this user may read and write the file and its folder."
 _BUSY = ("database is locked", "database table is locked", "database schema is locked")
@@ -501,8 +504,8 @@ _OURS = {
     "JSON": "WORDS",
 }
 _DECIMAL = re.compile(r"DECIMAL_TEXT\((\d+),(-?\d+)\)")
-_NANOSECONDS = "nanoseconds would be cut to microseconds, cast it"
-_NO_FORM = "it has no form here"
+_NANOSECONDS = "nanoseconds would be cut to microseconds, so cast it"
+_NO_FORM = "SQLite cannot store this type, so cast it"
 
 
 class SqliteTypes:
@@ -623,21 +626,21 @@ def _is_parted(kind: pyarrow.DataType) -> bool:
 def _unstorable(kind: pyarrow.DataType) -> str:
     """Why there is no column for this type; empty if there is."""
     if opaque_type(kind):
-        return f"SQLite has no {opaque_type(kind)}, cast it"
+        return f"SQLite has no {opaque_type(kind)} type, so cast it"
     if arrow.is_null(kind):
-        return "it has no type of its own, cast it"
+        return "it has no concrete type, so cast it"
     if not _declared(kind):
         return _NO_FORM
     if (arrow.is_timestamp(kind) or arrow.is_duration(kind)) and kind.unit == "ns":
         return _NANOSECONDS
     if arrow.is_date64(kind):
-        return "parts of a day would be cut, cast it"
+        return "the time of day would be lost, so cast it"
     if arrow.is_dictionary(kind):
         return _unstorable(kind.value_type)
     fields = [kind.field(number) for number in range(kind.num_fields)]
     names = [field.name for field in fields]
     if len(set(names)) < len(names):
-        return "two of its fields have one name"
+        return "two of its fields have the same name"
     return next(filter(None, (_unstorable(field.type) for field in fields)), "")
 
 
@@ -696,7 +699,7 @@ def _integer(array: pyarrow.Array, *, nested: bool) -> tuple[str, str] | None:
     if nested or not arrow.is_uint64(array.type):
         return None
     large = array.filter(compute.greater(array, pyarrow.scalar(_INTEGER_MAX, pyarrow.uint64())))
-    return (str(large[0]), "an INTEGER of SQLite ends at 2^63 - 1") if len(large) else None
+    return (str(large[0]), "it exceeds SQLite's largest integer, 2^63 - 1") if len(large) else None
 
 
 def _time(array: pyarrow.Array) -> tuple[str, str] | None:
@@ -712,7 +715,7 @@ def _time(array: pyarrow.Array) -> tuple[str, str] | None:
         return None if value is None else (value, "it does not fit into 64 bits of microseconds")
     else:
         return None
-    return None if value is None else (value, "it is outside of the years 0 to 9999 of SQLite")
+    return None if value is None else (value, "SQLite supports only the years 0 to 9999")
 
 
 # ----------------------------------------------------------------------------

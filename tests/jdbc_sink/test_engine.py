@@ -85,7 +85,7 @@ def test_a_reader_in_the_same_process_with_other_settings_is_named(tmp_path: Pat
     bench = Bench(tmp_path / "x.duckdb", lock_wait_s=0)
     bench.sink.close()
     reader = duckdb.connect(str(bench.path), read_only=True)
-    with pytest.raises(DatabaseLocked, match="held by this process itself, opened with other"):
+    with pytest.raises(DatabaseLocked, match="locked by this process itself, opened with other"):
         bench.sink.held()
     reader.close()
     assert bench.sink.held() is not None
@@ -150,7 +150,7 @@ def test_a_broken_transaction_of_ones_own_is_refused() -> None:
     with pytest.raises(duckdb.ConstraintException):
         own.execute("INSERT INTO mine VALUES (1), (1)")
     sink = JdbcSink(own, table="words")
-    with pytest.raises(TransactionOpen, match="roll it back"):
+    with pytest.raises(TransactionOpen, match=r"Call commit\(\) or rollback"):
         Story(sink).open(sink)
     own.rollback()
     enrolled(sink)
@@ -159,5 +159,5 @@ def test_a_broken_transaction_of_ones_own_is_refused() -> None:
 def test_an_engine_with_a_host_is_no_file() -> None:
     """DuckDB has no servers: its dialect forgets the host, and writes into memory."""
     engine = sqlalchemy.create_engine("duckdb://c.duckdb")
-    with pytest.raises(BadArgument, match=r"did you mean duckdb:///c\.duckdb\?"):
+    with pytest.raises(BadArgument, match=r"Did you mean duckdb:///c\.duckdb\?"):
         JdbcSink(engine, table="words")

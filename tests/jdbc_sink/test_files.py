@@ -118,11 +118,11 @@ def _sqlite(path: Path) -> None:
 @pytest.mark.parametrize(
     ("make", "remedy"),
     [
-        (_sqlite, "Write sqlite:///FILE for it"),
-        (_text, "move this one away: it is no DuckDB database"),
-        (_cut, "It is cut off"),
-        (Path.mkdir, "Name a file in that folder"),
-        (lambda path: path.symlink_to("nowhere/at/all"), "Make the folder, or correct the path"),
+        (_sqlite, "Use the URL sqlite:///FILE for it"),
+        (_text, "not a DuckDB database. Move it"),
+        (_cut, "The file is truncated"),
+        (Path.mkdir, "Add a file name"),
+        (lambda path: path.symlink_to("nowhere/at/all"), "Create the folder, or correct the path"),
     ],
     ids=["a file of SQLite", "a text file", "a cut file", "a folder", "no such folder"],
 )
@@ -140,7 +140,7 @@ def test_what_is_no_database_is_refused_with_what_helps(
 def test_a_missing_folder_is_not_made(tmp_path: Path) -> None:
     """It may be a slip of the pen."""
     path = tmp_path / "no" / "x.duckdb"
-    with pytest.raises(DatabaseUnusable, match="Make the folder"):
+    with pytest.raises(DatabaseUnusable, match="Create the folder"):
         Bench(path)
     assert not path.parent.exists()
 
@@ -170,7 +170,7 @@ def test_a_file_without_the_right_to_write_is_refused(tmp_path: Path, what: str)
 
     assert in_child(start) == 0
     assert str(path) in said.read_text()
-    assert "Give this user the right" in said.read_text()
+    assert "Give this user permission" in said.read_text()
     tmp_path.chmod(0o755)
     if what == "file":
         path.chmod(0o644)
@@ -223,7 +223,7 @@ def test_a_full_disk_at_the_start_names_the_remedy(tmp_path: Path) -> None:
     [
         ("IO Error: Could not write file: No space left on device", "Free some space"),
         ("Serialization Error: … with version number 99", "Another version of duckdb"),
-        ("IO Error: Read-only file system", "that can be written"),
+        ("IO Error: Read-only file system", "writable file system"),
         ("something nobody has seen", "Check the URL"),
     ],
 )
@@ -249,7 +249,7 @@ def test_a_file_that_was_replaced_while_the_sink_was_idle_is_named(tmp_path: Pat
     bench.sink.idle()
     aside = bench.path.rename(tmp_path / "aside")
     _text(bench.path)
-    with pytest.raises(DatabaseUnusable, match="no DuckDB database"):
+    with pytest.raises(DatabaseUnusable, match="not a DuckDB database"):
         bench.sink.hold(window)
     aside.rename(bench.path)
     bench.sink.hold(window)

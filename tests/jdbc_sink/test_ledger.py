@@ -171,7 +171,7 @@ def test_a_row_that_a_hand_has_spoilt_is_named(tmp_path: Path, damage: str) -> N
     bench.hold(("a", 1))
     bench.sink.close()
     bench.ask(damage)
-    with pytest.raises(LedgerUnsuitable, match=r"row of this sink.* not what a ledger writes"):
+    with pytest.raises(LedgerUnsuitable, match=r"row of this sink is invalid"):
         bench.sink.held()
 
 
@@ -184,7 +184,7 @@ def test_a_ledger_that_was_copied_without_its_key_and_filled_twice_is_named(tmp_
     bench.ask("DROP TABLE window_ledger")
     bench.ask("ALTER TABLE copied RENAME TO window_ledger")
     bench.ask("INSERT INTO window_ledger SELECT * FROM window_ledger")
-    with pytest.raises(LedgerUnsuitable, match="has 2 rows of this sink"):
+    with pytest.raises(LedgerUnsuitable, match="has 2 rows for this sink"):
         bench.sink.held()
 
 

@@ -109,7 +109,7 @@ def test_a_statement_that_would_end_the_transaction_is_refused(
     time, and says so.)"""
     bench = bench_with_a_table(tmp_path, database, mode=sql(INSERT, statement))
     several = database == "sqlite" and statement.startswith("INSERT")
-    kind, words = (NotHeld, "one statement") if several else (TransactionEnded, "was kept from it")
+    kind, words = (NotHeld, "one statement") if several else (TransactionEnded, "was blocked")
     with pytest.raises(kind, match=words):
         bench.hold(("a", 1))
     _nothing_was_written(bench)
@@ -163,7 +163,7 @@ def test_a_function_is_kept_from_ending_the_transaction(
 
     bench = bench_with_a_table(tmp_path, database, mode=call(work))
     window = bench.stage(frame(("a", 1)))
-    with pytest.raises(TransactionEnded, match=r"was kept from it: nothing was written"):
+    with pytest.raises(TransactionEnded, match=r"was blocked, and nothing was written"):
         bench.sink.hold(window)
     _nothing_was_written(bench)
     bench.sink.stage(window, frame(("a", 1)))
@@ -192,7 +192,7 @@ def test_what_the_drivers_own_connection_is_told_is_at_least_noticed(
         effect(_driver(connection))
 
     bench = bench_with_a_table(tmp_path, database, mode=call(work))
-    with pytest.raises(TransactionEnded, match="Take COMMIT, ROLLBACK"):
+    with pytest.raises(TransactionEnded, match="Remove COMMIT, ROLLBACK"):
         bench.hold(("a", 1))
     if database == "sqlite":
         _nothing_was_written(bench)
@@ -235,7 +235,7 @@ def test_a_function_sees_the_rows_and_the_window(tmp_path: Path, database: str) 
 def test_ones_own_table_must_be_there(tmp_path: Path, database: str) -> None:
     """It is not made: only the user knows how."""
     bench = Bench(tmp_path / "x.db", database, mode=sql(INSERT))
-    with pytest.raises(TargetUnsuitable, match="it is not there: create it first"):
+    with pytest.raises(TargetUnsuitable, match="it does not exist: create it first"):
         bench.sink.prepare(SCHEMA)
 
 
@@ -270,7 +270,7 @@ def test_an_error_that_a_function_hides_from_duckdb_holds_no_window(tmp_path: Pa
             connection.execute(text("INSERT INTO words VALUES ('early', 2)"))
 
     bench = bench_with_a_table(tmp_path, "duckdb", mode=call(work))
-    with pytest.raises(TransactionEnded, match="hid an error of the database"):
+    with pytest.raises(TransactionEnded, match="suppressed a database error"):
         bench.hold(("a", 1))
     _nothing_was_written(bench)
 

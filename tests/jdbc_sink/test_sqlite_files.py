@@ -140,9 +140,9 @@ def test_what_is_no_database_is_refused_with_what_helps(tmp_path: Path) -> None:
     folder = tmp_path / "folder.db"
     folder.mkdir()
     for path, remedy in (
-        (text, "it is no database"),
+        (text, "not a SQLite database"),
         (folder, "correct the path"),
-        (tmp_path / "no" / "x.db", "Make the folder"),
+        (tmp_path / "no" / "x.db", "Create the folder"),
     ):
         with pytest.raises(DatabaseUnusable, match=remedy) as refused:
             Bench(path, "sqlite")
@@ -172,7 +172,7 @@ def test_a_file_without_the_right_to_write_is_refused(tmp_path: Path, what: str)
 
     assert in_child(start) == 0
     assert said.read_text().startswith("DatabaseUnusable")
-    assert "Give this user the right" in said.read_text()
+    assert "Give this user permission" in said.read_text()
     tmp_path.chmod(0o755)
     path.chmod(0o644)
     Bench(path, "sqlite").hold(("a", 1))
@@ -238,7 +238,7 @@ def test_a_driver_that_dies_before_its_commit_leaves_nothing(tmp_path: Path, jou
     [
         ("database disk image is malformed", "restore it"),
         ("database or disk is full", "Free some space"),
-        ("disk I/O error", "Look at the disk"),
+        ("disk I/O error", "Check the disk"),
         ("something nobody has seen", "Check the URL"),
     ],
 )

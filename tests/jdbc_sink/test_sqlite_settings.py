@@ -155,10 +155,10 @@ def test_a_database_in_memory_by_url_lasts_as_long_as_its_sink() -> None:
 @pytest.mark.parametrize(
     ("statement", "said"),
     [
-        ("PRAGMA synchronous = OFF", "synchronous=off forgets commits in a power cut"),
+        ("PRAGMA synchronous = OFF", "synchronous=off can lose commits in a power failure"),
         ("PRAGMA journal_mode = OFF", "journal_mode=off it cannot roll back"),
         ("PRAGMA journal_mode = MEMORY", "journal_mode=memory it is corrupted by a crash"),
-        ("PRAGMA query_only = 1", "query_only forbids to write"),
+        ("PRAGMA query_only = 1", "query_only prevents writing"),
     ],
 )
 def test_settings_that_forget_a_commit_are_refused(
@@ -186,7 +186,7 @@ def test_normal_is_safe_except_with_wal(tmp_path: Path, statements: list[str], g
     if good:
         write(sink)
         return
-    with pytest.raises(DatabaseUnusable, match="synchronous=normal forgets commits"):
+    with pytest.raises(DatabaseUnusable, match="synchronous=normal can lose commits"):
         write(sink)
 
 
@@ -215,7 +215,7 @@ def test_an_attached_database_is_a_schema(tmp_path: Path, table: str, ledger: st
         (["PRAGMA other.journal_mode = WAL"], "other.db", "may commit one of its files"),
         (["PRAGMA main.journal_mode = WAL"], "other.db", "may commit one of its files"),
         (["PRAGMA other.synchronous = OFF"], "other.db", "synchronous=off"),
-        ([], "", "its schema other is gone with the connection"),
+        ([], "", "its schema other is lost when the connection closes"),
     ],
 )
 def test_files_that_a_crash_would_tear_apart_are_refused(
@@ -231,5 +231,5 @@ def test_files_that_a_crash_would_tear_apart_are_refused(
 def test_the_temporary_schema_is_refused(tmp_path: Path) -> None:
     """Its tables are gone with the connection."""
     engine = engine_of(tmp_path / "x.db", "CREATE TEMP TABLE words (word TEXT, n INTEGER)")
-    with pytest.raises(DatabaseUnusable, match="temp is gone with the connection"):
+    with pytest.raises(DatabaseUnusable, match="temp is lost when the connection closes"):
         write(JdbcSink(engine, table="temp.words"))

@@ -120,7 +120,7 @@ def test_what_is_wrong_with_all_tables_is_one_error(tmp_path: Path, database: st
     for finding in (
         "words: the frame has no column word",
         "log: column window is in the frame",
-        "own: it is not there",
+        "own: it does not exist",
     ):
         assert finding in str(refused.value)
     bench.ask("CREATE TABLE log (word TEXT)")

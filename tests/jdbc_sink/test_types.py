@@ -97,7 +97,7 @@ def test_bytes_that_are_no_text_are_refused(
     if kind != pyarrow.string():
         texts = pyarrow.ListArray.from_arrays([0, 1, 2, 3], texts)
     bench = Bench(tmp_path / "x.db", database)
-    with pytest.raises(BadValue, match=r"column x holds b'.xff.xfe' in window 1: it is no"):
+    with pytest.raises(BadValue, match=r"column x holds b'.xff.xfe' in window 1: these bytes"):
         bench.stage(pyarrow.table({"x": texts}))
 
 

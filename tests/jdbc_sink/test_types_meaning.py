@@ -106,7 +106,7 @@ def test_what_has_no_order_is_refused_where_a_mode_compares(
     """As text, [10] is less than [9]."""
     bench = Bench(tmp_path / "x.db", database, mode=mode)
     schema = pyarrow.schema([("key", INT32), ("x", kind)])
-    with pytest.raises(TargetUnsuitable, match=r"column x is .*, which has no least and greatest"):
+    with pytest.raises(TargetUnsuitable, match=r"column x is .*, which cannot be ordered"):
         bench.sink.prepare(schema)
 
 

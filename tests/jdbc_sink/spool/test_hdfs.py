@@ -70,13 +70,13 @@ def test_a_file_that_is_gone_or_has_other_rows_is_missed(
 ) -> None:
     """A list that is not there, too."""
     spool = spools.make("log", 1)
-    with pytest.raises(Incomplete, match=f"{MANIFEST} is not there"):
+    with pytest.raises(Incomplete, match=f"{MANIFEST} is missing"):
         spool.fetch(tmp_path, MANIFEST)
     write(spool, ROWS, twice=True)
     folder = urlsplit(on_hdfs)._replace(path=spool.folder).geturl()
     victim = min(name for name in names_of(folder) if name != MANIFEST)
     assert ask(f"{folder}/{victim}", "DELETE", "DELETE") == {"boolean": True}
-    with pytest.raises(Incomplete, match=f"{victim} is not there"):
+    with pytest.raises(Incomplete, match=f"{victim} is missing"):
         spool.fetch(tmp_path, MANIFEST)
 
 
