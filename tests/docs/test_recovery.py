@@ -10,7 +10,7 @@ import pytest
 from tests.docs.blocks import DOCS
 from tests.windowed.all_cases import CASES
 from tests.windowed.cases import Case
-from tests.windowed.worlds import FileWorld
+from tests.windowed.file_world import FileWorld
 from windowed import Refused
 from windowed.recovery import TABLE
 

@@ -1,4 +1,4 @@
-"""A case: what a person might do so that a start is refused, and what each choice that the refusal
+"""A case: what a user might do so that a start is refused, and what each choice that the refusal
 prints leads to.
 
 Each world has five windows of one line each. After the choice a sixth line comes, and the pipeline
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from tests.windowed.worlds import FileWorld, counted
+from tests.windowed.file_world import FileWorld, counted
 from windowed import errors
 
 LINES = [f"line{number} word" for number in range(1, 6)]

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import product
+
+import pytest
 
 from windowed.facts import Facts, InputFacts, SinkFacts, StateFacts
 from windowlog.contracts import Checkpoint
@@ -45,7 +49,7 @@ class ASink:
 @dataclass(frozen=True)
 class AnInput:
     """`recorded` is what the newest plan says, `configured` what the pipeline says, None: nothing.
-    `noted`: what a person said beside the newest plan, "" for nothing."""
+    `noted`: what a user said beside the newest plan, "" for nothing."""
 
     recorded: InputIdentity | None = HERE
     configured: InputIdentity | None = HERE
@@ -67,7 +71,7 @@ class ACheckpoint:
 
 @dataclass(frozen=True)
 class AState:
-    """`emptied`: windows after which a person said that the state is empty. `handed_on`: the log
+    """`emptied`: windows after which a user said that the state is empty. `handed_on`: the log
     began with the state of an older one."""
 
     checkpoints: tuple[ACheckpoint, ...] = ()
@@ -145,3 +149,13 @@ def _sink_facts(name: str, sink: ASink) -> SinkFacts:
         )
     target = TargetState(sink.exists, ("gone",) if sink.heir else ())
     return SinkFacts(name, SinkIdentity("t", "m"), held, target)
+
+
+# `make test` checks a fixed tenth of the combinations, and `make soak` all of them.
+SHARES = [0.1, pytest.param(1.0, marks=pytest.mark.soak)]
+
+
+def sample(share, *choices):
+    """Yield a seeded share of all combinations of the choices."""
+    chance = random.Random(0)
+    return (each for each in product(*choices) if chance.random() < share)

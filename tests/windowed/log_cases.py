@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 
 from tests.windowed.cases import ALL, LINES, MORE, Case, Tables, begin, begin_purged
-from tests.windowed.worlds import FileWorld
+from tests.windowed.file_world import FileWorld
 from windowed import errors
 
 

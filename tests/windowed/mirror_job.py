@@ -1,21 +1,22 @@
-"""A pipeline whose log has a mirror, from files to DuckDB, and its world."""
+"""A pipeline whose log has a mirror, from files to SQLite, and its world."""
 
 from __future__ import annotations
 
 import shutil
+import sqlite3
+from contextlib import closing
 from pathlib import Path
-
-import duckdb
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink, accumulate
-from tests.windowed.worlds import command, count_words
+from tests.windowed.file_world import count_words
+from tests.windowed.worlds import command
 from windowed import Pipeline, Summary
 from windowlog.log import WindowLog
 
 
 def made(root: str, required: bool, mirror: str | None = "far", state: str = "near") -> Pipeline:
-    """Lines, a window each, → words → DuckDB; the log in `near`, its mirror in `far`."""
+    """Lines, a window each, → words → SQLite; the log in `near`, its mirror in `far`."""
     words = f"{root!r}, {required!r}, {mirror!r}, {state!r}"
     sides = {"mirror": Path(root, mirror), "mirror_required": required} if mirror else {}
     return Pipeline(
@@ -24,7 +25,7 @@ def made(root: str, required: bool, mirror: str | None = "far", state: str = "ne
         transform=count_words,
         sinks={
             "counts": JdbcSink(
-                f"duckdb:///{root}/counts.duckdb",
+                f"sqlite:///{root}/counts.db",
                 table="word_counts",
                 mode=accumulate(key=["word"], add=["count"]),
             )
@@ -63,7 +64,7 @@ class Job:
 
     def counts(self) -> dict[str, int]:
         """What the database says."""
-        with duckdb.connect(str(self.root / "counts.duckdb")) as connection:
+        with closing(sqlite3.connect(self.root / "counts.db")) as connection:
             return dict(connection.execute("SELECT word, count FROM word_counts").fetchall())
 
     def lose(self, side: str) -> None:

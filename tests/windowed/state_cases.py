@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 
 from tests.windowed.cases import ALL, LINES, MORE, Case, begin_purged
-from tests.windowed.worlds import FileWorld, command
+from tests.windowed.file_world import FileWorld
+from tests.windowed.worlds import command
 from windowed import errors
 
 KEPT = "kept"
@@ -66,7 +67,7 @@ def _other_columns(world: FileWorld) -> None:
 
 
 def _older_database(world: FileWorld) -> None:
-    """The sink comes from a backup, the checkpoints are lost, and a person has said already that
+    """The sink comes from a backup, the checkpoints are lost, and a user has said already that
     the sink does without window 3."""
     world.wiring["kept"] = KEPT
     world.write(*LINES[:2])
@@ -100,7 +101,7 @@ def _older_database_beside_checkpoints(world: FileWorld) -> None:
 
 def _sink_added(world: FileWorld) -> None:
     begin_with_state(world)
-    world.wiring["sinks"]["more"] = ("counts.duckdb", "more", "add")
+    world.wiring["sinks"]["more"] = ("counts.db", "more", "add")
 
 
 STATE_CASES = [

@@ -31,7 +31,7 @@ def test_a_pipeline_without_a_state_has_no_restarts() -> None:
     assert (facts.restarts(), facts.start, facts.looked_at_from, facts.needed_from) == ((), 5, 5, 5)
 
 
-def test_a_start_goes_on_from_the_newest_checkpoint_that_all_sinks_reach() -> None:
+def test_a_start_continues_from_the_newest_checkpoint_that_all_sinks_reach() -> None:
     """The older ones are there in case, and the state that was empty at first; a newer one is of a
     window that some sink is yet to hold."""
     facts = _facts(ACheckpoint(4), ACheckpoint(6), ACheckpoint(8))

@@ -1,4 +1,4 @@
-"""What a person reads: numbers and names as one says them, and nothing that is not so."""
+"""What a user reads: numbers and names as one says them, and nothing that is not so."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ import pytest
 
 from tests.windowed.all_cases import CASES
 from tests.windowed.cases import LINES, Case, begin
-from tests.windowed.worlds import FileWorld, RowsWorld, command
+from tests.windowed.file_world import FileWorld
+from tests.windowed.worlds import RowsWorld, command
 from windowed import Refused
-from windowed.errors import LogMismatch, WrongOutputs
+from windowed.errors import LedgerLost, LogMismatch, TargetLost, WrongOutputs
+from windowed.testing.fakes import ListStore
 
 
 @pytest.fixture
@@ -90,3 +92,33 @@ def test_an_own_loop_has_no_transform_to_be_wrong() -> None:
         assert window is not None
         with pytest.raises(WrongOutputs, match=r"^hold\(\) of pipeline 'numbers' was given frames"):
             run.hold(window, {"other": pyarrow.table({})})
+
+
+def test_a_sink_without_a_location_gets_a_default() -> None:
+    """A list in memory has neither table nor database."""
+    world = RowsWorld("untold", 2)
+    world.run()
+    world.stores["out"] = ListStore()
+    with pytest.raises(LedgerLost) as caught:
+        world.run()
+    said = str(caught.value)
+    for word in ("table", "database"):
+        assert word not in said
+    assert "there is no record of that in the ledger of sink out" in said
+    assert "Restore the ledger of sink out from a backup" in said
+
+
+def test_a_lost_table_is_named_with_its_database(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """What is to be restored, and where."""
+    world = FileWorld(tmp_path_factory.mktemp("world") / "world")
+    world.write("a b")
+    world.run()
+    world.sql("DROP TABLE word_counts")
+    with pytest.raises(TargetLost) as caught:
+        world.run()
+    where = f"table word_counts in {world.database}"
+    assert caught.value.choices[0] == (f"Restore {where} from a backup", "")
+    world.sql("DROP TABLE window_ledger")
+    with pytest.raises(LedgerLost) as lost:
+        world.run()
+    assert f"the ledger table window_ledger in {world.database}" in lost.value.choices[0][0]

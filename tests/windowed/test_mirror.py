@@ -1,5 +1,5 @@
-"""A pipeline whose log has a mirror, from files to DuckDB: a machine is lost, the mirror is lost or
-away; and what a person types then."""
+"""A pipeline whose log has a mirror, from files to SQLite: a machine is lost, the mirror is lost or
+away; and what a user types then."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from connectors import FileInput
+from tests.windowed.file_world import count_words
 from tests.windowed.mirror_job import Job, windows_in
-from tests.windowed.worlds import count_words
 from windowed import Pipeline
 from windowed.errors import LogMismatch
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
@@ -21,6 +21,7 @@ from windowlog.errors import (
     MirrorAway,
     MirrorMismatch,
     MirrorNotAdopted,
+    MirrorUnnamed,
 )
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
@@ -44,7 +45,7 @@ def test_a_machine_is_lost_and_the_mirror_was_required(job: Job) -> None:
 def test_a_machine_is_lost_and_the_mirror_was_not_required(
     job: Job, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A person says so, by the command that the refusal prints; a dry run changes nothing."""
+    """A user says so, by the command that the refusal prints; a dry run changes nothing."""
     job.required = False
     job.run("to be", "or not to be")
     job.lose("near")
@@ -102,9 +103,9 @@ def test_the_mirror_is_away_and_not_required(job: Job, capsys: pytest.CaptureFix
     job.required = False
     job.run("to be")
     job.away()
-    with pytest.warns(MirrorAway, match=r"count in .*/near alone"):
+    with pytest.warns(MirrorAway, match=r"logged only in .*/near"):
         summary = job.run("or not to be")
-    assert str(summary).endswith("; the log's mirror is away, and may lack windows")
+    assert str(summary).endswith("; the log's mirror is unreachable and may lack windows")
     assert job.counts() == {"to": 2, "be": 2, "or": 1, "not": 1}
     with pytest.warns(MirrorAway):
         assert job.command("show", "--json") == 0
@@ -218,3 +219,52 @@ def test_a_driver_may_die_anywhere(required: bool) -> None:
 
 def _at(stores: list[ListStore], window: int) -> list[dict[str, int]]:
     return stores[-1].windows[window]
+
+
+def test_without_mirror_it_is_refused_until_it_is_given_up(job: Job) -> None:
+    """Somebody took `mirror=` out of the job."""
+    job.run("to be")
+    job.mirror = None
+    with pytest.raises(MirrorUnnamed, match=r"adopt .* --mirror"):
+        job.run("or not to be")
+    assert job.command("adopt", "--mirror", "--apply") == 0
+    job.run()
+    assert job.counts() == {"to": 2, "be": 2, "or": 1, "not": 1}
+
+
+@pytest.mark.parametrize("required", [True, False])
+def test_a_mirror_that_was_given_up_and_is_named_again(job: Job, required: bool) -> None:
+    """The printed command gives it what it lacks; then the two are a pair as any other."""
+    job.required = required
+    job.run("to be")
+    job.mirror = None
+    assert job.command("adopt", "--mirror", "--apply") == 0
+    job.run("or not to be")
+    job.mirror = "far"
+    with pytest.raises(MirrorMismatch, match=r"mirroring was turned off.*(\n.*)*adopt .* --mirror"):
+        job.run("that")
+    assert job.command("adopt", "--mirror", "--apply") == 0
+    job.run()
+    assert job.counts() == {"to": 2, "be": 2, "or": 1, "not": 1, "that": 1}
+    assert job.command("verify") == 0
+    assert windows_in(job.root / "near") == windows_in(job.root / "far")
+    job.mirror = None
+    with pytest.raises(MirrorUnnamed):
+        job.run()
+
+
+def test_a_mirror_of_another_log_is_not_filled_by_one_that_gave_its_own_up(
+    job: Job, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Its folder says no more which mirror it had; neither log has anything of the other."""
+    (job.root / "other").mkdir()
+    other = Job(job.root / "other")
+    other.run("of another log")
+    job.run("to be")
+    job.mirror = None
+    assert job.command("adopt", "--mirror", "--apply") == 0
+    job.mirror = "other/far"
+    assert job.command("adopt", "--mirror", "--apply") == 1
+    assert "mirroring was turned off" in capsys.readouterr().err
+    other.run("and again")
+    assert other.counts() == {"of": 1, "another": 1, "log": 1, "and": 1, "again": 1}

@@ -16,10 +16,12 @@ from tests.windowed.conditions import (
     ELSEWHERE,
     FIRST,
     HERE,
+    SHARES,
     ALog,
     AnInput,
     ASink,
     facts_of,
+    sample,
 )
 from windowed.recovery import TABLE, Decision, decide
 
@@ -147,12 +149,13 @@ def _decided(log: ALog, sinks: list[ASink], inputs: list[AnInput]) -> Decision:
     return decide(facts_of(log, sinks, inputs))
 
 
-def test_every_condition_of_log_and_sinks_is_decided_as_the_table_says() -> None:
-    """The first row that applies decides, for tens of thousands of combinations; and no row but
+@pytest.mark.parametrize("share", SHARES)
+def test_every_condition_of_log_and_sinks_is_decided_as_the_table_says(share) -> None:
+    """The first row that applies decides; and no row but
     the one about changed inputs is out of reach."""
     seen: set[str] = set()
     memories = [AnInput(), AnInput(remembers=True), AnInput(remembers=True, memory=4)]
-    for log, sinks, source in product(LOGS, list(_sinks()), memories):
+    for log, sinks, source in sample(share, LOGS, _sinks(), memories):
         inputs = [source]
         found = _decided(log, sinks, inputs).row.letter
         assert found == oracle(log, sinks, inputs), (log, sinks, inputs)
@@ -161,12 +164,13 @@ def test_every_condition_of_log_and_sinks_is_decided_as_the_table_says() -> None
     assert seen == {row.letter for row in TABLE} - {"X", "Z"}
 
 
-def test_every_condition_of_inputs_is_decided_as_the_table_says() -> None:
+@pytest.mark.parametrize("share", SHARES)
+def test_every_condition_of_inputs_is_decided_as_the_table_says(share) -> None:
     """Inputs that are new, gone, moved, noted, forgetful: with a log that is level, behind, purged
     or not begun."""
     seen: set[str] = set()
     logs = [ALog(), ALog(3, 5), ALog(5, 5)]
-    for log, inputs in product(logs, list(_inputs())):
+    for log, inputs in sample(share, logs, _inputs()):
         for window in (log.newest, log.newest - 1):
             sinks = [ASink(max(window, FIRST - 1))]
             found = _decided(log, sinks, inputs).row.letter

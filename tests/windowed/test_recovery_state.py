@@ -2,7 +2,7 @@
 
 The state is known after a window: by a checkpoint that is whole, of that very window, at or above
 the low-water mark, and of one that all sinks hold; before the first window, where it is empty,
-unless it was handed on; or because a person said so, and then nothing before counts any more.
+unless it was handed on; or because a user said so, and then nothing before counts any more.
 """
 
 from __future__ import annotations
@@ -14,12 +14,14 @@ import pytest
 
 from tests.windowed.conditions import (
     FIRST,
+    SHARES,
     ACheckpoint,
     ALog,
     AnInput,
     ASink,
     AState,
     facts_of,
+    sample,
 )
 from windowed.recovery import TABLE, decide
 
@@ -113,10 +115,11 @@ def _what_to_do(log: ALog, sinks: list[ASink], inputs: list[AnInput], known: int
     return "F" if _held(sinks) == known == log.newest else "E"
 
 
-def test_every_condition_of_a_state_is_decided_as_the_table_says() -> None:
-    """The row, and from where on windows are replayed: for a hundred thousand combinations."""
+@pytest.mark.parametrize("share", SHARES)
+def test_every_condition_of_a_state_is_decided_as_the_table_says(share) -> None:
+    """The row, and from where on windows are replayed."""
     seen: set[str] = set()
-    for state, log, sinks, source in product(list(_states()), LOGS, SINKS, INPUTS):
+    for state, log, sinks, source in sample(share, _states(), LOGS, SINKS, INPUTS):
         if any(not log.oldest <= window <= log.newest for window in state.emptied):
             continue  # what is said of a window stands beside its plan
         decision = decide(facts_of(log, sinks, [source], state))
@@ -141,7 +144,7 @@ def test_a_refusal_for_the_state_comes_only_with_a_state(state: AState | None) -
 
 
 def test_what_is_behind_is_named() -> None:
-    """The sinks that lack windows, and the state where it is to be made anew."""
+    """The sinks that lack windows, and the state where it is to be rebuilt."""
     state = AState((ACheckpoint(3),))
     found = decide(facts_of(ALog(3, 5), [ASink(5), ASink(4)], [AnInput()], state))
     assert (found.row.letter, found.concerned) == ("E", ("sink1", "state"))

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import ALL, LINES, MORE
+from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.state_cases import KEPT, begin_with_state, counted_lines
-from tests.windowed.worlds import FileWorld, command, counted
+from tests.windowed.worlds import command
 from windowed import Refused
 from windowed.errors import LogCorrupted
 
@@ -20,7 +21,7 @@ def world(quick_folder: Path) -> FileWorld:
     return FileWorld(quick_folder / "world")
 
 
-def _goes_on(world: FileWorld) -> None:
+def _continues(world: FileWorld) -> None:
     """One more line comes, and the state has counted all five before."""
     world.write(MORE)
     for _ in range(2):
@@ -28,24 +29,24 @@ def _goes_on(world: FileWorld) -> None:
     assert world.counts() == counted(*counted_lines(*ALL))
 
 
-def test_checkpoints_that_are_put_back_are_gone_on_from(world: FileWorld) -> None:
+def test_checkpoints_that_are_put_back_are_used(world: FileWorld) -> None:
     """The first choice of a refusal: the folder was only moved."""
     begin_with_state(world)
     moved = world.folder(KEPT).rename(world.folder("moved"))
     with pytest.raises(Refused):
         world.run()
     moved.rename(world.folder(KEPT))
-    _goes_on(world)
+    _continues(world)
 
 
-def test_columns_that_are_put_back_are_gone_on_from(world: FileWorld) -> None:
+def test_columns_that_are_put_back_are_used(world: FileWorld) -> None:
     """The refusal names them; nothing was lost."""
     begin_with_state(world)
     world.wiring["columns"] = "seen long"
     with pytest.raises(Refused, match=r"has other columns: .*lines"):
         world.run()
     world.wiring["columns"] = "lines long"
-    _goes_on(world)
+    _continues(world)
 
 
 def test_one_damaged_checkpoint_is_not_missed(world: FileWorld) -> None:
@@ -53,7 +54,7 @@ def test_one_damaged_checkpoint_is_not_missed(world: FileWorld) -> None:
     begin_with_state(world)
     (newest,) = world.folder(KEPT).glob("*/checkpoints/000000000005.json")
     world.flip(newest)
-    _goes_on(world)
+    _continues(world)
 
 
 def test_a_state_that_is_added_while_all_plans_are_kept_is_made_from_them(
@@ -103,10 +104,10 @@ def test_no_checkpoint_and_a_missing_plan_is_a_log_that_lacks_plans(world: FileW
     assert world.bytes() == before
 
 
-def test_a_state_made_empty_is_gone_on_from_where_a_later_checkpoint_is_damaged(
+def test_a_state_made_empty_is_used_where_a_later_checkpoint_is_damaged(
     world: FileWorld,
 ) -> None:
-    """What a person said of window 5 stands beside its plan, and holds until two later checkpoints
+    """What a user said of window 5 stands beside its plan, and holds until two later checkpoints
     do."""
     world.wiring["keep"] = 1000
     begin_purged_later(world)

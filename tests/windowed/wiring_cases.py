@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.windowed.cases import ALL, LINES, MORE, Case, begin, begin_purged
-from tests.windowed.worlds import FileWorld
+from tests.windowed.file_world import FileWorld
 from windowed import errors
 
 
@@ -19,12 +19,12 @@ def _table_dropped_purged(world: FileWorld) -> None:
 
 def _other_table(world: FileWorld) -> None:
     begin(world)
-    world.wiring["sinks"]["counts"] = ("counts.duckdb", "other", "add")
+    world.wiring["sinks"]["counts"] = ("counts.db", "other", "add")
 
 
 def _other_mode(world: FileWorld) -> None:
     begin(world)
-    world.wiring["sinks"]["counts"] = ("counts.duckdb", "word_counts", "max")
+    world.wiring["sinks"]["counts"] = ("counts.db", "word_counts", "max")
 
 
 def _ledger_dropped(world: FileWorld) -> None:
@@ -44,7 +44,7 @@ def _sink_renamed(world: FileWorld) -> None:
 
 def _sink_added(world: FileWorld) -> None:
     begin(world)
-    world.wiring["sinks"]["more"] = ("counts.duckdb", "more", "add")
+    world.wiring["sinks"]["more"] = ("counts.db", "more", "add")
 
 
 def _folder_moved(world: FileWorld) -> None:

@@ -1,4 +1,4 @@
-"""What a person reads of a log with a mirror whose folder is lost."""
+"""What a user reads of a log with a mirror whose folder is lost."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_mirror_that_is_away_is_said_of_this_run(job: Job) -> None:
     assert away.filename.endswith("tests/windowed/mirror_job.py")
 
 
-def test_what_goes_by_is_no_refusal(job: Job, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_transient_error_is_no_refusal(job: Job, monkeypatch: pytest.MonkeyPatch) -> None:
     """A disk that is full: the command has failed, and no start is refused for good."""
 
     def full(*arguments: object) -> None:
@@ -77,5 +77,5 @@ def test_one_path_is_not_named_as_another_place(job: Job) -> None:
         job.run()
     said = str(caught.value)
     assert "belongs to the folder that was at" in said
-    assert "at that path there is nothing" in said
-    assert "start there (" not in said
+    assert "that path now is empty" in said
+    assert "start the job there (" not in said

@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
+from tests.windowed.file_world import FileWorld
 from tests.windowed.state_cases import KEPT, begin_with_state
 from tests.windowed.state_world import StateWorld
-from tests.windowed.worlds import FileWorld, RowsWorld, command
+from tests.windowed.worlds import RowsWorld, command
 from windowlog.storage.memory import MemoryStorage
 
 
@@ -105,7 +106,7 @@ def test_verify_looks_at_each_checkpoint(
     assert "the checkpoint of window 4 lacks its rows" in capsys.readouterr().err
 
 
-def test_a_state_begins_anew_where_it_is_lost(
+def test_a_state_starts_empty_where_it_is_lost(
     world: StateWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Dry, then applied, then again: there is nothing to do; and the next row counts from 0."""

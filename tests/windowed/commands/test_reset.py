@@ -9,7 +9,8 @@ import pytest
 
 from connectors.files.errors import IndexLost
 from tests.windowed.cases import LINES, begin, begin_purged
-from tests.windowed.worlds import FileWorld, command, count_words, counted
+from tests.windowed.file_world import FileWorld, count_words, counted
+from tests.windowed.worlds import command
 from windowed import Pipeline
 from windowed.errors import MemoryLost
 from windowed.testing.faults import Crash, Fuse, fused
@@ -121,7 +122,7 @@ def test_after_a_reset_memory_may_be_lost_until_it_is_folded_again(tmp_path: Pat
 
 
 @pytest.mark.parametrize("damaged", [False, True])
-def test_a_memory_that_is_newer_than_the_log_is_let_go_of(tmp_path: Path, damaged: bool) -> None:
+def test_a_memory_that_is_newer_than_the_log_is_deleted(tmp_path: Path, damaged: bool) -> None:
     """Log and database come from an older backup, and inputs/ was forgotten: what is remembered
     beyond the log's end stood in the way of every reset."""
     world = FileWorld(tmp_path / "world")

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.windowed.worlds import FileWorld, command, counted
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.worlds import command
 from windowed import Listener
 from windowed.commands.skip import amount_of
 from windowlog.errors import SourceChanged
@@ -40,7 +41,7 @@ def _plan_and_lose(world: FileWorld) -> None:
     (world.folder("in") / "b.txt").unlink()
 
 
-def test_a_lost_part_is_skipped_and_the_run_goes_on(
+def test_a_lost_part_is_skipped_and_the_run_continues(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Dry first; then all but the lost line is counted, also a line that comes later."""
@@ -121,7 +122,7 @@ def test_nothing_is_skipped_while_the_log_cannot_be_believed(
     assert "the log is damaged or does not match" in capsys.readouterr().err
 
 
-class _Ears(Listener):
+class _UnevenListener(Listener):
     def __init__(self) -> None:
         self.heard: list[tuple[int, tuple[str, ...]]] = []
 
@@ -135,20 +136,20 @@ def test_sinks_that_have_the_part_are_named_by_the_command_and_by_the_next_start
     """Two sinks, one of them held window 2 before its line was lost: it keeps the line, and whoever
     skips and whoever starts is told so."""
     world = FileWorld(tmp_path / "world")
-    world.wiring["sinks"]["other"] = ("other.duckdb", "words", "add")
+    world.wiring["sinks"]["other"] = ("other.db", "words", "add")
     _plan_and_lose(world)
     capsys.readouterr()
     words = ("skip", world.locator, "2", "lines", "--part", PART, *REASON, "--apply")
     assert command(*words) == 0
     assert "sink other already holds this window with that part" in capsys.readouterr().out
-    ears = _Ears()
+    listener = _UnevenListener()
     world.write(LINES[2])
-    world.pipeline().run(None, progress=True, listeners=[ears])
-    assert ears.heard == [(2, ("other",))]
+    world.pipeline().run(None, progress=True, listeners=[listener])
+    assert listener.heard == [(2, ("other",))]
     said = capsys.readouterr().err
-    assert f"without part {PART} of lines; sink other holds it already, and may have that" in said
+    assert f"without part {PART} of lines; sink other already holds it and may contain" in said
     assert world.counts() == counted(LINES[0], LINES[2])
-    held = world.sql(f"ATTACH '{world.root}/other.duckdb' AS o (READ_ONLY); FROM o.words")
+    held = world.sql("SELECT * FROM words", "other.db")
     assert dict(held) == counted(*LINES)
 
 

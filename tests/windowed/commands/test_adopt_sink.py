@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import LINES, MORE, begin
-from tests.windowed.worlds import FileWorld, Interloper, RowsWorld, command, count_words, counted
+from tests.windowed.file_world import FileWorld, count_words, counted
+from tests.windowed.worlds import Interloper, RowsWorld, command
 from windowed import Pipeline
 from windowlog.errors import Fenced
 
@@ -18,7 +19,7 @@ def world(tmp_path: Path) -> FileWorld:
     """Five windows, and a sink that has joined since."""
     world = FileWorld(tmp_path / "world")
     begin(world)
-    world.wiring["sinks"]["more"] = ("counts.duckdb", "more", "add")
+    world.wiring["sinks"]["more"] = ("counts.db", "more", "add")
     return world
 
 
@@ -80,10 +81,10 @@ def test_what_a_choice_costs_is_said(world: FileWorld, capsys: pytest.CaptureFix
     for _ in range(3):
         world.run()
     world.restore(older)
-    world.sql("CREATE TABLE other AS FROM word_counts")
+    world.sql("CREATE TABLE other AS SELECT * FROM word_counts")
     command("adopt", world.locator, "counts", "--from", "now")
     assert "the sink will never receive windows 6 to 7" in capsys.readouterr().out
-    world.wiring["sinks"]["counts"] = ("counts.duckdb", "other", "add")
+    world.wiring["sinks"]["counts"] = ("counts.db", "other", "add")
     command("adopt", world.locator, "counts", "--from", "7")
     out = capsys.readouterr().out
     assert "the sink will never receive window 6\n" in out
@@ -108,7 +109,7 @@ def test_windows_with_rows_of_an_input_that_is_gone_are_not_promised(
     del world.wiring["inputs"]["extra"]
     assert command("adopt", world.locator, "extra", "--gone", "--apply") == 0
     world.run()
-    world.wiring["sinks"]["more"] = ("counts.duckdb", "more", "add")
+    world.wiring["sinks"]["more"] = ("counts.db", "more", "add")
     before = world.bytes()
     assert command("adopt", world.locator, "more", "--from", "oldest", "--apply") == 1
     assert "window 1 has rows of input extra, which was removed" in capsys.readouterr().err
@@ -148,7 +149,7 @@ def test_an_old_driver_that_writes_to_the_old_table_is_fenced(tmp_path: Path) ->
 def _change_table_beside(world: FileWorld, old: Pipeline) -> None:
     with old.open(None) as run:
         assert run.next() is None
-        world.wiring["sinks"]["counts"] = ("counts.duckdb", "other", "add")
+        world.wiring["sinks"]["counts"] = ("counts.db", "other", "add")
         assert command("adopt", world.locator, "counts", "--from", "now", "--apply") == 0
         world.write(MORE)
         window = run.next()

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import LINES, MORE
+from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.state_cases import KEPT, counted_lines
 from tests.windowed.state_world import StateWorld
-from tests.windowed.worlds import FileWorld, command, counted
+from tests.windowed.worlds import command
 from windowed import Refused
 from windowed.testing.fakes import ListStore
 from windowlog.errors import SourceChanged
@@ -51,7 +52,7 @@ def test_a_sink_that_joins_while_all_plans_are_kept_gets_all() -> None:
     assert world.seen("late") == world.seen() == [(1, 0), (2, 1), (3, 2), (4, 3)]
 
 
-def test_the_state_goes_on_over_a_reset(world: StateWorld) -> None:
+def test_the_state_continues_over_a_reset(world: StateWorld) -> None:
     """It takes effect by an empty window, which the state passes unchanged."""
     world.add(1)
     assert world.command("reset", "rows", "--to", "end", "--apply") == 0
@@ -62,7 +63,7 @@ def test_the_state_goes_on_over_a_reset(world: StateWorld) -> None:
     assert world.command("verify") == 0
 
 
-def test_the_state_goes_on_where_an_input_joins(world: StateWorld) -> None:
+def test_the_state_continues_where_an_input_joins(world: StateWorld) -> None:
     """Its rows are counted behind those that were."""
     world.inputs["more"] = [[(10,)]]
     with pytest.raises(Refused):

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import begin
+from tests.windowed.file_world import FileWorld
 from tests.windowed.mirror_job import Job
-from tests.windowed.worlds import FileWorld, command
+from tests.windowed.worlds import command
 
 
 @pytest.fixture
@@ -29,7 +30,7 @@ def world(tmp_path: Path) -> FileWorld:
         ("--log", "--renamed-from", "x"),
     ],
 )
-def test_words_of_no_meaning_are_refused(world: FileWorld, words: tuple[str, ...]) -> None:
+def test_invalid_arguments_are_refused(world: FileWorld, words: tuple[str, ...]) -> None:
     """Whether or not there is anything to do."""
     assert command("adopt", world.locator, *words) == 1
 
@@ -40,7 +41,9 @@ def test_what_is_there_needs_nothing(world: FileWorld) -> None:
         assert command("adopt", world.locator, "lines", "--from", place) == 0
 
 
-def test_advice_comes_before_the_deed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_advice_comes_only_in_the_dry_run(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Done is done."""
     job = Job(tmp_path)
     job.run("to be")

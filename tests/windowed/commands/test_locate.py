@@ -1,4 +1,4 @@
-"""Locators: what names a pipeline, what does not, and how a person is told."""
+"""Locators: what names a pipeline, what does not, and how a user is told."""
 
 from __future__ import annotations
 
@@ -182,8 +182,8 @@ def test_a_command_in_another_folder_says_what_it_looked_at(
 
 
 def test_python_m_windowed_is_this(job: Path) -> None:
-    """The command as a person types it, in another folder; statuses 0, 1 and 2."""
-    root = str(Path(__file__).parents[2])
+    """The command as a user types it, in another folder; statuses 0, 1 and 2."""
+    root = str(Path(__file__).parents[3])
     environment = {**os.environ, "PYTHONPATH": root}
 
     def run(*words: str) -> tuple[int, str, str]:

@@ -10,8 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.windowed.worlds import FileWorld, RowsWorld, command
-from windowed import Pipeline, windows
+from tests.windowed.cases import LINES, MORE
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.worlds import RowsWorld, command
+from windowed import Pipeline, Refused, windows
 from windowed.run import OwnRun
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced
@@ -32,7 +34,7 @@ def _lost(at_once: bool = True) -> RowsWorld:
     return world
 
 
-def _goes_on(world: RowsWorld) -> None:
+def _continues(world: RowsWorld) -> None:
     """Two more rows come, in two runs; each sink holds each number once, in order."""
     for _ in range(2):
         world.add(1)
@@ -44,7 +46,7 @@ def test_the_sinks_say_where_to_go_on(world: RowsWorld) -> None:
     """Nothing is lost and nothing is read twice: an input that does not remember is told by the
     ledgers; and window numbers go on behind an empty one."""
     assert world.command("adopt", "--log", "--apply") == 0
-    _goes_on(world)
+    _continues(world)
     assert sorted(world.stores["one"].windows) == [1, 2, 3, 5, 6]
     assert world.command("verify") == 0
 
@@ -82,7 +84,7 @@ def test_a_log_that_is_whole_is_not_replaced(capsys: pytest.CaptureFixture[str])
     world = _lost(at_once=False)
     assert world.command("adopt", "--log", "--apply") == 1
     assert "nothing is lost" in capsys.readouterr().err
-    _goes_on(world)
+    _continues(world)
 
 
 def _behind() -> RowsWorld:
@@ -130,7 +132,7 @@ def test_a_sink_without_a_ledger_row_must_be_named(world: RowsWorld) -> None:
         (["--from", "rows=somewhere"], "to='somewhere' cannot be used"),
     ],
 )
-def test_words_that_mean_nothing_are_told(
+def test_invalid_arguments_are_refused(
     words: list[str], why: str, world: RowsWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Status 1, and nothing is changed."""
@@ -207,7 +209,7 @@ def _command(world: RowsWorld, fuse: Fuse, *words: str) -> int:
     return world.command("adopt", "--log", *words, "--apply", fuse=fuse)
 
 
-@pytest.mark.parametrize("after", [False, True])
+@pytest.mark.parametrize("after", [False, pytest.param(True, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("loss", [False, True])
 def test_killed_anywhere_a_second_adopt_finishes(after: bool, loss: bool) -> None:
     """Before and after everything that the command does to log and sinks. In between a start is
@@ -244,7 +246,7 @@ def test_of_two_at_once_one_is_fenced() -> None:
         status = world.command("adopt", "--log", "--apply", fuse=interloper)
         assert interloper.statuses, moment
         assert status == 1 or moment > read_again
-        _goes_on(world)
+        _continues(world)
 
 
 class _Interloper(Fuse):
@@ -298,3 +300,31 @@ def test_numbers_of_debris_are_not_used_again() -> None:
         world.pipeline().run(None, until=windows(1), progress=False)
         assert max(world.stores["one"].windows) > number
         assert world.held("one") == [1, 2, 3, 4]
+
+
+def test_where_inputs_begin_is_asked_for(
+    quick_folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Else they would be read from their beginning, and what the sink holds would be there twice;
+    each command that the refusal prints says where."""
+    world = FileWorld(quick_folder / "world")
+    world.write(*LINES[:2])
+    world.run()
+    older = world.back_up(world.database)
+    world.write(*LINES[2:])
+    world.run()
+    world.run()
+    world.restore(older)
+    assert command("adopt", world.locator, "counts", "--from", "oldest", "--apply") == 0
+    shutil.rmtree(world.state)
+    with pytest.raises(Refused) as caught:
+        world.run()
+    commands = [words for _, words in caught.value.choices if words]
+    assert [words.split()[-1] for words in commands] == ["lines=end", "lines=beginning"]
+    assert command("adopt", world.locator, "--log", "--apply") == 1
+    assert "the ledgers do not have the full position of input lines" in capsys.readouterr().err
+    words = ("--log", "--from", "lines=end", "--apply")
+    assert command("adopt", world.locator, *words) == 0
+    world.write(MORE)
+    world.run()
+    assert world.counts() == counted(*LINES[:2], MORE)

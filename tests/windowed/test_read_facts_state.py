@@ -1,4 +1,4 @@
-"""The facts of a state: its checkpoints, what a person said of it, and the plans that tell which of
+"""The facts of a state: its checkpoints, what a user said of it, and the plans that tell which of
 them are this log's."""
 
 from __future__ import annotations

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import LINES, begin
-from tests.windowed.worlds import FileWorld, Numbers, RowsWorld, command, counted
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.worlds import Numbers, RowsWorld, command
 from windowed import Refused
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced, KitError, SourceChanged
@@ -65,7 +66,7 @@ def test_a_new_input_may_join_under_replay(world: FileWorld) -> None:
     assert world.counts() == counted(*LINES, "extra1")
 
 
-def test_an_input_is_not_let_go_while_its_windows_are_replayed(
+def test_an_input_is_not_removed_while_its_windows_are_replayed(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Windows 4 and 5 were planned with it: put it back, run, and then let go."""
@@ -85,7 +86,7 @@ def test_an_input_is_not_let_go_while_its_windows_are_replayed(
 
 def test_windows_of_an_input_that_is_gone_are_not_replayed_without_it(tmp_path: Path) -> None:
     """An older database comes back after an input was let go: nothing is written without its rows,
-    until a person does without them."""
+    until a user does without them."""
     world = FileWorld(tmp_path / "world")
     world.wiring["keep"] = 10
     world.folder("extra").mkdir()
@@ -138,7 +139,7 @@ def _joined(name: str) -> tuple[RowsWorld, Numbers]:
     return world, extra
 
 
-@pytest.mark.parametrize("after", [False, True])
+@pytest.mark.parametrize("after", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_killed_anywhere_a_second_adopt_finishes(after: bool) -> None:
     """Before and after everything that the command does: the rows that were there are passed over,
     as was asked, and what comes is read once."""
@@ -206,7 +207,7 @@ def test_what_is_adopted_already_is_nothing_to_do(
         (["extra", "--from", "now"], "to='now' cannot be used"),
     ],
 )
-def test_words_that_mean_nothing_are_told(
+def test_invalid_arguments_are_refused(
     words: list[str], why: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Status 1, and the log has no window more."""

@@ -1,5 +1,5 @@
 """`adopt --log` with a state: it goes on as it was where a checkpoint is of just what the sinks
-hold, wherever the command dies; else it is for a person to say that it is empty."""
+hold, wherever the command dies; else it is for a user to say that it is empty."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _lost(every: int = 1) -> StateWorld:
     return world
 
 
-def _goes_on(world: StateWorld, *after: tuple[int, int]) -> None:
+def _continues(world: StateWorld, *after: tuple[int, int]) -> None:
     """Two more rows come, in two runs; and a third run finds all as it was."""
     for _ in range(2):
         world.add(1)
@@ -36,7 +36,7 @@ def _goes_on(world: StateWorld, *after: tuple[int, int]) -> None:
     assert world.seen("one") == world.seen("two") == [*BEFORE, *after]
 
 
-def test_the_state_goes_on_in_the_new_log(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_state_continues_in_the_new_log(capsys: pytest.CaptureFixture[str]) -> None:
     """Its checkpoint of window 3 is handed on: the sinks hold just that window."""
     world = _lost()
     assert world.command("adopt", "--log") == 0
@@ -45,7 +45,7 @@ def test_the_state_goes_on_in_the_new_log(capsys: pytest.CaptureFixture[str]) ->
         in capsys.readouterr().out
     )
     assert world.command("adopt", "--log", "--apply") == 0
-    _goes_on(world, (4, 3), (5, 4))
+    _continues(world, (4, 3), (5, 4))
     assert world.command("verify") == 0
 
 
@@ -59,7 +59,7 @@ def test_a_state_that_was_handed_on_and_is_lost_is_missed() -> None:
     (words,) = [command.split()[5:] for _, command in caught.value.choices if command]
     assert words == ["--log", "--empty-state"]
     assert world.command("adopt", *words, "--apply") == 0
-    _goes_on(world, (4, 0), (5, 1))
+    _continues(world, (4, 0), (5, 1))
 
 
 def test_without_a_checkpoint_of_what_the_sinks_hold_it_is_refused(
@@ -82,7 +82,7 @@ def test_without_a_checkpoint_of_what_the_sinks_hold_it_is_refused(
     assert world.command("adopt", "--log", "--empty-state") == 0
     assert "the state after window 4 is empty" in capsys.readouterr().out
     assert world.command("adopt", "--log", "--empty-state", "--apply") == 0
-    _goes_on(world, (4, 0), (5, 1))
+    _continues(world, (4, 0), (5, 1))
 
 
 class _Dying(Fuse):
@@ -123,7 +123,9 @@ def test_of_sinks_that_differ_the_furthest_says_which_state() -> None:
     assert (world.seen("one"), world.seen("late")) == ([*BEFORE, (4, 3)], [(4, 3)])
 
 
-@pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
+@pytest.mark.parametrize(
+    "after", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["before", "after"]
+)
 @pytest.mark.parametrize("empty", [False, True], ids=["handed on", "empty"])
 def test_killed_anywhere_a_second_adopt_finishes(after: bool, empty: bool) -> None:
     """Before and after everything that the command does to log, sinks and state."""
@@ -138,7 +140,7 @@ def test_killed_anywhere_a_second_adopt_finishes(after: bool, empty: bool) -> No
         done = bool(world.log.within("headers").list())
         # What is done already is refused: nothing is lost any more.
         assert world.command("adopt", *words) == done, fuse.where
-        _goes_on(world, *([(4, 0), (5, 1)] if empty else [(4, 3), (5, 4)]))
+        _continues(world, *([(4, 0), (5, 1)] if empty else [(4, 3), (5, 4)]))
 
 
 def test_an_old_driver_that_still_runs_is_fenced() -> None:

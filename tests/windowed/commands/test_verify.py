@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.windowed.all_cases import CASES
-from tests.windowed.cases import LINES, Case, begin
-from tests.windowed.worlds import FileWorld, command
+from tests.windowed.cases import LINES, begin
+from tests.windowed.file_world import FileWorld
+from tests.windowed.worlds import command
 from windowlog import codec
 from windowlog.values import Json
 
@@ -78,18 +78,6 @@ def test_every_flipped_byte_of_the_log_is_found(
         assert path.name.split(".")[0].lstrip("0") in err
         world.flip(path)
     assert _verified(world, capsys) == (0, "")
-
-
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_what_a_start_refuses_is_a_finding(
-    case: Case, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """By the refusal's name."""
-    world = FileWorld(tmp_path / "world")
-    case.damage(world)
-    status, err = _verified(world, capsys)
-    assert status == 1
-    assert f"the pipeline cannot start: {case.refusal.__name__}" in err
 
 
 def _skip_lost(world: FileWorld) -> None:

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.cases import LINES
-from tests.windowed.test_commands_reset_killed import Changes
-from tests.windowed.worlds import RUNNING, FileWorld, command, counted
+from tests.windowed.commands.test_reset_killed import Changes
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.worlds import RUNNING, command
 from windowed.testing.faults import Crash, Fuse, fused
 
 MORE = "line6 word"

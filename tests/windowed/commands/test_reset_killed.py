@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from tests.windowed.cases import LINES, begin_purged
-from tests.windowed.worlds import RUNNING, FileWorld, command, counted
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.worlds import RUNNING, command
 from windowed.testing.faults import Crash, Fuse, fused
 from windowlog.errors import KitError
 from windowlog.records import LogMemory
@@ -113,7 +114,7 @@ def _counts_or_refusal(restored: Restored) -> dict[str, int] | None:
         return None
 
 
-def test_a_reset_of_one_input_lets_go_of_what_others_remember_beyond_the_log(
+def test_a_reset_of_one_input_deletes_what_others_remember_beyond_the_log(
     quick_folder: Path,
 ) -> None:
     """The number of the other one's last window is given anew: its memory would count as this
@@ -134,7 +135,7 @@ def test_a_reset_of_one_input_lets_go_of_what_others_remember_beyond_the_log(
     assert world.counts() == counted(*LINES, LATER[0], MORE)
 
 
-def test_what_a_living_driver_remembers_is_not_let_go_of(
+def test_what_a_living_driver_remembers_is_not_deleted(
     quick_folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """It logs, holds and folds a window after `reset` has looked at the log."""

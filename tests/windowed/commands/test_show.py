@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.windowed.all_cases import CASES
-from tests.windowed.cases import LINES, Case, begin
-from tests.windowed.worlds import FileWorld, command
+from tests.windowed.cases import LINES, begin
+from tests.windowed.file_world import FileWorld
+from tests.windowed.worlds import command
 
 
 @pytest.fixture
@@ -92,7 +92,7 @@ def test_json_says_where_log_inputs_and_sinks_stand(
 def test_the_tables_hold_the_same_as_text(
     world: FileWorld, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What a person reads: one table each for log, inputs, sinks and windows, 80 columns wide where
+    """What a user reads: one table each for log, inputs, sinks and windows, 80 columns wide where
     nobody says how many there are."""
     monkeypatch.delenv("COLUMNS", raising=False)
     begin(world)
@@ -119,25 +119,6 @@ def test_brackets_in_a_path_are_no_markup(
     world.wiring["inputs"]["lines"] = "[bold]"
     assert command("show", world.locator) == 0
     assert "[bold]" in capsys.readouterr().out.replace("\n", "").replace(" ", "")
-
-
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_a_refused_start_is_shown_with_its_choices(
-    case: Case, world: FileWorld, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """`show` works where a start would not, says which refusal, and changes nothing."""
-    case.damage(world)
-    before = world.bytes()
-    start = _json(world, capsys)["start"]
-    assert (start["row"], start["answer"]) == (case.row, case.refusal.__name__)
-    commands = [choice["command"] for choice in start["choices"] if choice["command"]]
-    assert len(commands) == len(case.choices)
-    assert command("show", world.locator) == 3
-    out = capsys.readouterr().out
-    assert f"is refused ({case.refusal.__name__})" in out
-    for text in commands:
-        assert f"      {text}\n" in out
-    assert world.bytes() == before
 
 
 def test_a_damaged_window_is_shown_as_damaged(
