@@ -1,6 +1,4 @@
-"""DataFrames and Arrow tables on their way through a window: what inputs read and a transform
-returns.
-"""
+"""The frames that inputs read and a transform returns: Spark DataFrames or Arrow tables."""
 
 from __future__ import annotations
 
@@ -22,19 +20,18 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Inputs with a second frame, the records that they set aside, and inputs that know what an error of
-# Spark's means.
+# Frames from inputs
 
 _REJECTS = "_rejects"
 
 
 def rejects_of(name: str) -> str:
-    """What the second frame of input `name` is called."""
+    """Return the name of the frame with the records that input `name` sets aside."""
     return f"{name}{_REJECTS}"
 
 
 def frame_names(inputs: Mapping[str, Input]) -> list[str]:
-    """The frames of a window, in the inputs' order."""
+    """Return the names of a window's frames, in the order of the inputs."""
     return [
         frame
         for name, source in inputs.items()
@@ -43,7 +40,7 @@ def frame_names(inputs: Mapping[str, Input]) -> list[str]:
 
 
 def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
-    """Each input's rows of this window; none of an input that joined later."""
+    """Read a window's frames. An input that was added later gives an empty frame."""
     frames: dict[str, Frame] = {}
     for name, source in inputs.items():
         plan = window.plans.get(name, Plan((), None))
@@ -55,59 +52,60 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
 
 
 def count_rejects(inputs: Mapping[str, Input]) -> dict[str, int]:
-    """How many records inputs have set aside of the window that was verified last; without those
-    that have none."""
+    """Count the rejects of the window verified last, for each input that has any."""
     counts = {name: source.set_aside_count() for name, source in inputs.items()}
     return {name: count for name, count in counts.items() if count}
 
 
 @contextmanager
 def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
-    """While frames are used: an error that an input knows the meaning of is raised in its words."""
+    """Let the inputs translate an error raised while their lazy frames are computed."""
     try:
         yield
     except Exception as error:
         for source in inputs.values():
-            meaning = source.explain(error)
-            if meaning is not None:
-                raise meaning from error
+            explained = source.explain(error)
+            if explained is not None:
+                raise explained from error
         raise
 
 
 # ----------------------------------------------------------------------------
-# Frames on their way through a window: what a transform returned, their Arrow schema, frames that
-# sinks share.
+# Frames for sinks
 
 
 def outputs_by_sink(
     result: Any, sinks: Mapping[str, Sink], pipeline: str, *, own_loop: bool = False
 ) -> dict[str, Output]:
-    """What the transform returned or an own loop gave, as sink -> frame, or sink -> table -> frame
-    for a sink of several tables. WrongOutputs unless each gets exactly what it needs."""
+    """Return each sink's output from the result of a transform or the argument of `hold`.
+
+    An output is a frame, or a dict of frames for a sink with several tables. Raises WrongOutputs
+    unless each sink gets exactly what it needs.
+    """
     what, gave = ("hold() of", "was given") if own_loop else ("The transform of", "returned")
-    said: dict[str, Any] = {"pipeline": pipeline, "what": what, "gave": gave}
+    context: dict[str, Any] = {"pipeline": pipeline, "what": what, "gave": gave}
     if isinstance(result, Mapping):
         if set(result) != set(sinks):
             found = f"frames for {sorted(map(str, result))}"
             allowed = f"provide exactly one frame for each of the sinks {sorted(sinks)}"
-            raise WrongOutputs(found=found, allowed=allowed, **said)
+            raise WrongOutputs(found=found, allowed=allowed, **context)
         outputs = {name: result[name] for name in sinks}
     else:
         outputs = dict.fromkeys(sinks, result)
     for name, output in outputs.items():
         tables = sinks[name].tables
-        wrong = _wrong(output, tables)
-        if wrong:
+        problem = _output_problem(output, tables)
+        if problem:
             allowed = "provide a DataFrame, or a dict that maps each sink name to a DataFrame"
             if tables:
                 allowed = f"provide a dict with a DataFrame for each of {sorted(tables)}"
-            found = f"{wrong} for sink {name}"
-            raise WrongOutputs(found=found, allowed=allowed, **said)
+            found = f"{problem} for sink {name}"
+            raise WrongOutputs(found=found, allowed=allowed, **context)
     return outputs
 
 
-def _wrong(output: Any, tables: Sequence[str]) -> str:
-    """What is wrong with one sink's output, in words; empty if nothing is."""
+def _output_problem(output: Any, tables: Sequence[str]) -> str:
+    """Describe what is wrong with one sink's output, or return "" if it fits."""
     if not tables:
         return "" if is_frame(output) else type(output).__name__
     if not isinstance(output, Mapping):
@@ -118,22 +116,21 @@ def _wrong(output: Any, tables: Sequence[str]) -> str:
 
 
 def is_frame(value: object) -> bool:
-    """A DataFrame of classic Spark or of Spark Connect, or an Arrow table."""
+    """Tell whether this is a DataFrame (classic or Spark Connect) or an Arrow table."""
     if isinstance(value, pyarrow.Table):
         return True
     return hasattr(value, "schema") and hasattr(value, "toArrow")
 
 
 def schema_of(output: Output) -> object:
-    """Something that is equal for outputs of equal columns."""
+    """Return a value that compares equal for outputs with the same columns."""
     if isinstance(output, Mapping):
         return {name: frame.schema for name, frame in output.items()}
     return output.schema
 
 
 def arrow_schema(output: Output, pipeline: str) -> Schema:
-    """The schema that the rows will have as Arrow; of each table, where there are several.
-    WrongOutputs for a column of a type that Spark does not hand over."""
+    """Return the Arrow schema of each frame. Raises WrongOutputs if Spark cannot convert one."""
     if isinstance(output, Mapping):
         return {name: _arrow_schema(frame, pipeline) for name, frame in output.items()}
     return _arrow_schema(output, pipeline)
@@ -143,12 +140,13 @@ def _arrow_schema(frame: Frame, pipeline: str) -> pyarrow.Schema:
     if isinstance(frame, pyarrow.Table):
         return frame.schema
     try:
-        # An empty job, once a run and when the schema changes; pyspark's own converter is private
-        # and changes between versions.
+        # An empty result has exactly the rows' schema, also on Spark Connect, and costs one query
+        # plan but no job. PySpark's own converter is private, moves between versions and ignores
+        # the session's settings.
         return frame.limit(0).toArrow().schema
     except Exception as error:
-        # It names the type, and not the column.
-        names = _not_handed_over(frame)
+        # Spark's error names the type but not the column.
+        names = _unconvertible_columns(frame)
         if not names:
             raise
         found = f"column {', '.join(names)} of a type Spark cannot convert to Arrow ({error})"
@@ -162,14 +160,14 @@ def _arrow_schema(frame: Frame, pipeline: str) -> pyarrow.Schema:
         ) from error
 
 
-def _not_handed_over(frame: DataFrame) -> list[str]:
-    """The columns of types that cannot become Arrow. Empty if Spark does nothing at all."""
+def _unconvertible_columns(frame: DataFrame) -> list[str]:
+    """Name the columns that cannot be converted to Arrow; none if Spark fails on everything."""
     from pyspark.sql.types import IntegerType, StructField, StructType
 
     def fails(field: StructField) -> bool:
         try:
             frame.sparkSession.createDataFrame([], StructType([field])).toArrow()
-        except Exception:  # noqa: BLE001 (whatever it does not like about the type)
+        except Exception:  # noqa: BLE001 (the class depends on the type)
             return True
         return False
 
@@ -180,7 +178,7 @@ def _not_handed_over(frame: DataFrame) -> list[str]:
 
 @contextmanager
 def computed_once(outputs: Mapping[str, Output]) -> Iterator[None]:
-    """While inside, a DataFrame that is used several times is computed once."""
+    """Cache each DataFrame that is used more than once, for the duration of the block."""
     frames = [frame for output in outputs.values() for frame in _frames(output)]
     counts = Counter(map(id, frames))
     cached = {

@@ -1,4 +1,4 @@
-"""The parts of a run: opened, judged, stopped and closed."""
+"""How a run opens, recovers, stops and closes the components of its pipeline."""
 
 from __future__ import annotations
 
@@ -39,32 +39,31 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Time: what the wall says, what has passed, and waiting that a stop can end. `windowed.testing` has
-# one by hand.
+# Clocks
 
 
 class Clock(Protocol):
-    """Where a run gets its time from."""
+    """A run's source of time. Tests use `windowed.testing.ManualClock`."""
 
     def now(self) -> datetime:
-        """The moment, timezone-aware."""
+        """Return the current time, with a time zone."""
 
     def monotonic_s(self) -> float:
-        """Seconds that only grow, for measuring."""
+        """Return seconds that never decrease, for measuring durations."""
 
     def wait(self, seconds: float, stop: threading.Event) -> None:
-        """Let time pass; return early when `stop` is set."""
+        """Sleep, but return early when `stop` is set."""
 
 
 class SystemClock:
     """The machine's clock."""
 
     def now(self) -> datetime:
-        """The moment, in UTC."""
+        """Return the current time in UTC."""
         return datetime.now(UTC)
 
     def monotonic_s(self) -> float:
-        """Seconds since some moment."""
+        """Return the seconds since an arbitrary point."""
         return time.monotonic()
 
     def wait(self, seconds: float, stop: threading.Event) -> None:
@@ -73,24 +72,22 @@ class SystemClock:
 
 
 # ----------------------------------------------------------------------------
-# StopFlag: an event that a signal handler may set. How a thread is stopped at once. And what it is
-# when a signal that was to stop a run has ended its Spark.
+# Stopping
 
-# A statement of a database ends within this; a Spark job may not, and harms nobody at the end.
+# Long enough for a database statement. A Spark job may take longer, but does no harm at exit.
 INTERRUPT_S = 2.0
-# How long Spark's JVM may still answer after it was told to end: its shutdown takes a second.
+# How long Spark's JVM may keep answering after a signal. Its shutdown takes about a second.
 GONE_S = 5.0
-_LOOK_S = 0.1
-# What jobs fail with while it ends.
-_ENDING = ("SparkContext was shut down", "stopped SparkContext")
+_POLL_S = 0.1
+# The errors of jobs during that shutdown.
+_SHUTDOWN_ERRORS = ("SparkContext was shut down", "stopped SparkContext")
 
 
 class StopFlag(threading.Event):
-    """Seen as set at once; those who wait for it wake a moment later.
+    """An event that a signal handler may set. Waiting threads wake a moment later.
 
-    A handler runs inside whatever the main thread was doing. If that was using this very event,
-    the handler would wait for a lock that its own thread holds: `set` leaves that lock to another
-    thread.
+    A handler interrupts the main thread, which may hold this event's lock just then. To avoid a
+    deadlock, `set` leaves the locking to another thread.
     """
 
     def __init__(self) -> None:
@@ -98,11 +95,11 @@ class StopFlag(threading.Event):
         self._asked = False
 
     def is_set(self) -> bool:
-        """Takes no lock."""
+        """Tell whether `set` was called, without taking a lock."""
         return self._asked
 
     def set(self) -> None:
-        """Takes no lock. May be called again, and from anywhere."""
+        """Set the flag without taking a lock. Idempotent, and safe in any thread."""
         if not self._asked:
             self._asked = True
             _thread.start_new_thread(super().set, ())
@@ -110,10 +107,10 @@ class StopFlag(threading.Event):
 
 @contextmanager
 def interrupting(thread: threading.Thread, ended: threading.Event) -> Iterator[None]:
-    """A KeyboardInterrupt in here is one in `thread` too, which has INTERRUPT_S to say that it has
-    ended.
+    """Forward a KeyboardInterrupt to `thread`, and give it INTERRUPT_S to end.
 
-    An interpreter that ends under a thread inside DuckDB is aborted by it, with a core dump."""
+    If the interpreter exits while a thread is inside DuckDB, the process aborts with a core dump.
+    """
     try:
         yield
     except KeyboardInterrupt:
@@ -125,8 +122,7 @@ def interrupting(thread: threading.Thread, ended: threading.Event) -> Iterator[N
 
 
 class CutShort(Exception):
-    """A run was told to stop by a signal, which has ended Spark, too. `window_id` is the window
-    that is logged and not held, if there is one."""
+    """The stop signal also ended Spark. `window_id` is the unfinished window, if any."""
 
     def __init__(self, window_id: int | None) -> None:
         super().__init__(where_stopped(window_id))
@@ -134,38 +130,47 @@ class CutShort(Exception):
 
 
 def where_stopped(window_id: int | None) -> str:
-    """Behind "stopped": in which window that was, and what becomes of it."""
+    """Return the text that follows "stopped" if a window was left unfinished."""
     if window_id is None:
         return ""
     return f" in window {window_id}, which is logged: the next run replays it"
 
 
 def spark_is_gone(spark: Any, error: BaseException) -> bool:
-    """Whether an error comes of it that Spark's JVM has ended, as it does by a signal for the whole
-    process group. What jobs and sockets say then is of many kinds, so Spark is asked."""
-    # A server of Spark Connect has a life of its own, and is asked again and again for minutes.
+    """Tell whether Spark's JVM has ended, as it does on a signal to the whole process group.
+
+    Jobs and sockets then fail in many ways, so this probes Spark if the error is not conclusive.
+    """
+    # A Spark Connect server does not get our signals, and its client would retry for minutes.
     if spark is None or type(spark).__module__.startswith("pyspark.sql.connect"):
         return False
-    if any(word in str(error) for word in _ENDING):
+    if any(word in str(error) for word in _SHUTDOWN_ERRORS):
         return True
     limit_s = time.monotonic() + GONE_S
     while time.monotonic() < limit_s:
         try:
             _ = spark.version
-        except Exception:  # noqa: BLE001 (whatever it is that nobody answers with)
+        except Exception:  # noqa: BLE001 (a dead JVM causes errors of many classes)
             return True
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
     return False
 
 
 # ----------------------------------------------------------------------------
-# What a loop is made of, and who may use it.
+# Parts
 
 
 @dataclass(frozen=True)
 class Parts:
-    """What a loop is made of. Sinks are held in the order of their names, the same in every run.
-    `locator` is what the commands call it, `locator_note` what a person has to know about that."""
+    """The components and settings of a pipeline, for the loop and the commands.
+
+    Attributes:
+        inputs: The inputs, adapted so that every hook of `Input` can be called.
+        sinks: The sinks, adapted likewise. They commit in the order of their names.
+        locator: What commands call the pipeline. May be a placeholder; see `located`.
+        locator_note: A hint that error messages print below their commands.
+        store: The state store, or None.
+    """
 
     pipeline: str
     inputs: Mapping[str, Input]
@@ -173,7 +178,6 @@ class Parts:
     log: WindowLog
     locator: str
     keep: int = 0
-    # Where the state is kept, if there is one, and every how many windows a checkpoint is made.
     store: StateStore | None = None
     checkpoint_every: int = 1
     retry: RetryPolicy = field(default_factory=RetryPolicy)
@@ -196,21 +200,19 @@ class Parts:
         return replace(self, locator=locator, locator_note=note)
 
     def begin(self) -> None:
-        """The two sides of a log with a mirror come to be one log's, and level: once a start is
-        decided, and before anything is held."""
+        """Pair a mirrored log's sides and synchronize them, after recovery and before any hold."""
         pair = pair_of(self.log.storage)
         if pair is not None:
             pair.begin()
 
     def is_mirror_away(self) -> bool:
-        """Has the log a mirror that is not asked now?"""
+        """Tell whether the log has a mirror that is currently treated as unreachable."""
         pair = pair_of(self.log.storage)
         return pair is not None and pair.away is not None
 
     @contextmanager
     def exclusively(self) -> Iterator[None]:
-        """One run or look at a time: they would open the same log, inputs and sinks anew. An error
-        on its way out learns what the commands call the pipeline."""
+        """Reserve the components or raise InUse, and put the locator into errors raised inside."""
         if not self.lock.acquire(blocking=False):
             raise InUse(pipeline=self.pipeline)
         try:
@@ -225,14 +227,13 @@ class Parts:
 
 
 # ----------------------------------------------------------------------------
-# The end of a run or a look: all that was opened is released.
+# Closing
 
 
 def close(parts: Parts) -> None:
-    """Close inputs (they fold), sinks, the state's store and the log, all of them, and then raise
-    the first error there was."""
+    """Close all inputs, sinks, the state store and the log, then raise the first error if any."""
     first: Exception | None = None
-    for action in _closings(parts):
+    for action in _close_methods(parts):
         try:
             action()
         except Exception as error:  # noqa: BLE001 (all are closed before the first error is raised)
@@ -242,8 +243,8 @@ def close(parts: Parts) -> None:
 
 
 def close_quietly(parts: Parts) -> None:
-    """Close after a failure: what is raised here must not hide it."""
-    for action in _closings(parts):
+    """Close everything without raising, so that an earlier error is not hidden."""
+    for action in _close_methods(parts):
         try:
             action()
         except Exception as error:  # noqa: BLE001 (it must not hide the original failure)
@@ -256,7 +257,7 @@ def error_name(error: BaseException) -> str:
     return f"{name} [{error.code}]" if isinstance(error, KitError) else name
 
 
-def _closings(parts: Parts) -> list[Callable[[], None]]:
+def _close_methods(parts: Parts) -> list[Callable[[], None]]:
     inputs = [source.close for source in parts.inputs.values()]
     sinks = [sink.close for sink in parts.sinks.values()]
     store = [parts.store.close] if parts.store is not None else []
@@ -264,10 +265,10 @@ def _closings(parts: Parts) -> list[Callable[[], None]]:
 
 
 # ----------------------------------------------------------------------------
-# Spark's Python workers that cannot do their work: told from what Spark says. Uses no pyspark.
+# Errors of Spark's Python workers
 
 _VARIABLE = "PYSPARK_PYTHON"
-_SPARKS = ("pyspark", "py4j")
+_SPARK_PACKAGES = ("pyspark", "py4j")
 # The innermost error of a worker comes as text, at the end of a traceback in a message.
 _MODULE = re.compile(r"ModuleNotFoundError: No module named '([\w.]+)'")
 _PACKAGE = re.compile(
@@ -275,30 +276,38 @@ _PACKAGE = re.compile(
 )
 _VERSION = re.compile(r"\[PYTHON_VERSION_MISMATCH\] .*?: ([\d.]+) than that in driver: ([\d.]+)")
 _PROGRAM = re.compile(r'Cannot run program "([^"]*)"(?: \([^)]*\))?: (?:error=\d+, )?(.*)')
-# What is sent to tasks by the kit needs these; any other may be a module of the user's.
-_OURS = ("pyarrow", "hdfs", "requests")
+# The kit's own tasks need these packages. Any other may be the user's own module.
+_TASK_PACKAGES = ("pyarrow", "hdfs", "requests")
 
 
 @contextmanager
 def explaining_worker_errors() -> Iterator[None]:
-    """Spark's errors about the Python of its workers become WorkersUnfit; all others pass."""
+    """Raise WorkersUnfit for Spark's errors about the Python of its workers."""
     try:
         yield
     except Exception as error:
-        found = _reason(str(error)) if type(error).__module__.startswith(_SPARKS) else None
+        found = (
+            _worker_problem(str(error))
+            if type(error).__module__.startswith(_SPARK_PACKAGES)
+            else None
+        )
         if found is None:
             raise
         reason, also = found
         raise WorkersUnfit(
-            reason=reason, workers=_workers(), driver=sys.executable, also=also
+            reason=reason, workers=_worker_python(), driver=sys.executable, also=also
         ) from error
 
 
-def _reason(text: str) -> tuple[str, str] | None:
-    """Why, and what else may help; None where it is about something else."""
+def _worker_problem(text: str) -> tuple[str, str] | None:
+    """Return the reason and an extra hint, or None if the error is not about workers."""
     if found := _MODULE.search(text):
         package = found[1].partition(".")[0]
-        own = "" if package in _OURS else " If it is your own module, send it with --py-files."
+        own = (
+            ""
+            if package in _TASK_PACKAGES
+            else " If it is your own module, send it with --py-files."
+        )
         return f"they have no module {found[1]}", own
     if found := _PACKAGE.search(text):
         return f"they report that {found[1].strip().rstrip('.')}", ""
@@ -310,8 +319,8 @@ def _reason(text: str) -> tuple[str, str] | None:
     return None
 
 
-def _workers() -> str:
-    """Which Python they are, as far as this machine knows."""
+def _worker_python() -> str:
+    """Describe which Python the workers use, as far as the driver can tell."""
     chosen = os.environ.get(_VARIABLE)
     if chosen:
         return f"{_VARIABLE}={chosen}"
@@ -320,15 +329,17 @@ def _workers() -> str:
 
 
 # ----------------------------------------------------------------------------
-# Step 0 as functions: open, gather, decide (twice before a refusal), enrol the sinks, open the
-# inputs. A loop between that and the end.
+# Opening and recovery (step 0)
 
 
 def decide_start(
     parts: Parts, run_id: str, spark: SparkSession | None = None
 ) -> tuple[Facts, Decision]:
-    """Open log and sinks and decide. Raises the refusal, or Fenced when a second reading says
-    something else."""
+    """Open the log and the sinks, and decide how to recover.
+
+    Before refusing, read everything again: if it has changed, another driver is at work, and this
+    raises Fenced instead.
+    """
     facts = open_and_read(parts, run_id, spark)
     decision = decide(facts)
     if not decision.refused:
@@ -341,7 +352,7 @@ def decide_start(
 
 
 def open_and_read(parts: Parts, run_id: str, spark: SparkSession | None = None) -> Facts:
-    """The facts, with log, sinks and the state's store open. Creates nothing."""
+    """Open the log, the sinks and the state store, and read the facts. Creates nothing."""
     header = parts.log.open(parts.pipeline, run_id)
     for name, sink in parts.sinks.items():
         sink.open(SinkContext(parts.pipeline, name, header.log_id, run_id))
@@ -351,10 +362,10 @@ def open_and_read(parts: Parts, run_id: str, spark: SparkSession | None = None) 
 
 
 def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:
-    """Before plan `first`: the header, then a ledger row for each sink, so that every window is an
-    update.
+    """Create the log's header and each sink's ledger row, so that every window is an update.
 
-    In this order: rows under a log id that no header names would be refused as another log's."""
+    The header comes first: rows with a log id that no header has would be refused as another log's.
+    """
     new = [sink for sink in facts.sinks if sink.held is None]
     if not new:
         return
@@ -376,8 +387,7 @@ def open_inputs(parts: Parts, spark: SparkSession | None, *, read_only: bool = F
 
 @contextmanager
 def opened_loop(loop: Loop) -> Iterator[Loop]:
-    """The loop between `open` and `close`; at a clean end it makes a checkpoint and purges once
-    more."""
+    """Open the loop and close it afterwards. A normal end also checkpoints and purges."""
     with loop.parts.exclusively():
         yield from _opened(loop)
 

@@ -1,4 +1,25 @@
-"""The life of one window, step by step. docs/guarantees.md says what follows from it."""
+"""The steps of one window. docs/guarantees.md derives the guarantees from them.
+
+    step           what happens                                       what is durable afterwards
+     0 decide      read ledgers, then the log; refuse or continue     nothing new
+     1 plan        each input plans its next ranges                   nothing new
+     2 log         append the plan, then read the low-water mark      plan n, which never changes
+     3 read        exactly the plan's rows, lazily                    nothing new
+     4 transform   the user's function                                nothing new
+     5 stage       all of Spark's work                                at most invisible leftovers
+     6 verify      check that the planned data has not changed        nothing new
+     7 hold        each sink commits rows and ledger in one step      the sinks hold n
+     8 committed   inputs advance, sinks publish, listeners hear      their own repeatable changes
+     9 checkpoint  if due, save the state and read it back            the state after n
+    10 purge       move the mark, then delete plans below it          the mark
+
+This module keeps three invariants. The log keeps I1, I2 and I8, and the sinks keep I3 and I7.
+
+    I4  committed(n) is called only after every sink holds n.
+    I5  A purge keeps all plans from the lowest of these on: the window that every sink holds, the
+        older checkpoint, and the window that every input has folded.
+    I6  At most one window is in flight.
+"""
 
 from __future__ import annotations
 
@@ -39,18 +60,18 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Where a run's time goes: seconds by step.
+# Timing
 
 
 @dataclass
 class Timing:
-    """Seconds by step, summed over a run. Measured with the machine's own clock, also in tests."""
+    """Seconds per step, summed over a run. Always measured with the system's clock."""
 
     seconds: dict[str, float] = field(default_factory=dict)
     started_s: float = field(default_factory=time.perf_counter)
 
     def elapsed_s(self) -> float:
-        """Since the run was made: what lies between the steps too."""
+        """Return the seconds since the run was created, including those between steps."""
         return time.perf_counter() - self.started_s
 
     @contextmanager
@@ -64,69 +85,59 @@ class Timing:
 
 
 # ----------------------------------------------------------------------------
-# An error that another driver has caused is Fenced.
+# Detecting another driver
 
 
 @contextmanager
 def fencing(parts: Parts, held: Mapping[str, int], keeper: Keeper | None = None) -> Iterator[None]:
-    """With state, an error is Fenced where another driver has gone on: it lets go of states older
-    than its own, of those that we have staged or loaded too. It has if a sink does not hold the
-    window any more that it is known to hold; or, as of two drivers that replay for the state none
-    moves a sink, if it has saved a later state than ours. Looks after an error only."""
+    """In a pipeline with state, raise Fenced for an error that another driver has caused.
+
+    A driver that is further ahead deletes older states, including those that this one has staged or
+    loaded. It shows by a ledger that has moved, or, if both only replay to rebuild the state, by a
+    newer checkpoint. Both are checked only after an error.
+    """
     try:
         yield
     except Fenced:
         raise
     except Exception as error:
-        evidence = _evidence(parts, held, keeper) if parts.store is not None else None
+        evidence = (
+            _evidence_of_other_driver(parts, held, keeper) if parts.store is not None else None
+        )
         if evidence is None:
             raise
         raise Fenced(pipeline=parts.pipeline, evidence=evidence) from error
 
 
-def _evidence(parts: Parts, held: Mapping[str, int], keeper: Keeper | None) -> str | None:
-    with suppress(Exception):  # the error that is on its way is told then
+def _evidence_of_other_driver(
+    parts: Parts, held: Mapping[str, int], keeper: Keeper | None
+) -> str | None:
+    with suppress(Exception):  # The caller then raises the original error.
         for name, sink in parts.sinks.items():
-            memory = sink.held()
-            if memory is not None and memory.window_id != held[name]:
+            entry = sink.held()
+            if entry is not None and entry.window_id != held[name]:
                 return f"it has changed the ledger of sink {name}"
     with suppress(Exception):
-        saved = keeper.others() if keeper is not None else None
+        saved = keeper.saved_by_others() if keeper is not None else None
         if saved is not None:
             return f"it has saved the state after window {saved}"
     return None
 
 
 # ----------------------------------------------------------------------------
-# The life of one window, step by step. docs/guarantees.md says what follows from it.
-#
-#     0 decide      ledgers, then the log; refuse, or go on            nothing durable
-#     1 plan        each input says what comes next                    nothing durable
-#     2 log         append, then read the low-water mark               plan n fixed for ever
-#     3 read        exactly the plan's rows, lazily                    nothing durable
-#     4 transform   the user's function                                nothing durable
-#     5 stage       all of Spark's work                                debris at most
-#     6 verify      what was planned is what was read                  nothing durable
-#     7 hold        each sink: rows and memory in one step             sinks hold n
-#     8 committed   inputs fold, sinks publish, listeners hear         theirs, repeatable
-#     9 checkpoint  with state, now and then: saved and read back      state after n
-#    10 purge       the mark, then plans no recovery can need          plans gone
-#
-# Invariants kept here: I4 committed(n) is told only after every sink holds n. I5 purge spares the
-# plan min(Hmin, the older checkpoint, what inputs have folded) itself and every later one. I6 one
-# window in flight. The others are kept by the log (I1, I2, I8) and by the sinks (I3, I7).
+# The loop
 
-# The mark and each deletion cost a sync: every window they took a third of the overhead
+# Moving the mark costs a sync. Purging after every window took a third of the overhead
 # (benchmarks/overhead.py).
 PURGE_EVERY = 32
 
-# A deletion takes 0.15 ms; 32 at once doubled one window in 32. Two a window keep up.
+# A deletion takes 0.15 ms, so 32 at once doubled the time of that window. Two per window keep up.
 DELETIONS_AT_ONCE = 2
 
 
 @dataclass
 class Loop:
-    """One run's way through the windows. `open`, then `next` and `work` in turn, then `close`."""
+    """Processes the windows of one run. Inside `opened_loop`, call `next` and `work` in turn."""
 
     parts: Parts
     spark: SparkSession | None
@@ -143,12 +154,11 @@ class Loop:
     _held: dict[str, int] = field(default_factory=dict)
     _replay: Iterator[int] = field(default_factory=lambda: iter(()))
     _schemas: dict[str, object] = field(default_factory=dict)
-    _told: int = 0
+    _committed: int = 0
     _since_purge: int = 0
 
     def open(self) -> Decision:
-        """Step 0. Raises Refused, Fenced or what the outside raises; nothing is durable until all
-        is decided."""
+        """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
         with self.timing.step("decide"):
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             self.parts.begin()
@@ -159,9 +169,9 @@ class Loop:
             self.start_at(facts.positions())
             self.open_state(facts)
         self._log_recovery(decision.replay)
-        self._told = min(self._held.values())
-        if self._told >= facts.log.oldest:
-            self._tell(self.parts.log.read(self._told))
+        self._committed = min(self._held.values())
+        if self._committed >= facts.log.oldest:
+            self._notify_committed(self.parts.log.read(self._committed))
         return decision
 
     def _log_recovery(self, replay: range) -> None:
@@ -178,8 +188,7 @@ class Loop:
         logger.log(level, f"%s: {message}", self.parts.pipeline, *values, stacklevel=2)
 
     def next(self, bounds: Callable[[], Mapping[str, Bounds]]) -> Window | None:
-        """Steps 1 and 2, or the next window to replay. None when there is nothing new inside
-        `bounds()`."""
+        """Steps 1 and 2: return a window to replay, else log a new one. None if nothing is new."""
         for window_id in self._replay:
             window = self.parts.log.read(window_id)
             self.replayed += 1
@@ -206,7 +215,7 @@ class Loop:
         return window
 
     def plan(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
-        """Step 1: what comes next. Changes nothing."""
+        """Step 1: plan the next window of each input. Changes nothing."""
         return {
             name: source.plan(self._positions.get(name), bounds[name])
             for name, source in self.parts.inputs.items()
@@ -217,7 +226,7 @@ class Loop:
         self._positions = dict(positions)
 
     def open_state(self, facts: Facts) -> None:
-        """Load the state that this start goes on from, if the pipeline has one."""
+        """Load the state to resume from, if the pipeline has one."""
         store = self.parts.store
         if store is not None:
             with fencing(self.parts, facts.held_windows()):
@@ -225,11 +234,11 @@ class Loop:
 
     @property
     def state(self) -> State | None:
-        """The state before the next window; None for a pipeline without."""
+        """The state before the next window, or None if the pipeline has no state."""
         return self.keeper.state() if self.keeper is not None else None
 
     def draft(self, plans: Mapping[str, Plan]) -> Draft:
-        """The next window, before it is logged."""
+        """Return the next window's record, ready to be logged."""
         return Draft(
             window_id=self.parts.log.newest + 1,
             planned_at=self.clock.now(),
@@ -240,11 +249,11 @@ class Loop:
         )
 
     def bounds(self) -> dict[str, Bounds]:
-        """What exists now, for each input."""
+        """Return what each input's source holds now."""
         return {name: source.bounds() for name, source in self.parts.inputs.items()}
 
     def waiting(self, bounds: Mapping[str, Bounds]) -> list[str]:
-        """Names of what exists and cannot be planned yet."""
+        """Name the data that exists but cannot be planned yet."""
         return [
             waits
             for name, source in self.parts.inputs.items()
@@ -252,16 +261,13 @@ class Loop:
         ]
 
     def read(self, window: Window) -> dict[str, Frame]:
-        """Step 3: each input's rows of this window; none of an input that joined later. What an
-        input sets aside is a frame of its own, NAME_rejects.
-
-        SourceChanged if it has rows of an input that is gone since."""
+        """Step 3: return the window's frames. Raises SourceChanged if it needs a removed input."""
         for name in window.plans.keys() - self.parts.inputs.keys():
-            self._refuse_without(name, window)
+            self._check_removed_input(name, window)
         with self.timing.step("read"):
             return read_all(self.parts.inputs, window)
 
-    def _refuse_without(self, name: str, window: Window) -> None:
+    def _check_removed_input(self, name: str, window: Window) -> None:
         skipped = {skip.part for skip in window.skips if skip.input == name}
         left = [part.id for part in window.plans[name].parts if part.id not in skipped]
         if left:
@@ -276,11 +282,10 @@ class Loop:
             )
 
     def work(self, window: Window, make: Callable[[], Made]) -> None:
-        """Steps 3 to 10. `make` reads and transforms; it is called again when a sink could not
-        hold."""
+        """Steps 3 to 10. `make` reads and transforms, and is called again for each retry."""
         started_s = self.clock.monotonic_s()
         self._write(window, make)
-        self._tell(window)
+        self._notify_committed(window)
         elapsed_s = self.clock.monotonic_s() - started_s
         self._log(logging.INFO, "committed window %d in %.2f s", window.id, elapsed_s)
         if self.keeper is not None and self.keeper.is_due:
@@ -315,12 +320,12 @@ class Loop:
                 self._log(logging.WARNING, message, window.id, cause, attempt, attempts, pause_s)
                 self.clock.wait(pause_s, self.stop)
 
-    def _lacking(self, window: Window) -> list[tuple[str, Sink]]:
+    def _sinks_behind(self, window: Window) -> list[tuple[str, Sink]]:
         return [(n, s) for n, s in sorted(self.parts.sinks.items()) if self._held[n] < window.id]
 
     def _stage(self, window: Window, made: Made) -> None:
         with self.timing.step("stage"), computed_once(made.frames()):
-            for name, sink in self._lacking(window):
+            for name, sink in self._sinks_behind(window):
                 frame = made.outputs[name]
                 schema = schema_of(frame)
                 if self._schemas.get(name) != schema:
@@ -344,7 +349,7 @@ class Loop:
 
     def _hold(self, window: Window) -> None:
         with self.timing.step("hold"):
-            for name, sink in self._lacking(window):
+            for name, sink in self._sinks_behind(window):
                 sink.hold(window)
                 self._held[name] = window.id
                 self._log(logging.DEBUG, "sink %s holds window %d", name, window.id)
@@ -353,19 +358,19 @@ class Loop:
             self.keeper.held(window)
 
     def _abandon(self, window: Window) -> None:
-        for _, sink in self._lacking(window):
+        for _, sink in self._sinks_behind(window):
             sink.abandon(window)
         if self.keeper is not None:
             self.keeper.abandon()
 
-    def _tell(self, window: Window) -> None:
-        # A window that all held before is run again for the state alone.
-        if window.id >= self._told:
-            self._tell_members(window)
-            self._told = window.id
+    def _notify_committed(self, window: Window) -> None:
+        # An older window is replayed only to rebuild the state; connectors are past it.
+        if window.id >= self._committed:
+            self._notify_connectors(window)
+            self._committed = window.id
         self.listener.committed(window)
 
-    def _tell_members(self, window: Window) -> None:
+    def _notify_connectors(self, window: Window) -> None:
         with self.timing.step("committed"):
             for name, plan in window.plans.items():
                 if name in self.parts.inputs:
@@ -374,24 +379,24 @@ class Loop:
                 sink.committed(window.id)
 
     def checkpoint(self) -> None:
-        """Step 9: save the state, if there is one and it was not saved since the last window; what
-        no start can need any more goes."""
+        """Step 9: save the state unless it is saved already, and delete unneeded checkpoints."""
         if self.keeper is not None:
             with self.timing.step("checkpoint"), fencing(self.parts, self._held, self.keeper):
                 self.keeper.save()
 
     def purge(self, at_once: int | None = None) -> None:
-        """Step 10; `at_once` as in the log. An input that has folded nothing needs every plan."""
+        """Step 10: move the low-water mark, and delete up to `at_once` plans (None: all)."""
         with self.timing.step("purge"):
             self._since_purge = 0
             folded = [source.folded() for source in self.parts.inputs.values()]
             states = [self.keeper.floor] if self.keeper is not None else []
+            # An input that has folded nothing needs every plan.
             inputs = (f if f is not None else 0 for f in folded)
             needed = min([*self._held.values(), *states, *inputs])
             self.parts.log.purge(min(needed, self.parts.log.newest - self.parts.keep), at_once)
 
     def idle(self) -> None:
-        """Before any wait: let go of what locks others out."""
+        """Let the sinks release their locks before the run waits."""
         for sink in self.parts.sinks.values():
             sink.idle()
 

@@ -24,7 +24,7 @@ from windowed.lifecycle import (
 from windowed.loop import Loop
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.run import OwnRun, Run, Trigger, Until, drained
-from windowed.state import Made, NextState, State, taken_apart
+from windowed.state import Made, NextState, State, split_result
 from windowlog.access.urls import naming_argument
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument
@@ -39,10 +39,9 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# What the commands call a pipeline: MODULE:NAME or FILE.py:NAME. Found by looking, for messages
-# that can be copied.
+# Locators: MODULE:NAME or FILE.py:NAME, for the commands that error messages suggest
 
-# What the commands put before a file's name, when they import it as a module of its own.
+# The prefix of the module name under which a command imports FILE.py.
 LOCATED = "located_"
 
 _NO_VARIABLE = (
@@ -70,12 +69,12 @@ def _find_locator(pipeline: Pipeline) -> tuple[str, str]:
 
 
 def folder_note() -> str:
-    """Where the commands are to be run: a pipeline's places may be relative."""
+    """Say where to run a suggested command, since a pipeline's paths may be relative."""
     return f"Run these commands in {Path.cwd()}: relative paths start there."
 
 
 def _import_name(module: object) -> str | None:
-    """The module's name, or its file, by which a command can import it."""
+    """Return the module name or file by which a command can import `module`."""
     name = str(getattr(module, "__name__", "__main__"))
     if name != "__main__" and not name.startswith(LOCATED):
         return name
@@ -87,7 +86,7 @@ def _import_name(module: object) -> str | None:
 
 
 # ----------------------------------------------------------------------------
-# Looking without touching: what the next window would hold, and the rows of a window that was.
+# Read-only access
 
 
 @contextmanager
@@ -124,10 +123,9 @@ def _peek(loop: Loop) -> Window:
 
 
 # ----------------------------------------------------------------------------
-# Pipeline: inputs, a transform, sinks and a window log, under one name. Checked on construction,
-# touched by nothing.
+# Pipeline
 
-# A checkpoint costs about as much as a small window (docs/state.md), a crash up to so many windows.
+# A checkpoint costs about as much as a small window. A crash replays up to this many windows.
 CHECKPOINT_EVERY = 10
 
 Transform = Callable[
@@ -136,22 +134,53 @@ Transform = Callable[
 
 
 class Pipeline:
-    """Inputs → transform → sinks, one window at a time, each record taking effect once.
+    """Moves records from inputs through a transform into sinks, one window at a time.
 
-    `name` is the pipeline's key in logs and ledgers: never change it. `inputs` name -> Input,
-    `sinks` name -> Sink. `transform` is called with one keyword argument for each input (a frame),
-    one more, NAME_rejects, for an input that sets records aside, and with `window` if it names
-    that; it returns a frame for every sink, or a dict sink -> frame.
-    "Now" inside it is `window.planned_at`. Without a transform only `open` can be used. `log` is a
-    WindowLog, or where one is: a folder. `state` is where a state is kept from window to window
-    (file_sink.FileState): the transform must name `state`, gets a windowed.State, and returns two
-    things, what is for sinks and what `state.replace`, `change` or `unchanged` returned; a
-    checkpoint is made after every `checkpoint_every` windows (10) and at a clean end. `keep` is
-    how many plans more than needed are kept, for `read_window`. `locator` is what the commands call
-    this pipeline (`jobs.counts:pipeline`); it is found by itself for one that is a module's
-    variable.
+    Each record takes effect exactly once in each sink, wherever the driver is killed. The
+    constructor only checks its arguments: it creates no files and opens no connections. One object
+    does one thing at a time; a second run or preview meanwhile raises InUse.
 
-    Raises BadArgument on construction for everything that cannot be right.
+    Args:
+        name: The pipeline's key in the log and in ledgers. Never change it.
+        inputs: The inputs by name.
+        sinks: The sinks by name. The name is the sink's key in its ledger.
+        log: A WindowLog, or the path or URL of its folder.
+        transform: Called for each window with one keyword argument per input (a frame), plus
+            NAME_rejects for each input that sets records aside, plus `window` if it has such a
+            parameter. Returns one frame for all sinks, or a dict of frames by sink name. Use
+            `window.planned_at` as the current time. Default: None, for use with `open`.
+        state: A store such as `file_sink.FileState`. The transform must then take `state` (a
+            State) and return a pair: the frames for the sinks, and the result of `state.replace`,
+            `state.change` or `state.unchanged`. Default: no state.
+        checkpoint_every: Windows between checkpoints of the state. A run that ends normally also
+            makes one. Default: 10.
+        keep: How many windows' plans to keep beyond what a restart needs, for `read_window` and
+            for restoring a database backup. Default: 0.
+        locator: What commands call this pipeline, such as "jobs.counts:pipeline". Default: found
+            automatically if the pipeline is a variable of a module.
+        retry: How transient failures are retried. Default: `RetryPolicy()`.
+
+    Raises:
+        BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
+            or the paths of inputs, log, sinks and state conflict.
+
+    Example:
+        >>> from windowed import Pipeline
+        >>> from windowed.testing import ListSink, RowsInput
+        >>> sink = ListSink()
+        >>> pipeline = Pipeline(
+        ...     "copy",
+        ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
+        ...     transform=lambda words: words,
+        ...     sinks={"out": sink},
+        ...     log="copy.log",
+        ... )
+        >>> pipeline.run(None, progress=False).windows_run
+        2
+        >>> print(pipeline.run(None, progress=False))
+        copy: nothing new
+        >>> [row["word"] for row in sink.rows]
+        ['to', 'be']
     """
 
     def __init__(
@@ -187,18 +216,20 @@ class Pipeline:
         self._in_use = threading.Lock()
         self._locator = locator
         parts = self.parts
-        self._wants: tuple[str, ...] = ()
+        self._extra_arguments: tuple[str, ...] = ()
         if transform is not None:
             has_state = state is not None
-            self._wants = validation.check_transform(transform, parts.inputs, state=has_state)
-        validation.check_places(parts.inputs, self.log, parts.sinks, state)
+            self._extra_arguments = validation.check_transform(
+                transform, parts.inputs, state=has_state
+            )
+        validation.check_paths(parts.inputs, self.log, parts.sinks, state)
 
     def __repr__(self) -> str:
         return f"Pipeline({self.name!r}, log={self.log.describe()!r})"
 
     @property
     def parts(self) -> Parts:
-        """What a loop is made of."""
+        """The components and settings that the loop and the commands work with."""
         return Parts(
             pipeline=self.name,
             inputs=self.inputs,
@@ -224,12 +255,25 @@ class Pipeline:
         progress: bool | None = None,
         clock: Clock | None = None,
     ) -> Summary:
-        """Run in this thread until `until` (by default `drained()`), and say what was done.
+        """Run in the calling thread and return a summary.
 
-        `spark` None: frames are pyarrow tables. `progress` True or False: show it or not; None: a
-        bar on a terminal, a line now and then elsewhere. On the main thread SIGTERM and SIGINT let
-        the window in flight finish; a second one stops now. Raises Refused, Fenced, and whatever
-        inputs, transform and sinks raise; the next run goes on.
+        On the main thread, the first SIGTERM or SIGINT lets the current window finish, and a second
+        one stops at once. Errors of inputs, transform and sinks propagate; the next run replays the
+        unfinished window.
+
+        Args:
+            spark: The session, or None to work with pyarrow tables.
+            until: `drained()`, `windows(n)` or `forever()`. Default: `drained()`.
+            trigger: `every(seconds)`. Default: start each window as soon as possible.
+            listeners: Listener objects to notify. Default: none.
+            progress: Whether to show progress on standard error. Default: a status line on a
+                terminal, and elsewhere a line at most every 10 seconds.
+            clock: A ManualClock, for tests. Default: the system's clock.
+
+        Raises:
+            Refused: The log, sinks and inputs disagree. The message lists your choices.
+            Fenced: Another driver is running this pipeline.
+            WrongOutputs: The transform did not return what the sinks or the state need.
         """
         return self._run(spark, until, trigger, listeners, progress, clock).execute()
 
@@ -243,8 +287,11 @@ class Pipeline:
         progress: bool | None = False,
         clock: Clock | None = None,
     ) -> Run:
-        """As `run`, in a thread of its own: `stop()`, `wait()` and `progress` are on what is
-        returned."""
+        """Run in a background thread and return the Run, to `stop` or `wait` for.
+
+        The arguments are those of `run`, but progress is off by default. `Run.wait` raises the
+        error that ended the run.
+        """
         run = self._run(spark, until, trigger, listeners, progress, clock)
         run.start()
         return run
@@ -278,15 +325,44 @@ class Pipeline:
 
     @contextmanager
     def open(self, spark: SparkSession | None, *, clock: Clock | None = None) -> Iterator[OwnRun]:
-        """Your own loop: `while window := run.next(): run.hold(window, {"counts":
-        f(window.frames["lines"])})`."""
+        """Recover, and yield an OwnRun with which you write the loop yourself.
+
+        The guarantees are those of `run`. A window that you do not hold is replayed next time.
+
+        Args:
+            spark: The session, or None to work with pyarrow tables.
+            clock: A ManualClock, for tests. Default: the system's clock.
+
+        Raises:
+            Refused: The log, sinks and inputs disagree. The message lists your choices.
+
+        Example:
+            >>> from windowed import Pipeline
+            >>> from windowed.testing import ListSink, RowsInput
+            >>> sink = ListSink()
+            >>> pipeline = Pipeline(
+            ...     "copy",
+            ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
+            ...     sinks={"out": sink},
+            ...     log="copy.log",
+            ... )
+            >>> with pipeline.open(None) as run:
+            ...     while window := run.next():
+            ...         run.hold(window, window.frames["words"])
+            >>> [row["word"] for row in sink.rows]
+            ['to', 'be']
+        """
         validation.check_may_run(self.name)
         validation.check_spark(spark)
         with opened_loop(self._loop(spark, clock, [])) as loop:
             yield OwnRun(loop)
 
     def preview(self, spark: SparkSession | None) -> dict[str, Output]:
-        """Sink -> frame of what the next window would hold. Logs and writes nothing."""
+        """Return, by sink name, what the next window or replay would write. Changes nothing.
+
+        Raises:
+            Refused: A run would be refused too.
+        """
         if self.transform is None:
             allowed = "A preview shows what the transform returns. Pass transform= to the Pipeline"
             raise BadArgument(argument="transform", value=None, allowed=allowed)
@@ -298,8 +374,13 @@ class Pipeline:
                 return dict(self._make(window, loop.read(window), loop.state).outputs)
 
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
-        """Input -> frame of the rows of a window whose plan is kept, and NAME_rejects where an
-        input sets records aside. Changes nothing; needs no sink."""
+        """Read an earlier window from its sources again. Changes nothing and opens no sink.
+
+        Returns a frame for each input, plus NAME_rejects for each that sets records aside.
+
+        Raises:
+            RecordNotFound: The log has no plan of this window. `keep=` keeps more plans.
+        """
         validation.check_spark(spark)
         parts = self.parts
         with _inspecting(parts):
@@ -312,7 +393,12 @@ class Pipeline:
                 return read_all(planned, window)
 
     def read_state(self, spark: SparkSession | None) -> Frame:
-        """The state as the next start would go on from it, before any replay. Changes nothing."""
+        """Return the state that the next run would load, before any replay. Changes nothing.
+
+        Raises:
+            BadArgument: The pipeline has no state.
+            Refused: A run would be refused too.
+        """
         if self.state is None:
             allowed = "There is no state to read. Pass state= to the Pipeline"
             raise BadArgument(argument="state", value=None, allowed=allowed)
@@ -334,10 +420,10 @@ class Pipeline:
     ) -> Made:
         assert self.transform is not None, "checked before the run"
         known = {"window": window, STATE: state}
-        result = self.transform(**frames, **{name: known[name] for name in self._wants})
-        following = None
+        result = self.transform(**frames, **{name: known[name] for name in self._extra_arguments})
+        next_state = None
         if state is not None:
-            result, following = taken_apart(result, self.name)
-            state.check_own(following, "The transform of", "returned")
+            result, next_state = split_result(result, self.name)
+            state.check_own(next_state, "The transform of", "returned")
         sinks = {name: Sink.adapt(sink) for name, sink in self.sinks.items()}
-        return Made(outputs_by_sink(result, sinks, self.name), following)
+        return Made(outputs_by_sink(result, sinks, self.name), next_state)

@@ -1,4 +1,4 @@
-"""What a run tells: listeners, progress bars and lines, and the summary at its end."""
+"""What a run reports: listeners, progress on standard error, and the summary."""
 
 from __future__ import annotations
 
@@ -18,41 +18,55 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Numbers as people read them: counts, sizes and seconds.
+# Formatting
 
 _SIZES = (("GB", 1e9), ("MB", 1e6), ("kB", 1e3))
 
 
 def count_text(count: int, what: str) -> str:
-    """`1 window`, `1,200 windows`."""
+    """Format a count: `1 window`, `1,200 windows`."""
     return f"{count:,} {what}" if count == 1 else f"{count:,} {what}s"
 
 
 def size_text(count: int) -> str:
-    """`21.0 MB`, `19 bytes`: in the largest unit of which it is one or more."""
-    # Half of the last digit shown: 999,960 bytes are 1.0 MB, not 1,000.0 kB.
+    """Format a size in the largest unit that fits: `19 bytes`, `21.0 MB`."""
+    # Allow for rounding: 999,960 bytes are 1.0 MB, not 1,000.0 kB.
     fits = ((name, unit) for name, unit in _SIZES if count >= unit - unit / 20_000)
     name, unit = next(fits, ("", 0.0))
     return f"{count / unit:,.1f} {name}" if unit else count_text(count, "byte")
 
 
 def duration_text(seconds: float) -> str:
-    """`1.2 s`."""
+    """Format a duration: `1.2 s`."""
     return f"{seconds:,.1f} s"
 
 
 # ----------------------------------------------------------------------------
-# What a run did.
+# Summary
 
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """What a run did. `window_ids` are those it held in every sink, replayed ones too; `records`
-    and `bytes` are sums over the plans that say them; `seconds` by step of the loop, `elapsed_s` of
-    all until the last of them was held. `stopped`: it was told to stop before it had come to its
-    end; `unheld`: the window that it was in then, if that is logged and not held: the next run
-    replays it. `set_aside`: records that inputs have set aside, NAME_rejects. `mirror_away`: the
-    log's mirror was away at the end, and may lack windows that the local folder has."""
+    """What a run did. `str(summary)` gives one line.
+
+    Attributes:
+        pipeline: The pipeline's name.
+        window_ids: The windows that the run committed, including replayed ones.
+        windows_run: How many windows those are.
+        windows_replayed: How many of them were replays.
+        records: Input records, summed over the plans that state a count.
+        bytes: Input bytes, summed over the plans that state a size.
+        seconds: The seconds spent in each step of the loop.
+        stopped: True if `Run.stop` or a signal ended the run before its end condition.
+        elapsed_s: The seconds from the start until the last window was committed.
+        set_aside: The number of records that inputs put into NAME_rejects.
+        unheld: The window that a stop left unfinished, if any. The next run replays it.
+        mirror_away: True if the log's mirror was unreachable at the end, and may lack windows.
+
+    Example:
+        >>> print(Summary("counts", range(7, 10), 3, 0, records=120, bytes=0, elapsed_s=2.5))
+        counts: windows 7 to 9 in 2.5 s
+    """
 
     pipeline: str
     window_ids: range
@@ -84,115 +98,133 @@ class Summary:
 
 
 # ----------------------------------------------------------------------------
-# Listeners: told what happens to each window. An exception in one ends the run: nothing is
-# swallowed.
+# Listeners
 
 
 class Listener:
-    """Subclass, and override what you want to hear. Called in the run's thread; be quick.
+    """Receives the events of a run. Subclass it and override the methods you need.
 
-    Whatever was told before a crash may be told again after it, except that `planned(…,
-    replay=False)` is told at most once for a window.
+    Methods are called in the run's thread, so keep them quick. An exception in one fails the run.
+    Any event may be repeated after a crash, except that `planned(replay=False)` comes at most once
+    for a window.
+
+    Example:
+        >>> from windowed import Pipeline
+        >>> from windowed.testing import ListSink, RowsInput
+        >>> sink = ListSink()
+        >>> pipeline = Pipeline(
+        ...     "copy",
+        ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
+        ...     transform=lambda words: words,
+        ...     sinks={"out": sink},
+        ...     log="copy.log",
+        ... )
+        >>> class Announce(Listener):
+        ...     def held(self, window, sink):
+        ...         print(sink, "holds window", window.id)
+        >>> summary = pipeline.run(None, listeners=[Announce()], progress=False)
+        out holds window 1
+        out holds window 2
     """
 
     def planned(self, window: Window, *, replay: bool) -> None:
-        """The window is in the log. `replay`: it was there already, and some sink does not hold
-        it, or the state after it is not known."""
+        """The window is in the log, and work on it begins.
+
+        `replay` is True if it was logged earlier, and a sink lacks it or the state must be rebuilt.
+        """
 
     def uneven(self, window: Window, sinks: Sequence[str]) -> None:
-        """These sinks hold the window already, read with fewer skips than stand beside it now: they
-        have rows that the others will not get. One that holds later windows too is always named,
-        for it may have them."""
+        """These sinks committed the window before some of its parts were skipped.
+
+        They have rows that the other sinks will not get. A sink that also holds later windows is
+        always named, because it may have such rows.
+        """
 
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
-        """By input, how many records of the window are set aside, NAME_rejects. Told before it is
-        held, if there are any; again, if it could not be held at once."""
+        """Inputs set aside this many records. Called before each attempt to hold, if any did."""
 
     def held(self, window: Window, sink: str) -> None:
         """Sink `sink` holds the window: its rows are durable."""
 
     def committed(self, window: Window) -> None:
-        """Every sink holds the window. At least once."""
+        """Every sink holds the window. Called at least once."""
 
     def waiting(self, names: Sequence[str]) -> None:
-        """The run waits: for these (files not yet quiet), or for the trigger if there are none."""
+        """The run waits for these items, such as files being written, or for new data if none."""
 
     def failed(self, error: BaseException) -> None:
-        """A run ends, or goes on after a pause, because of this."""
+        """The run failed with this error. It ends, or restarts after `retrying`."""
 
     def retrying(self, error: Exception, pause_s: float) -> None:
-        """After `failed` and `ended`: the fault may pass, so the run begins anew in `pause_s`
-        seconds."""
+        """The run restarts in `pause_s` seconds. Follows `failed` and `ended`."""
 
     def ended(self) -> None:
-        """The last call, however the run ended."""
+        """Everything is closed, after success or failure. The last call unless the run restarts."""
 
 
 class Listeners(Listener):
-    """Several listeners as one, told in order."""
+    """Forwards each event to several listeners, in order."""
 
     def __init__(self, listeners: Sequence[Listener]) -> None:
         self._listeners = tuple(listeners)
 
     def planned(self, window: Window, *, replay: bool) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.planned(window, replay=replay)
 
     def uneven(self, window: Window, sinks: Sequence[str]) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.uneven(window, sinks)
 
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.set_aside(window, counts)
 
     def held(self, window: Window, sink: str) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.held(window, sink)
 
     def committed(self, window: Window) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.committed(window)
 
     def waiting(self, names: Sequence[str]) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.waiting(names)
 
     def failed(self, error: BaseException) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.failed(error)
 
     def retrying(self, error: Exception, pause_s: float) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.retrying(error, pause_s)
 
     def ended(self) -> None:
-        """Tell all."""
+        """Forward the event."""
         for listener in self._listeners:
             listener.ended()
 
 
 # ----------------------------------------------------------------------------
-# Progress that a person can read: a bar on a terminal, a line now and then elsewhere. Both are
-# listeners.
+# Progress on standard error
 
-# Often enough to see that it lives, seldom enough for a log file.
+# Often enough to show that the run is alive, and rare enough for a log file.
 LINE_EVERY_S = 10.0
-# A run that has ended waits this long for a line that another thread is writing: after the run the
-# stream may be closed.
-SAYING_MAX_S = 1.0
+# How long the end of a run waits for another thread's line. Afterwards the stream may be closed.
+PRINT_WAIT_S = 1.0
 
 
 def reporter(pipeline: str, progress: bool | None) -> list[ProgressLines | ProgressBar]:
-    """The listener that shows progress on standard error, or none."""
+    """Return a list with the listener that shows progress, or an empty list."""
     if progress is False:
         return []
     if sys.stderr.isatty():
@@ -201,7 +233,7 @@ def reporter(pipeline: str, progress: bool | None) -> list[ProgressLines | Progr
 
 
 class Tally(Listener):
-    """What this run has held so far, and what a person is told of it."""
+    """Counts what a run has committed, and formats its progress lines."""
 
     def __init__(self, pipeline: str) -> None:
         self._pipeline = pipeline
@@ -209,38 +241,37 @@ class Tally(Listener):
         self._windows = self._bytes = self._records = 0
         self._aside = self._aside_now = self._newest = 0
         self._in_flight: Window | None = None
-        self._signal = self._cut = ""
-        self._saying = _thread.allocate_lock()
-        self._said = True
+        self._signal = self._stopped_in = ""
+        self._printing = _thread.allocate_lock()
+        self._printed = True
         self._text = ""
 
     def planned(self, window: Window, *, replay: bool) -> None:
-        """A window of this run."""
+        """Remember the current window."""
         self._in_flight = window
         self._aside_now = 0
 
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
-        """Counted once the window is held: it may be told again."""
+        """Remember the count. It is added only at the commit, because a retry reports it again."""
         self._aside_now = sum(counts.values())
 
     def add(self, window: Window) -> None:
-        """Count a window that was planned in this run, once. What an earlier run held may be told
-        as committed again, and what this one held, once a fault has passed."""
+        """Count a committed window once, and only if this run worked on it."""
         if self._in_flight is None or window.id != self._in_flight.id:
             return
         self._in_flight = None
         if window.id <= self._newest:
-            return  # for the state alone it is replayed
+            return  # It was replayed only to rebuild the state.
         self._newest = window.id
         self._windows += 1
         self._aside += self._aside_now
         self._bytes += sum(plan.bytes or 0 for plan in window.plans.values())
         self._records += sum(plan.records or 0 for plan in window.plans.values())
-        self._text, self._said = self._text_of(window), False
+        self._text, self._printed = self._text_of(window), False
 
     def text(self, window: Window) -> str:
-        """`wordcount: window 12 held · 5 windows, 21.0 MB in 4.2 s`."""
-        self._said = True
+        """Return a line such as `wordcount: window 12 held · 5 windows, 21.0 MB in 4.2 s`."""
+        self._printed = True
         return self._text_of(window)
 
     def _text_of(self, window: Window) -> str:
@@ -253,80 +284,81 @@ class Tally(Listener):
             f" in {duration_text(time.monotonic() - self._start_s)}"
         )
 
-    def stopping(self, signal: str, say: Callable[[str], None]) -> None:
-        """Say what the first signal does, and what a second one will. May be called inside a signal
-        handler: the main thread may be writing at this moment, so another one says it."""
+    def stopping(self, signal: str, write: Callable[[str], None]) -> None:
+        """Announce that the run is stopping. Safe in a signal handler.
+
+        Another thread prints the line, because the interrupted main thread may be printing too.
+        """
         self._signal = signal
         after = f" after window {self._in_flight.id}" if self._in_flight is not None else ""
         again = "Ctrl-C again" if signal == "SIGINT" else "a second signal"
         text = f"{self._pipeline}: stopping{after}; {again} stops now"
-        if self._saying.acquire(blocking=False):
-            _thread.start_new_thread(self._say_beside, (say, text))
+        if self._printing.acquire(blocking=False):
+            _thread.start_new_thread(self._print_and_unlock, (write, text))
 
-    def _say_beside(self, say: Callable[[str], None], text: str) -> None:
+    def _print_and_unlock(self, write: Callable[[str], None], text: str) -> None:
         try:
-            say(text)
+            write(text)
         finally:
-            self._saying.release()
+            self._printing.release()
 
     def failed(self, error: BaseException) -> None:
-        """The error speaks for itself, unless it is only how a signal has ended the run."""
+        """Suppress the final line in favour of the error, unless a stop signal caused it."""
         if isinstance(error, CutShort):
-            self._cut = str(error)
+            self._stopped_in = str(error)
         else:
-            self._said, self._signal = True, ""
+            self._printed, self._signal = True, ""
 
-    def last_words(self) -> str:
-        """What is still to be said when the run has ended: how far it came, and who stopped it.
-        Once."""
-        if self._saying.acquire(timeout=SAYING_MAX_S):
-            self._saying.release()
-        said, signal = self._said, self._signal
-        self._said, self._signal = True, ""
-        text = self._text or f"{self._pipeline}: nothing {'held' if self._cut else 'new'}"
+    def final_line(self) -> str:
+        """Return the line to print at the end, or "" if there is nothing to add."""
+        if self._printing.acquire(timeout=PRINT_WAIT_S):
+            self._printing.release()
+        printed, signal = self._printed, self._signal
+        self._printed, self._signal = True, ""
+        text = self._text or f"{self._pipeline}: nothing {'held' if self._stopped_in else 'new'}"
         if signal:
-            return f"{text}; stopped by {signal}{self._cut}"
-        return "" if said else text
+            return f"{text}; stopped by {signal}{self._stopped_in}"
+        return "" if printed else text
 
 
 class _Reporter(Listener):
-    """What both ways to report have in common; `_say` writes a line that stays."""
+    """The base of both progress displays. `_print` writes a permanent line."""
 
     def __init__(self, pipeline: str) -> None:
         self._tally = Tally(pipeline)
         self._pipeline = pipeline
 
     def uneven(self, window: Window, sinks: Sequence[str]) -> None:
-        """Say which."""
-        self._say(_uneven(self._pipeline, window, sinks))
+        """Name the sinks that may contain skipped rows."""
+        self._print(_uneven_text(self._pipeline, window, sinks))
 
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
-        """Remember how many."""
+        """Count the rejects."""
         self._tally.set_aside(window, counts)
 
     def failed(self, error: BaseException) -> None:
-        """Nothing more."""
+        """Note the failure for the final line."""
         self._tally.failed(error)
 
     def retrying(self, error: Exception, pause_s: float) -> None:
-        """Say why, and when."""
-        self._say(_retrying(self._pipeline, error, pause_s))
+        """Print the error and the pause."""
+        self._print(f"{self._pipeline}: trying again in {pause_s:g} s: {error}")
 
     def stopping(self, signal: str) -> None:
-        """Say so at once; from a signal handler too."""
-        self._tally.stopping(signal, self._say)
+        """Announce the stop. Safe in a signal handler."""
+        self._tally.stopping(signal, self._print)
 
     def ended(self) -> None:
-        """Say how far it came, unless the last line did."""
-        if text := self._tally.last_words():
-            self._say(text)
+        """Print the totals, unless the last line already had them."""
+        if text := self._tally.final_line():
+            self._print(text)
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         raise NotImplementedError
 
 
 class ProgressLines(_Reporter):
-    """A line each `every_s` seconds at the most, and one whenever the run begins to wait."""
+    """Prints a line at most every `every_s` seconds, and when the run waits for named items."""
 
     def __init__(self, pipeline: str, stream: TextIO, every_s: float) -> None:
         super().__init__(pipeline)
@@ -336,23 +368,23 @@ class ProgressLines(_Reporter):
         self._waiting: tuple[str, ...] | None = None
 
     def planned(self, window: Window, *, replay: bool) -> None:
-        """Remember it."""
+        """Remember the current window."""
         self._tally.planned(window, replay=replay)
 
     def committed(self, window: Window) -> None:
-        """Say so, if it is time."""
+        """Print the totals if a line is due."""
         self._tally.add(window)
         self._waiting = None
         if time.monotonic() - self._last_s >= self._every_s:
-            self._say(self._tally.text(window))
+            self._print(self._tally.text(window))
 
     def waiting(self, names: Sequence[str]) -> None:
-        """Say for what, once."""
+        """Print what the run waits for, if that has changed."""
         if names and tuple(names) != self._waiting:
-            self._say(f"{self._pipeline}: waiting for {_some(names)}")
+            self._print(f"{self._pipeline}: waiting for {_first_few(names)}")
         self._waiting = tuple(names)
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._last_s = time.monotonic()
         print(text, file=self._stream, flush=True)
 
@@ -374,22 +406,22 @@ class ProgressBar(_Reporter):
         self._show(f"{self._pipeline}: {verb} window {window.id}")
 
     def committed(self, window: Window) -> None:
-        """Show how far it is."""
+        """Show the totals."""
         self._tally.add(window)
         self._show(self._tally.text(window))
 
     def waiting(self, names: Sequence[str]) -> None:
-        """Show for what."""
-        self._show(f"{self._pipeline}: waiting for {_some(names) if names else 'new data'}")
+        """Show what the run waits for."""
+        self._show(f"{self._pipeline}: waiting for {_first_few(names) if names else 'new data'}")
 
     def ended(self) -> None:
-        """Leave the terminal as it was, and the last word on a line that stays."""
+        """Remove the status line and print the final line."""
         if self._status is not None:
             self._status.stop()
             self._status = None
         super().ended()
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._console.print(text, markup=False, highlight=False)
 
     def _show(self, text: str) -> None:
@@ -399,21 +431,17 @@ class ProgressBar(_Reporter):
         self._status.update(text)
 
 
-def _uneven(pipeline: str, window: Window, sinks: Sequence[str]) -> str:
+def _uneven_text(pipeline: str, window: Window, sinks: Sequence[str]) -> str:
     return (
         f"{pipeline}: window {window.id} is replayed without {_skipped(window)};"
         f" sink {', '.join(sinks)} already holds it and may contain the skipped rows"
     )
 
 
-def _retrying(pipeline: str, error: Exception, pause_s: float) -> str:
-    return f"{pipeline}: trying again in {pause_s:g} s: {error}"
-
-
 def _skipped(window: Window) -> str:
-    return _some([f"part {skip.part} of {skip.input}" for skip in window.skips])
+    return _first_few([f"part {skip.part} of {skip.input}" for skip in window.skips])
 
 
-def _some(names: Sequence[str]) -> str:
+def _first_few(names: Sequence[str]) -> str:
     shown = ", ".join(names[:3])
     return shown if len(names) <= 3 else f"{shown} and {len(names) - 3} more"

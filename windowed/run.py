@@ -1,6 +1,4 @@
-"""Run: one driver process working on a pipeline. Triggers, signals, retries; and a loop of your
-own.
-"""
+"""Runs of a pipeline: triggers, end conditions, signals, restarts, and the user's own loop."""
 
 from __future__ import annotations
 
@@ -38,22 +36,26 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# When to look for the next window, and until when: `every(s)`, `drained()`, `windows(n)`,
-# `forever()`.
+# Triggers and end conditions
 
 
 @dataclass(frozen=True, slots=True)
 class Trigger:
-    """`every(interval_s)`: windows begin on multiples of this interval since the start; 0: as fast
-    as they come."""
+    """The seconds between the starts of two windows; 0 means no pause. See `every`."""
 
     interval_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class Until:
-    """When a run ends by itself. `drain`: at what existed when it began. `count`: after that many
-    new windows. `retry`: passing faults are waited out."""
+    """When a run ends. See `drained`, `windows` and `forever`.
+
+    Attributes:
+        drain: End when the data that existed at the start is committed.
+        count: End after this many new windows.
+        timeout_s: Raise TimedOut after this many seconds.
+        retry: Restart after a transient failure.
+    """
 
     drain: bool = False
     count: int | None = None
@@ -62,7 +64,18 @@ class Until:
 
 
 def every(seconds: float) -> Trigger:
-    """A window each so many seconds; one that takes longer is followed at once."""
+    """Start a window at a fixed interval. If one takes longer, the next follows at once.
+
+    Args:
+        seconds: The interval, above 0.
+
+    Raises:
+        BadArgument: The interval is not a number above 0 and below 1e9.
+
+    Example:
+        >>> every(10)
+        Trigger(interval_s=10.0)
+    """
     value: object = seconds
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e9:
         allowed = "Pass a number of seconds above 0 and below 1e9"
@@ -71,14 +84,28 @@ def every(seconds: float) -> Trigger:
 
 
 def drained() -> Until:
-    """Until all that existed when the run began is held: for cron and Airflow. Waits for what is
-    not yet readable."""
+    """Run until all data that existed at the start is committed. Suits cron and Airflow.
+
+    The run waits for data that exists but is not ready, such as a file still being written.
+    """
     return Until(drain=True)
 
 
 def windows(count: int, *, timeout_s: float | None = None) -> Until:
-    """Until `count` new windows are held (replayed ones do not count), or TimedOut after
-    `timeout_s` seconds."""
+    """Run until a number of new windows are committed, waiting for data if necessary.
+
+    Args:
+        count: The number of windows. Replayed windows do not count.
+        timeout_s: Seconds after which the run raises TimedOut, checked between windows. Default:
+            no limit.
+
+    Raises:
+        BadArgument: `count` is not a whole number of 1 or more, or `timeout_s` is not above 0.
+
+    Example:
+        >>> windows(3, timeout_s=60).count
+        3
+    """
     value: object = count
     if isinstance(value, bool) or not isinstance(value, int) or value < 1:
         allowed = "Pass a whole number of 1 or more"
@@ -90,27 +117,46 @@ def windows(count: int, *, timeout_s: float | None = None) -> Until:
 
 
 def forever() -> Until:
-    """Until it is stopped. Passing faults are retried with growing pauses."""
+    """Run until stopped, and restart after transient failures as `Pipeline(retry=)` says."""
     return Until(retry=True)
 
 
 # ----------------------------------------------------------------------------
-# Run: one driver process working on a pipeline. Start, stop, wait, progress and signals.
+# Run
 
-# How often to look for new data when there was none: a listing costs little, a tenth of a second
-# would cost ten times it.
+# How often an idle run polls its inputs. Each poll costs a listing.
 POLL_S = 0.5
-# A backlog is planned from one look at the source; what arrived since is seen at the latest after
-# this.
+# A backlog is planned from one listing. Newer data is noticed after at most this long.
 BOUNDS_AGE_S = 5.0
-_STOPPING = (signal.SIGTERM, signal.SIGINT)
-# How late a signal may be seen that another thread took.
-SIGNAL_LOOK_S = 0.5
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+# The longest delay before `wait` handles a signal that was delivered to another thread.
+SIGNAL_POLL_S = 0.5
 
 
 class Run:
-    """A run of a pipeline. Made by Pipeline.start; `stop` and `progress` may be used from any
-    thread."""
+    """A run of a pipeline, as returned by `Pipeline.start`.
+
+    `stop` and `progress` may be used from any thread.
+
+    Attributes:
+        progress: A Summary of the windows committed so far.
+
+    Example:
+        >>> from windowed import Pipeline, forever
+        >>> from windowed.testing import ListSink, RowsInput
+        >>> sink = ListSink()
+        >>> pipeline = Pipeline(
+        ...     "copy",
+        ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
+        ...     transform=lambda words: words,
+        ...     sinks={"out": sink},
+        ...     log="copy.log",
+        ... )
+        >>> run = pipeline.start(None, until=forever())
+        >>> run.stop()
+        >>> run.wait().stopped
+        True
+    """
 
     def __init__(
         self,
@@ -128,41 +174,41 @@ class Run:
         self._trigger = trigger
         self._stop = StopFlag()
         self._signalled = False
-        self._tell_signal = signalled
+        self._on_signal = signalled
         self._thread: threading.Thread | None = None
         self._ended = threading.Event()
         self._error: BaseException | None = None
-        self._fresh = 0
+        self._new_windows = 0
         self._in_flight: int | None = None
         self._timing = Timing()
         self.progress = Summary(pipeline, range(0), 0, 0, 0, 0)
 
     def start(self) -> None:
-        """Work in a thread of its own. It is a daemon: a driver that ends does not wait for it, and
-        needs not to."""
+        """Run in a daemon thread. The process need not wait: unfinished work is replayed."""
         self._thread = threading.Thread(target=self._background, name="windowed", daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
-        """Finish the window in flight, and no other."""
+        """Ask the run to end after the current window. Returns at once."""
         self._stop.set()
 
     def wait(self) -> Summary:
-        """Until the run has ended: its summary, or the error it ended with. Signals as in
-        Pipeline.run."""
+        """Wait for the end, then return the summary or raise the run's error.
+
+        Meanwhile, signals are handled as in `Pipeline.run`.
+        """
         assert self._thread is not None, "start() comes first"
         with self._signals(), interrupting(self._thread, self._ended):
-            # The kernel may give a signal to any thread, Python handles it in this one only: asleep
-            # for good, it would never see the second of two. Not `join`: where that is interrupted
-            # it takes the thread for one that has ended.
-            while not self._ended.wait(SIGNAL_LOOK_S):
+            # Poll, because the kernel may deliver a signal to any thread and Python handles it only
+            # when this one wakes. Avoid `join`: once interrupted, it treats the thread as ended.
+            while not self._ended.wait(SIGNAL_POLL_S):
                 pass
         if self._error is not None:
             raise self._error
         return self.progress
 
     def execute(self) -> Summary:
-        """Work in this thread."""
+        """Run in the calling thread and return the summary."""
         with self._signals():
             self._work()
         return self.progress
@@ -191,7 +237,7 @@ class Run:
             retry = loop.parts.retry
             try:
                 with opened_loop(loop), retry.applied(), self._cut_short(loop):
-                    self._windows(loop)
+                    self._run_windows(loop)
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
                 return
@@ -199,7 +245,7 @@ class Run:
                 self.progress = replace(self.progress, stopped=True, unheld=cut.window_id)
                 return
             except Exception as error:
-                if not _passing(error):
+                if not _is_transient(error):
                     raise
                 failures = failures + 1 if self.progress.windows_run == held_before else 1
                 held_before = self.progress.windows_run
@@ -216,50 +262,50 @@ class Run:
 
     @contextmanager
     def _cut_short(self, loop: Loop) -> Iterator[None]:
-        """What a signal for the whole process group leads to where it has ended Spark: CutShort."""
+        """Raise CutShort if an error only means that the stop signal also ended Spark."""
         try:
             yield
         except Exception as error:
-            # A run beside the main thread may know of Spark's end before that knows of the signal.
+            # A background run may see Spark end before the main thread sees the signal.
             if self._thread is not None and isinstance(error, OSError):
-                self._stop.wait(2 * SIGNAL_LOOK_S)
+                self._stop.wait(2 * SIGNAL_POLL_S)
             if self._signalled and spark_is_gone(loop.spark, error):
                 raise CutShort(self._in_flight) from error
             raise
 
-    def _windows(self, loop: Loop) -> None:
+    def _run_windows(self, loop: Loop) -> None:
         started_s = loop.clock.monotonic_s()
-        look = _Look(loop, fixed=self._until.drain)
+        cache = _BoundsCache(loop, fixed=self._until.drain)
         due_s = started_s
         while not self._stop.is_set():
             replayed = loop.replayed
-            window = loop.next(look.bounds)
+            window = loop.next(cache.bounds)
             if window is None:
-                if not look.reused and self._wait_for_more(loop, look):
+                if not cache.reused and self._wait_for_more(loop, cache):
                     return
-                look.forget()
+                cache.expire()
             else:
                 self._in_flight = window.id
-                self._window(loop, window, fresh=loop.replayed == replayed)
-                if self._until.count is not None and self._fresh >= self._until.count:
+                self._run_window(loop, window, fresh=loop.replayed == replayed)
+                if self._until.count is not None and self._new_windows >= self._until.count:
                     return
             self._check_timeout(loop, started_s)
             if self._trigger.interval_s:
-                due_s = self._pause(loop, look, due_s)
+                due_s = self._pause(loop, cache, due_s)
         self.progress = replace(self.progress, stopped=True)
 
-    def _window(self, loop: Loop, window: Window, *, fresh: bool) -> None:
+    def _run_window(self, loop: Loop, window: Window, *, fresh: bool) -> None:
         def make() -> Made:
             frames = loop.read(window)
             with loop.timing.step("transform"):
                 return self._make(window, frames, loop.state)
 
         loop.work(window, make)
-        self._count(loop, window, fresh=fresh)
+        self._update_progress(loop, window, fresh=fresh)
 
-    def _wait_for_more(self, loop: Loop, look: _Look) -> bool:
-        """Nothing new: True if the run is at its end, else after a wait."""
-        names = loop.waiting(look.bounds())
+    def _wait_for_more(self, loop: Loop, cache: _BoundsCache) -> bool:
+        """Return True if the run is drained. Otherwise wait for new data and return False."""
+        names = loop.waiting(cache.bounds())
         if self._until.drain and not names:
             return True
         loop.listener.waiting(names)
@@ -267,13 +313,13 @@ class Run:
         loop.clock.wait(POLL_S, self._stop)
         return False
 
-    def _pause(self, loop: Loop, look: _Look, due_s: float) -> float:
+    def _pause(self, loop: Loop, cache: _BoundsCache, due_s: float) -> float:
         now_s = loop.clock.monotonic_s()
         due_s = max(due_s + self._trigger.interval_s, now_s)
         if due_s > now_s:
             loop.idle()
             loop.clock.wait(due_s - now_s, self._stop)
-            look.forget()
+            cache.expire()
         return due_s
 
     def _check_timeout(self, loop: Loop, started_s: float) -> None:
@@ -283,25 +329,25 @@ class Run:
                 pipeline=loop.parts.pipeline,
                 wanted=self._until.count,
                 timeout_s=limit_s,
-                ran=self._fresh,
+                ran=self._new_windows,
             )
 
-    def _count(self, loop: Loop, window: Window, *, fresh: bool) -> None:
+    def _update_progress(self, loop: Loop, window: Window, *, fresh: bool) -> None:
         before = self.progress
         if before.windows_run and window.id <= before.window_ids[-1]:
-            # Once a fault has passed, this run may replay for the state what it has held: no
-            # window more, and no progress that would make it forget its failures.
+            # After a restart, a window of this run may be replayed to rebuild the state. That is
+            # not progress, and must not reset the count of failures.
             self._in_flight = None
             return
         plans = window.plans.values()
         first = before.window_ids[0] if before.windows_run else window.id
         self._in_flight = None
-        self._fresh += fresh
+        self._new_windows += fresh
         self.progress = Summary(
             before.pipeline,
             range(first, window.id + 1),
             before.windows_run + 1,
-            # An empty window that a command has logged is no replay of anything.
+            # An empty window that a command logged does not count as a replay.
             before.windows_replayed + (not fresh and any(plan.parts for plan in plans)),
             before.records + sum(plan.records or 0 for plan in plans),
             before.bytes + sum(plan.bytes or 0 for plan in plans),
@@ -312,23 +358,25 @@ class Run:
 
     @contextmanager
     def _signals(self) -> Iterator[None]:
-        """On the main thread: the first SIGTERM or SIGINT stops after this window, a second one
-        now. One that is ignored stays so: a shell's background job is not meant by Ctrl-C."""
+        """Handle SIGTERM and SIGINT on the main thread: first gracefully, then at once.
+
+        An ignored signal stays ignored, since Ctrl-C is not meant for a shell's background job.
+        """
         if threading.current_thread() is not threading.main_thread():
             yield
             return
 
         def handle(number: int, frame: FrameType | None) -> None:
-            # Not whether it is to stop: `stop()` may have said that, and is no signal.
+            # Not the stop flag: `stop()` sets that too, and does not count as a first signal.
             if self._signalled:
                 raise KeyboardInterrupt
             self._signalled = True
             self._stop.set()
-            if self._tell_signal is not None:
-                self._tell_signal(signal.Signals(number).name)
+            if self._on_signal is not None:
+                self._on_signal(signal.Signals(number).name)
 
-        meant = [n for n in _STOPPING if signal.getsignal(n) is not signal.SIG_IGN]
-        old = {number: signal.signal(number, handle) for number in meant}
+        handled = [n for n in _STOP_SIGNALS if signal.getsignal(n) is not signal.SIG_IGN]
+        old = {number: signal.signal(number, handle) for number in handled}
         try:
             yield
         finally:
@@ -336,16 +384,15 @@ class Run:
                 signal.signal(number, handler)
 
 
-def _passing(error: Exception) -> bool:
-    """The kit's own errors say it themselves; of the outside's, those of disk and network may go
-    by."""
+def _is_transient(error: Exception) -> bool:
+    """Tell whether a restart may help. Of foreign errors, only I/O errors qualify."""
     if isinstance(error, KitError):
         return error.passing
     return isinstance(error, OSError)
 
 
-class _Look:
-    """One look at the sources, used for a while. `fixed`: for the whole run."""
+class _BoundsCache:
+    """Caches the inputs' bounds for BOUNDS_AGE_S, or for the whole run if `fixed`."""
 
     def __init__(self, loop: Loop, *, fixed: bool) -> None:
         self._loop = loop
@@ -355,7 +402,7 @@ class _Look:
         self.reused = False
 
     def bounds(self) -> Mapping[str, Bounds]:
-        """What existed at the last look; looks again when that is old."""
+        """Return the cached bounds, refreshing them if they have expired."""
         now_s = self._loop.clock.monotonic_s()
         if self._bounds is not None:
             self.reused = not self._fixed
@@ -364,26 +411,30 @@ class _Look:
         self._bounds, self._taken_s, self.reused = self._loop.bounds(), now_s, False
         return self._bounds
 
-    def forget(self) -> None:
-        """Look again next time, unless the bounds are fixed."""
+    def expire(self) -> None:
+        """Expire the bounds, unless they are fixed."""
         if not self._fixed:
             self._bounds = None
 
 
 # ----------------------------------------------------------------------------
-# Your own loop: `next` gives a window and its frames, `hold` makes it durable.
+# The user's own loop
 
 
 @dataclass(frozen=True, slots=True)
 class OpenWindow:
-    """A window in flight: `frames` are its rows by input, and NAME_rejects what an input has set
-    aside. `planned_at` is what "now" means in it."""
+    """A window that is logged and waits for `OwnRun.hold`.
+
+    Attributes:
+        window: The record in the log.
+        frames: The rows by input name, plus NAME_rejects for each input that sets records aside.
+    """
 
     window: Window
     frames: Mapping[str, Frame]
 
     def __repr__(self) -> str:
-        # The plans are long, and for nobody's eyes.
+        # Leave out the plans, which are long.
         return f"OpenWindow(id={self.id}, planned_at={self.planned_at}, frames={[*self.frames]})"
 
     @property
@@ -393,33 +444,36 @@ class OpenWindow:
 
     @property
     def planned_at(self) -> datetime:
-        """When it was planned, in UTC."""
+        """When the window was planned, in UTC. Use it as "now": a replay sees the same value."""
         return self.window.planned_at
 
 
 class OwnRun:
-    """An open pipeline. One window at a time: `next`, `hold`, `next` …"""
+    """An open pipeline, as yielded by `Pipeline.open`. Call `next` and `hold` in turn."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
-        self._flight: OpenWindow | None = None
+        self._current: OpenWindow | None = None
 
     def next(self) -> OpenWindow | None:
-        """The next window: first those to replay, then what is new. None when nothing is new at
-        this moment."""
-        if self._flight is not None:
-            raise OutOfTurn(what=f"next() was called before hold() for window {self._flight.id}")
+        """Return the next window, replays first, or None if there is no new data right now.
+
+        Raises:
+            OutOfTurn: The previous window was not passed to `hold`.
+        """
+        if self._current is not None:
+            raise OutOfTurn(what=f"next() was called before hold() for window {self._current.id}")
         with self._loop.parts.retry.applied():
             window = self._loop.next(self._loop.bounds)
             if window is None:
                 self._loop.idle()
                 return None
-            self._flight = OpenWindow(window, self._loop.read(window))
-        return self._flight
+            self._current = OpenWindow(window, self._loop.read(window))
+        return self._current
 
     @property
     def state(self) -> State:
-        """The state before the window in flight. OutOfTurn where the pipeline has none."""
+        """The state before the current window. Raises OutOfTurn if the pipeline has no state."""
         state = self._loop.state
         if state is None:
             raise OutOfTurn(what=f"Pipeline {self._loop.parts.pipeline!r} has no state=")
@@ -431,14 +485,24 @@ class OwnRun:
         outputs: Mapping[str, Frame] | Frame,
         state: NextState | None = None,
     ) -> None:
-        """Write the window into every sink, once: a frame for all of them, or a dict sink ->
-        frame. `state`: what `run.state.replace(…)`, `change` or `unchanged` returned, for a
-        pipeline with state."""
-        if window is not self._flight:
+        """Commit the window to every sink that does not hold it yet.
+
+        Args:
+            window: What `next` returned last.
+            outputs: One frame for all sinks, or a dict of frames by sink name.
+            state: The result of `run.state.replace`, `change` or `unchanged`. Required if and only
+                if the pipeline has state.
+
+        Raises:
+            OutOfTurn: This is not the current window.
+            WrongOutputs: `outputs` or `state` does not fit the pipeline.
+            Fenced: Another driver is running this pipeline.
+        """
+        if window is not self._current:
             raise OutOfTurn(what=f"Window {window.id} is not the one that next() returned last")
         parts = self._loop.parts
         frames = outputs_by_sink(outputs, parts.sinks, parts.pipeline, own_loop=True)
         check_next(state, self._loop.state, parts.pipeline)
         with parts.retry.applied():
             self._loop.work(window.window, lambda: Made(frames, state))
-        self._flight = None
+        self._current = None

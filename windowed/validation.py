@@ -1,4 +1,4 @@
-"""Arguments of a Pipeline and of a run, checked: names, types, and places that must not overlap."""
+"""Checks of the arguments of a Pipeline and of a run. A failed check raises BadArgument."""
 
 from __future__ import annotations
 
@@ -25,17 +25,16 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# What a Pipeline may be made of. Each check names argument, value and what is allowed.
+# Arguments of a Pipeline
 
-# Long enough for any name a person reads; short enough for a ledger's key on every database (MySQL:
-# 767 bytes).
+# Short enough for a ledger's key on every database (MySQL allows 767 bytes).
 NAME_LENGTH_MAX = 200
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 RESERVED = ("window", STATE)
 
 
 def check_name(name: Any) -> None:
-    """A pipeline's name: text that is a ledger's key and part of messages."""
+    """Require a name that can be a ledger key and appear in messages."""
     if not isinstance(name, str) or not name.strip() or len(name) > NAME_LENGTH_MAX:
         allowed = f"Pass a string of 1 to {NAME_LENGTH_MAX} characters"
         raise BadArgument(argument="name", value=name, allowed=allowed)
@@ -45,7 +44,7 @@ def check_name(name: Any) -> None:
 
 
 def check_keep(keep: Any) -> None:
-    """A number of windows."""
+    """Require a whole number of 0 or more."""
     if isinstance(keep, bool) or not isinstance(keep, int) or keep < 0:
         allowed = "Pass a whole number of windows, 0 or more"
         raise BadArgument(argument="keep", value=keep, allowed=allowed)
@@ -59,7 +58,7 @@ def check_retry(retry: Any) -> None:
 
 
 def check_state(state: Any, every: Any) -> None:
-    """Where the state is kept, and a number of windows."""
+    """Check `state` and `checkpoint_every` together."""
     if state is not None:
         _check_interface("state", state, StateStore, "file_sink.FileState(…)")
     if every is None:
@@ -73,7 +72,7 @@ def check_state(state: Any, every: Any) -> None:
 
 
 def check_inputs(inputs: Any) -> None:
-    """At least one input; names are keyword arguments of the transform, and folders of the log."""
+    """Require compatible inputs, whose names can be keyword arguments and folders of the log."""
     _check_named("inputs", inputs, Input, "connectors.FileInput(…)")
     for name in inputs:
         if name in RESERVED:
@@ -88,7 +87,7 @@ def check_inputs(inputs: Any) -> None:
 
 
 def check_sinks(sinks: Any) -> None:
-    """At least one sink."""
+    """Require at least one sink, each with a valid name."""
     _check_named("sinks", sinks, Sink, "jdbc_sink.JdbcSink(…) or file_sink.FileSink(…)")
 
 
@@ -107,8 +106,7 @@ def _check_named(argument: str, members: Any, contract: type[Input | Sink], exam
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         _check_interface(f"{argument}[{name!r}]", member, contract, example)
         if name.lower() in folded:
-            # They would share a folder on a file system, and a key in a database, that ignores
-            # case.
+            # A case-insensitive file system or database would confuse the two.
             allowed = f"It differs only in case from {folded[name.lower()]!r}. Rename one of them"
             raise BadArgument(argument=argument, value=name, allowed=allowed)
         if id(member) in seen:
@@ -139,8 +137,7 @@ def _check_interface(
 def check_transform(
     transform: Any, inputs: Mapping[str, Input], *, state: bool = False
 ) -> tuple[str, ...]:
-    """A function of the inputs, and of what they set aside, by keyword; what else it wants of
-    `window` and `state`. With state it must want that, else it may not."""
+    """Check the transform's parameters, and return which of `window` and `state` it takes."""
     if not callable(transform):
         allowed = f"Pass a function that takes {', '.join(inputs)}"
         raise BadArgument(argument="transform", value=transform, allowed=allowed)
@@ -161,18 +158,19 @@ def check_transform(
         signature.bind(**arguments)
     except TypeError as error:
         value = f"{getattr(transform, '__name__', 'transform')}{signature}"
-        allowed = f"It must take {_named(inputs)} as keyword arguments ({error}){_aside(inputs)}"
+        allowed = f"It must take {_inputs_text(inputs)} as keyword arguments ({error})"
+        allowed += _rejects_hint(inputs)
         raise BadArgument(argument="transform", value=value, allowed=allowed) from error
     return wants
 
 
-def _named(inputs: Mapping[str, Input]) -> str:
+def _inputs_text(inputs: Mapping[str, Input]) -> str:
     names = frame_names(inputs)
     return f"the input{'s' if len(names) > 1 else ''} {', '.join(names)}"
 
 
-def _aside(inputs: Mapping[str, Input]) -> str:
-    """Why there are frames that nobody has named; they may not be lost by a slip."""
+def _rejects_hint(inputs: Mapping[str, Input]) -> str:
+    """Explain the NAME_rejects parameters, which are required so that no rejects go unnoticed."""
     names = [rejects_of(name) for name, source in inputs.items() if source.sets_aside]
     if not names:
         return ""
@@ -183,22 +181,24 @@ def _signature(transform: Callable[..., object]) -> inspect.Signature | None:
     try:
         return inspect.signature(transform)
     except (TypeError, ValueError):
-        return None  # some built-in callables do not say; the first window will
+        return None  # Some built-ins have no signature; a mismatch fails the first window.
 
 
 # ----------------------------------------------------------------------------
-# No two members of a pipeline write, or read and write, in one place. Each check names argument,
-# value and what is allowed.
+# Conflicting paths
 
 
-def check_places(
+def check_paths(
     inputs: Mapping[str, Input],
     log: WindowLog,
     sinks: Mapping[str, Sink],
     state: StateStore | None = None,
 ) -> None:
-    """No input reads what this pipeline writes: each window would give the next one something to
-    read, for ever. And no sink's readers find the log or an input in its folder."""
+    """Refuse paths that conflict.
+
+    An input that read the pipeline's own output would never run out of data. Readers of a sink's
+    folder would mistake the files of the log or of an input for rows.
+    """
     for argument, folder in _log_folders(log):
         plan = os.path.join(folder, records.WINDOWS, records.record_name(1))
         _refuse_read(argument, folder, [plan], inputs)
@@ -211,10 +211,10 @@ def check_places(
         for input_name, source in inputs.items():
             _refuse_above(f"sinks[{name!r}]", folders, input_name, source.folders())
     if state is not None:
-        _check_state(state.folders(), inputs, log, sinks)
+        _check_state_folders(state.folders(), inputs, log, sinks)
 
 
-def _check_state(
+def _check_state_folders(
     folders: Sequence[str],
     inputs: Mapping[str, Input],
     log: WindowLog,
@@ -278,11 +278,11 @@ def _refuse_above(argument: str, folders: Sequence[str], name: str, theirs: Sequ
 
 
 # ----------------------------------------------------------------------------
-# What a run may be given. Each check names argument, value and what is allowed.
+# Arguments of a run
 
 
 def check_listeners(listeners: Any) -> tuple[Listener, ...]:
-    """A list of Listener objects."""
+    """Require Listener objects."""
     for listener in listeners:
         if not isinstance(listener, Listener):
             allowed = "Pass instances of a subclass of windowed.Listener"
@@ -291,14 +291,14 @@ def check_listeners(listeners: Any) -> tuple[Listener, ...]:
 
 
 def check_spark(spark: Any) -> None:
-    """A session, or None for frames without Spark."""
+    """Require a SparkSession or None."""
     if spark is not None and not hasattr(spark, "createDataFrame"):
         allowed = "Pass a SparkSession, or None to work with pyarrow tables"
         raise BadArgument(argument="spark", value=spark, allowed=allowed)
 
 
 def check_until(until: Any) -> Until:
-    """What drained(), windows(n) or forever() returned."""
+    """Require the result of drained(), windows(n) or forever()."""
     if not isinstance(until, Until):
         raise BadArgument(
             argument="until", value=until, allowed="Pass drained(), windows(n) or forever()"
@@ -307,7 +307,7 @@ def check_until(until: Any) -> Until:
 
 
 def check_trigger(trigger: Any) -> Trigger:
-    """What every(seconds) returned."""
+    """Require the result of every(seconds)."""
     if not isinstance(trigger, Trigger):
         allowed = "Pass every(seconds), or omit trigger= to start each window as soon as possible"
         raise BadArgument(argument="trigger", value=trigger, allowed=allowed)
@@ -315,20 +315,20 @@ def check_trigger(trigger: Any) -> Trigger:
 
 
 # Not a context variable: a run may be started in any thread.
-_only_looked_at = [False]
+_command_is_importing = [False]
 
 
 @contextmanager
 def only_looked_at() -> Iterator[None]:
-    """While a command imports somebody's module: no pipeline runs."""
-    _only_looked_at[0] = True
+    """Keep all pipelines from running while a command imports the user's module."""
+    _command_is_importing[0] = True
     try:
         yield
     finally:
-        _only_looked_at[0] = False
+        _command_is_importing[0] = False
 
 
 def check_may_run(pipeline: str) -> None:
-    """RunsOnImport while a command imports the module."""
-    if _only_looked_at[0]:
+    """Raise RunsOnImport if a command is importing the user's module."""
+    if _command_is_importing[0]:
         raise RunsOnImport(pipeline=pipeline)

@@ -192,10 +192,10 @@ class ToldTooEarly(Loop):
     """A loop that tells `committed` before every sink holds the window."""
 
     def _hold(self, window: Window) -> None:
-        for _, sink in self._lacking(window):
+        for _, sink in self._sinks_behind(window):
             sink.hold(window)
-            self._tell(window)
-        for name, _ in self._lacking(window):
+            self._notify_committed(window)
+        for name, _ in self._sinks_behind(window):
             self._held[name] = window.id
 
 

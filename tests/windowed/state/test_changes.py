@@ -10,7 +10,7 @@ import pytest
 
 from tests.windowed.state.world import table
 from windowed.errors import WrongOutputs
-from windowed.state import TWICE, State, change_rows, column_types
+from windowed.state import DUPLICATE_KEY, State, change_rows, column_types
 
 BEFORE = (("a", 1), ("b", 2), ("c", 3))
 
@@ -170,7 +170,7 @@ def test_the_error_of_a_key_that_is_there_twice_is_known_by_its_text() -> None:
     """Spark's comes out of a job, wrapped: the keeper makes WrongOutputs of it (test_failures)."""
     with pytest.raises(ValueError) as raised:
         change_rows(table(), ("word",), table(("a", 1), ("a", 1)), None)
-    assert TWICE in str(raised.value)
+    assert DUPLICATE_KEY in str(raised.value)
     assert not isinstance(raised.value, WrongOutputs)
 
 
