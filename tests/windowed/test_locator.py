@@ -77,7 +77,7 @@ def test_a_command_that_an_input_prints_can_be_copied(folder: Path) -> None:
         check=False,
     )
     # A sink that is a list is empty in a new process: the kit rightly asks about that first.
-    assert "a start is refused for another reason" in done.stderr
+    assert "another problem must be solved first" in done.stderr
 
 
 def test_a_pipeline_made_in_a_function_says_how_to_name_it(folder: Path) -> None:

@@ -3,17 +3,23 @@ failure."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 import pytest
 
 from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, same, words
+from windowed import Listener, Pipeline
 from windowed import loop as loop_module
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
+from windowed.testing import ListSink, RowsInput
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowlog.contracts import Input
 from windowlog.errors import Fenced
+from windowlog.log import WindowLog
+from windowlog.storage.memory import MemoryStorage
 from windowlog.window import Window
 
 FENCED = Fenced(pipeline="made", evidence="the ledger moved")
@@ -218,3 +224,43 @@ def test_the_seconds_of_each_step_are_measured() -> None:
     steps = ["decide", "plan", "log", "read", "transform", "stage", "verify", "hold"]
     assert list(summary.seconds) == [*steps, "committed", "purge"]
     assert all(seconds >= 0 for seconds in summary.seconds.values())
+
+
+@dataclass
+class Plans(Listener):
+    """How many plans there are, seen as each window is committed."""
+
+    storage: MemoryStorage
+    counts: list[int] = field(default_factory=list)
+
+    def committed(self, window: Window) -> None:
+        """Count them."""
+        self.counts.append(len(self.storage.within("windows").list()))
+
+
+def _run(windows: int) -> tuple[MemoryStorage, list[int]]:
+    storage = MemoryStorage()
+    plans = Plans(storage)
+    Pipeline(
+        "counts",
+        inputs={"rows": RowsInput([[(n,)] for n in range(windows)], schema="number bigint")},
+        transform=lambda rows: rows,
+        sinks={"list": ListSink()},
+        log=WindowLog(storage),
+    ).run(None, listeners=[plans], progress=False)
+    return storage, plans.counts
+
+
+def test_a_window_deletes_a_few_plans_at_the_most() -> None:
+    """Between two windows one plan comes and at most DELETIONS_AT_ONCE go."""
+    _, counts = _run(4 * loop_module.PURGE_EVERY)
+    steps = [before + 1 - after for before, after in pairwise(counts)]
+    assert set(steps) <= set(range(loop_module.DELETIONS_AT_ONCE + 1))
+    assert max(counts) <= 2 * loop_module.PURGE_EVERY
+
+
+def test_a_run_that_ends_leaves_the_newest_plan_alone() -> None:
+    """What was still to be deleted goes at the end."""
+    storage, _ = _run(loop_module.PURGE_EVERY + 3)
+    newest = f"{loop_module.PURGE_EVERY + 3:012d}.json"
+    assert storage.within("windows").list() == [newest]

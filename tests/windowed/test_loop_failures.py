@@ -118,7 +118,7 @@ def test_one_pipeline_object_does_one_thing_at_a_time() -> None:
         window = run.next()
         assert window is not None
         for use in (made.run, made.preview):
-            with pytest.raises(InUse, match="'made' is running"):
+            with pytest.raises(InUse, match="'made' is already running"):
                 use(None)
         with pytest.raises(InUse):
             made.read_window(None, 1)

@@ -94,7 +94,7 @@ def test_windows_gives_up_after_its_time() -> None:
     """All windows that ran are whole; the error says how many, of how many."""
     sink = ListSink()
     made = pipeline(rows(["a"]), {"out": sink})
-    with pytest.raises(TimedOut, match=r"run 3 windows in 10 s and ran 1"):
+    with pytest.raises(TimedOut, match=r"after 10 s: it ran 1 of 3 windows"):
         made.run(None, until=windows(3, timeout_s=10), clock=ManualClock())
     assert words(sink) == ["a"]
     made.run(None)

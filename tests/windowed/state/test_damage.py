@@ -76,8 +76,8 @@ def test_with_both_damaged_and_plans_purged_the_start_is_refused(how: str) -> No
     for _ in range(2):
         with pytest.raises(StateLost) as raised:
             world.run(2)
-        assert "that of window 4 " in str(raised.value)
-        assert "that of window 6 " in str(raised.value)
+        assert "the checkpoint of window 4 " in str(raised.value)
+        assert "the checkpoint of window 6 " in str(raised.value)
     assert (world.records(), world.held()) == (records, held)
 
 
