@@ -10,11 +10,9 @@ from typing import Any
 import pytest
 
 from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, same, words
-from windowed import Listener, Pipeline
 from windowed import loop as loop_module
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
-from windowed.testing import ListSink, RowsInput
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowlog.contracts import Input
 from windowlog.errors import Fenced

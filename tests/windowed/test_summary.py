@@ -14,7 +14,6 @@ from windowed import Pipeline, Run, Summary, drained, forever
 from windowed.errors import WrongOutputs
 from windowed.progress import Listener
 from windowed.testing import ListSink, RowsInput
-from windowed.testing.fakes import ListSink
 from windowlog import WindowLog
 from windowlog.errors import CommitUnknown
 from windowlog.window import Window

@@ -57,9 +57,11 @@ def test_one_driver_with_state_that_crashes_before_every_step(
     _holds(f"state, one driver, each {every}", search.explore(), capsys)
 
 
-def test_two_drivers_with_state(capsys: pytest.CaptureFixture[str]) -> None:
-    """Two or three windows, a checkpoint after each, purged as soon as may be."""
-    _holds("state, two drivers", Search(EACH, TWO_DRIVERS, power=True).explore(), capsys)
+@pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.soak)])
+def test_two_drivers_with_state(count: int, capsys: pytest.CaptureFixture[str]) -> None:
+    """Up to `count` windows, with a checkpoint and a purge after each."""
+    search = Search(replace(EACH, count=count), TWO_DRIVERS, power=True)
+    _holds("state, two drivers", search.explore(), capsys)
 
 
 @pytest.mark.soak

@@ -14,8 +14,12 @@ from windowed.testing.fakes import CRASH
 from windowed.testing.faults import crash_everywhere
 
 
-@pytest.mark.parametrize("every", [1, 2, 3])
-@pytest.mark.parametrize("texts", [("a b", "b", "!a", ""), ("a", "", "a b", "!b")])
+@pytest.mark.parametrize(
+    "every", [pytest.param(1, marks=pytest.mark.soak), 2, pytest.param(3, marks=pytest.mark.soak)]
+)
+@pytest.mark.parametrize(
+    "texts", [("a b", "b", "!a", ""), pytest.param(("a", "", "a b", "!b"), marks=pytest.mark.soak)]
+)
 def test_a_crash_at_any_moment_is_healed(
     every: int, texts: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:

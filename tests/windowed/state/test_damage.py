@@ -167,7 +167,7 @@ def test_a_plan_that_is_damaged_behind_a_damaged_checkpoint_is_refused() -> None
     _to(world, 6, 6, keep=100)
     world.damage(6)
     _damage_plan(world, 3)
-    with pytest.raises(LogCorrupted, match="window 3, missing or damaged"):
+    with pytest.raises(LogCorrupted, match="missing or damaged plan for window 3"):
         world.run(2, keep=100)
     assert "state load nothing" not in world.heard
 

@@ -163,7 +163,9 @@ def test_plans_that_are_kept_are_of_no_use_without_the_state_before_them() -> No
         world.damage(window_id)
     now, world.stores = world.stores, backup
     before = world.records()
-    with pytest.raises(StateLost, match="that of window 8 is newer than what every sink holds"):
+    with pytest.raises(
+        StateLost, match="window 8 is newer than the last window that all sinks hold"
+    ):
         world.run(2, keep=3)
     assert world.records() == before
     world.stores = now

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 
 from tests.windowed.state.world import SCHEMA, World, by_hand, count, table
+from tests.windowed.state_world import StateWorld, counting
 from windowed.run import windows
 from windowed.state import Keeper
 from windowed.testing.fakes import StorageState
@@ -219,7 +220,7 @@ def test_a_record_that_is_let_go_of_while_it_is_read_back_is_fenced() -> None:
     world = World("a b", "b", "c")
     paused = _Paused(world, 2, every=10)
     paused.keeper._store.storage = _Vanishing(world.storage)
-    with pytest.raises(Fenced, match=r"it has let go of 000000000002\.json"):
+    with pytest.raises(Fenced, match=r"it has deleted 000000000002\.json"):
         paused.keeper.save()
     paused.die()
     world.run()
@@ -261,3 +262,21 @@ def test_a_driver_that_was_paused_removes_nothing_of_the_other() -> None:
     assert world.saved(7) == by_hand(world.windows[:7])[1]
     world.run(keep=100)
     world.is_right()
+
+
+def test_a_checkpoint_below_the_low_water_mark_is_its_drivers_last() -> None:
+    """I8: it was made, and the mark that is read after it says that nobody believes it."""
+    world = StateWorld("paused", 1, every=2)
+    with world.pipeline().open(None) as run:
+        window = run.next()
+        assert window is not None
+        outputs, _ = counting(run.state, rows=window.frames["rows"])
+        # Without a row nothing is staged that the others could have removed.
+        run.hold(window, outputs, run.state.unchanged())
+        world.add(5)
+        world.run()
+        with pytest.raises(Fenced, match=r"past our checkpoint of window 1"):
+            run._loop.checkpoint()
+    world.add(1)
+    world.run()
+    assert world.seen() == [(number, number - 1) for number in range(1, 8)]
