@@ -1,6 +1,10 @@
-"""Where rows come from: one room per source. Each input obeys `windowlog.contracts.Input`."""
+"""Inputs, one package for each source. Each subclasses `windowlog.contracts.Input`."""
+
+import logging
 
 from connectors.files import FileInput
 from connectors.kafka import KafkaInput
 
 __all__ = ["FileInput", "KafkaInput"]
+
+logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -1,4 +1,4 @@
-"""Ranges and rows as Spark's tasks get them, whatever the source."""
+"""Divides ranges and rows among Spark tasks, for all inputs."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-# Chunks that come in pieces are joined until they are so large: each becomes a task. Rows are then
-# held twice for a moment only so far; a million records of Kafka took 590 MB when all were joined.
+# Each Arrow batch becomes a Spark task, so small ones are merged up to this size. Merging copies the
+# rows, which is why there is a limit: merging a million Kafka records at once took 590 MB.
 CHUNK_BYTES = 2**23
 # Up to here all rows are one task, without a shuffle before a grouping: 0.44 x the time of
 # foreachBatch for 1,000 lines, instead of 0.49 x. Spark's own readers do the same with files up to
@@ -25,7 +25,7 @@ class Range(Protocol):
 
     @property
     def length(self) -> int:
-        """Its size, in the source's own measure."""
+        """The size in the source's own unit, such as bytes or records."""
 
 
 _Range = TypeVar("_Range", bound=Range)
@@ -34,8 +34,7 @@ _Range = TypeVar("_Range", bound=Range)
 def as_dataframe(
     spark: SparkSession, table: pyarrow.Table, schema: StructType | None = None
 ) -> DataFrame:
-    """The same rows for Spark, with these columns where Arrow's types leave them open. It makes a
-    partition of each chunk, and so a task of each small piece: here chunks are large."""
+    """Convert a table to a DataFrame with few partitions. `schema` overrides the inferred types."""
     chunks = Chunks(table.schema)
     for chunk in table.to_batches():
         chunks.add(chunk)
@@ -45,7 +44,7 @@ def as_dataframe(
 
 
 class Chunks:
-    """Rows that come in small chunks, kept in few large ones, in their order."""
+    """Merges small Arrow batches into a few large ones, keeping the order of the rows."""
 
     def __init__(self, schema: pyarrow.Schema) -> None:
         self._schema = schema
@@ -54,21 +53,21 @@ class Chunks:
         self._small_bytes = 0
 
     def add(self, chunk: pyarrow.RecordBatch) -> None:
-        """Behind all others."""
+        """Append a batch."""
         self._small.append(chunk)
         self._small_bytes += chunk.nbytes
         if self._small_bytes >= CHUNK_BYTES:
             self._join()
 
     def all(self) -> list[pyarrow.RecordBatch]:
-        """What was added."""
+        """Return all rows as merged batches."""
         self._join()
         return self._large
 
     def table(self) -> pyarrow.Table:
-        """The same."""
+        """Return all rows as a table."""
         found = self.all()
-        # A table without any chunk is one that Spark does not take.
+        # Spark rejects a table that has no batches.
         return (
             pyarrow.Table.from_batches(found, self._schema) if found else self._schema.empty_table()
         )

@@ -1,6 +1,4 @@
-"""Files as an input: growing text files, read by byte ranges. docs/file_input.md has the table of
-cases.
-"""
+"""Files as an input, read by byte ranges as they grow. See docs/file_input.md."""
 
 from connectors.files.input import FileInput
 

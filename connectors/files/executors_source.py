@@ -1,8 +1,7 @@
 """The `executors` reader: a Python data source whose tasks read byte ranges and yield Arrow.
 
-It is sent to the workers by value together with `lines`, `lines` and `file_readers`: they need
-pyarrow and see the same files under the same paths (a shared file system), or have the package
-`hdfs`, and need no package of ours.
+The code is pickled by value, so executors need no package of this kit. They need pyarrow, and
+either the same files under the same paths or the package `hdfs`.
 """
 
 from __future__ import annotations
@@ -16,93 +15,97 @@ from typing import TYPE_CHECKING, Any
 
 from pyspark.cloudpickle import register_pickle_by_value
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
+from pyspark.sql.pandas.types import from_arrow_schema
 
-from connectors.files import file_readers
-from connectors.files.file_readers import hdfs_file, local_file
-from connectors.files.formats import lines
-from connectors.files.formats.lines import in_one_row, split_range, tail_digest
+from connectors.files import file_readers, formats
+from connectors.files.file_readers import Read, hdfs_file, local_file, tail_digest
+from connectors.files.formats import Format
 from windowlog.access import hdfs_in_tasks
 from windowlog.access.spark import register_data_source
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
+
+# (address, path, start, end, digest before start, digest before end)
+TaskRange = tuple[str, str, int, int, str, str]
+# Opens the file at an address, to be read up to an offset.
+Opener = Callable[[str, int], AbstractContextManager[Read]]
 
 _OPTION = "tasks"
-# (address, end) -> the file's `read`, for as long as it is open.
-Door = Callable[[str, int], AbstractContextManager[Callable[[int, int], bytes]]]
-# What is logged in with, as text -> its source. A log-in stands in no option, which Spark shows.
-_on_hdfs: dict[str, type[LinesSource]] = {}
+# Spark shows a source's name, so the name holds a number in place of the login.
+_login_numbers: dict[str, int] = {}
 
 
-class LinesSource(DataSource):
-    """Spark's door to the ranges. The option `tasks` holds them as JSON, a list for each task."""
+class RangeSource(DataSource):
+    """Reads the ranges in the option `tasks`. `source_for` sets the format and the opener."""
 
-    format_name = "windowed_lines"
-    door: Door = staticmethod(local_file)
+    format_name = "windowed"
+    file_format: Format
+    opener: Opener
 
     @classmethod
     def name(cls) -> str:
-        """The format's name."""
+        """Return the name under which Spark registers the source."""
         return cls.format_name
 
-    def schema(self) -> str:
-        """A row for each block of a file: its lines as arrays. Spark copies each row that a data
-        source gives, and takes arrays apart without that: reading took 1.9 s of CPU for 100 MB
-        instead of 3.4."""
-        return "values array<string>, path string, offsets array<bigint>"
+    def schema(self) -> StructType:
+        """Return the columns that tasks yield."""
+        return from_arrow_schema(self.file_format.packed_schema())
 
-    def reader(self, schema: Any) -> LinesReader:
-        """Called where the query is planned."""
-        return LinesReader(json.loads(self.options[_OPTION]), self.door)
+    def reader(self, schema: Any) -> RangeReader:
+        """Create the reader. Spark calls this when it plans the query."""
+        return RangeReader(json.loads(self.options[_OPTION]), self.file_format, self.opener)
 
 
-class LinesReader(DataSourceReader):
-    """Reads the ranges of one task after the other, a block at a time."""
+LinesSource = RangeSource
 
-    def __init__(self, tasks: list[Any], door: Door) -> None:
+
+class RangeReader(DataSourceReader):
+    """Reads the ranges of each task in order."""
+
+    def __init__(self, tasks: list[Any], file_format: Format, opener: Opener) -> None:
         self._tasks = tasks
-        self._door = door
+        self._format = file_format
+        self._opener = opener
 
     def partitions(self) -> Sequence[InputPartition]:
-        """One for each task."""
+        """Return one partition for each task."""
         return [InputPartition(task) for task in self._tasks]
 
     def read(self, partition: InputPartition) -> Iterator[Any]:
-        """In an executor: the lines, or an error if the bytes are not those planned."""
+        """Yield the rows in an executor. Fail if the bytes are not those that were planned."""
         for address, path, start, end, before_start, before_end in partition.value:
-            with self._door(address, end) as read:
-                for place, digest in ((start, before_start), (end, before_end)):
-                    if tail_digest(read, place) != digest:
-                        changed = f"{address}: the bytes before byte {place} have changed"
-                        raise RuntimeError(changed)
-                for chunk in split_range(read, path, start, end):
-                    yield in_one_row(chunk)
+            with self._opener(address, end) as read:
+                for offset, digest in ((start, before_start), (end, before_end)):
+                    if tail_digest(read, offset) != digest:
+                        raise RuntimeError(
+                            f"{address}: the bytes before byte {offset} have changed since the"
+                            " window was planned. Check that executors see the same files as the"
+                            " driver, then run the pipeline again."
+                        )
+                yield from map(self._format.pack, self._format.decode(read, path, start, end))
 
 
-def source_on_hdfs(login: Mapping[str, Any]) -> type[LinesSource]:
-    """The source whose tasks log in so: `login` is that of `file_readers.hdfs_file`. It has a name
-    of its own, and is the same for the same log-in."""
-    key = repr(sorted(login.items()))
-    if key not in _on_hdfs:
-        door = staticmethod(partial(hdfs_file, dict(login)))
-        members = {"format_name": f"windowed_lines_hdfs_{len(_on_hdfs)}", "door": door}
-        _on_hdfs[key] = type("LinesOnHdfs", (LinesSource,), members)
-    return _on_hdfs[key]
+def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:
+    """Return the data source for a format on HDFS, or on a mounted folder if `login` is None.
+
+    The login travels with the pickled class and not as an option, because Spark shows options.
+    """
+    for module in (file_readers, formats, hdfs_in_tasks, sys.modules[__name__]):
+        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
+    name = f"{RangeSource.format_name}_{file_format.name}"
+    opener: Opener = local_file
+    if login is not None:
+        number = _login_numbers.setdefault(repr(sorted(login.items())), len(_login_numbers))
+        name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
+    members = {"format_name": name, "file_format": file_format, "opener": staticmethod(opener)}
+    return type(RangeSource.__name__, (RangeSource,), members)
 
 
 def load(
-    spark: SparkSession, tasks: Sequence[Sequence[Sequence[object]]], source: type[LinesSource]
+    spark: SparkSession, source: type[RangeSource], tasks: Sequence[Sequence[TaskRange]]
 ) -> DataFrame:
-    """The lines of all tasks as a DataFrame with the columns of `lines.SCHEMA`. A range is
-    (address, path, start, end, two digests).
-    """
-    from pyspark.sql import functions
-
-    for module in (file_readers, hdfs_in_tasks, lines, sys.modules[__name__]):
-        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
+    """Return a lazy frame of the rows of all tasks, with the format's columns."""
     reader = spark.read.format(register_data_source(spark, source))
-    blocks = reader.option(_OPTION, json.dumps(tasks)).load()
-    place = functions.col("offsets")[functions.col("place")]
-    return blocks.select(
-        "path", "offsets", functions.posexplode("values").alias("place", "value")
-    ).select("value", "path", place.alias("offset"))
+    return source.file_format.unpack(reader.option(_OPTION, json.dumps(tasks)).load())

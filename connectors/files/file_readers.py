@@ -1,10 +1,11 @@
-"""How bytes of a file are reached where they are read: of a disk, and of HDFS. Runs in the driver
-and in executors, which may lack this package: this module and `hdfs_in_tasks` are sent to them by
-value, so they use nothing else of ours.
+"""Random access to the bytes of local files and HDFS files, in the driver and in executors.
+
+This module and `hdfs_in_tasks` are pickled by value, so they must use nothing else of the kit.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -13,43 +14,61 @@ from typing import Any
 
 from windowlog.access.hdfs_in_tasks import task_client
 
-# Over a network a round trip costs more than a page: small reads are made of these.
+# read(length, offset) returns fewer bytes than requested only at the end of the file.
+Read = Callable[[int, int], bytes]
+
+# One page: it costs a single read, and a growing log does not repeat one by chance.
+TAIL_BYTES = 4096
+# A round trip costs more than a page, so small remote reads are rounded up to this size.
 BLOCK_BYTES = 64 * 2**10
-# Who asks for a block of lines will ask for the next one.
+# A large read is part of a sequential scan, so it is extended to this size.
 AHEAD_BYTES = 4 * 2**20
-_MUCH_BYTES = 2**20
-# Planning looks at a file's first bytes, its end, and the place where reading goes on.
-_KEPT = 4
+_LARGE_READ_BYTES = 2**20
+# Planning reads a file's first bytes, its last bytes, and those around the current offset.
+_CACHED_BLOCKS = 4
+
+
+def tail_digest(read: Read, offset: int) -> str:
+    """Return a digest of the last 4 KiB before `offset`, or "" at the beginning of the file."""
+    if offset == 0:
+        return ""
+    start = max(0, offset - TAIL_BYTES)
+    return hashlib.sha256(read(offset - start, start)).hexdigest()[:32]
 
 
 class Blocks:
-    """`read(length, offset)` in the first `size` bytes of a file over a network. The last few
-    pieces are kept: a file is looked at in several places near each other. `fetch(offset, length)`
-    gives what there is; it is never asked for what lies behind `size`."""
+    """Reads the first `size` bytes of a remote file and caches the last few blocks.
+
+    `fetch(offset, length)` is never asked for bytes beyond `size`.
+    """
 
     def __init__(self, fetch: Callable[[int, int], bytes], size: int) -> None:
         self._fetch = fetch
         self._size = size
-        self._kept: list[tuple[int, bytes]] = []
+        self._cache: list[tuple[int, bytes]] = []
 
     def read(self, length: int, offset: int) -> bytes:
-        """Fewer bytes than asked only at the end."""
+        """Return `length` bytes, or fewer at the end of the file."""
         end = min(offset + length, self._size)
         if offset >= end:
             return b""
-        for low, data in self._kept:
+        for low, data in self._cache:
             if low <= offset and end <= low + len(data):
                 return data[offset - low : end - low]
         low = offset - offset % BLOCK_BYTES
-        high = end + -end % BLOCK_BYTES if length < _MUCH_BYTES else max(end, offset + AHEAD_BYTES)
+        high = (
+            end + -end % BLOCK_BYTES
+            if length < _LARGE_READ_BYTES
+            else max(end, offset + AHEAD_BYTES)
+        )
         data = self._fetch(low, min(high, self._size) - low)
-        self._kept = [*self._kept[1 - _KEPT :], (low, data)]
+        self._cache = [*self._cache[1 - _CACHED_BLOCKS :], (low, data)]
         return data[offset - low : end - low]
 
 
 @contextmanager
-def local_file(address: str, end: int) -> Iterator[Callable[[int, int], bytes]]:
-    """In a task: a file under its absolute path."""
+def local_file(address: str, end: int) -> Iterator[Read]:
+    """Open a file by its absolute path, in a task."""
     descriptor = os.open(address, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     try:
         yield partial(os.pread, descriptor)
@@ -58,10 +77,8 @@ def local_file(address: str, end: int) -> Iterator[Callable[[int, int], bytes]]:
 
 
 @contextmanager
-def hdfs_file(
-    login: Mapping[str, Any], address: str, end: int
-) -> Iterator[Callable[[int, int], bytes]]:
-    """In a task: the first `end` bytes of a file of HDFS. `login` is that of `task_client`."""
+def hdfs_file(login: Mapping[str, Any], address: str, end: int) -> Iterator[Read]:
+    """Open the first `end` bytes of an HDFS file, in a task. See `task_client` for `login`."""
     with task_client(login) as client:
 
         def fetch(offset: int, length: int) -> bytes:

@@ -1,6 +1,4 @@
-"""File systems of a FileInput: this machine and HDFS behind one interface; listing, matching,
-file ids.
-"""
+"""The file systems that FileInput reads, local and HDFS: listing, patterns and file ids."""
 
 from __future__ import annotations
 
@@ -13,35 +11,30 @@ import stat
 import struct
 import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.file_readers import Blocks
-from connectors.files.formats.lines import Read
+from connectors.files.file_readers import Blocks, Read
 from windowlog.access.hdfs_in_tasks import login_of
 from windowlog.access.hdfs_path import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
 from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
 from windowlog.errors import BadArgument, StorageUnsuitable
 from windowlog.storage.hdfs import explain_hdfs_error
 
-if TYPE_CHECKING:
-    from pyspark.sql import DataFrame, SparkSession
-
-
 # ----------------------------------------------------------------------------
-# Which file is which: device, inode and birth time, because a path changes its file and ext4 reuses
-# inodes at once. On HDFS a number alone: a name node gives none away twice.
+# File identity
 #
-# Python has no birth time on Linux, so `statx` is called through the C library. Where the file
-# system has none either, a digest of the file's first bytes takes its place (`Head`).
+# A file is identified by device, inode and birth time, because paths are reused and ext4 reuses
+# inodes at once. Python has no birth time on Linux, so `statx` is called through the C library. If
+# the file system has none either, a digest of the first bytes (`Head`) is used instead.
 
 # A page: enough to tell two files apart, and one read.
 HEAD_BYTES = 4096
-# Stands for a birth time where a number means one file for ever.
+# Used as the birth time on file systems that never reuse a file id.
 NEVER_AGAIN = 1
 
 _AT_FDCWD = -100
@@ -120,7 +113,7 @@ def _plain_status(found: os.stat_result) -> Status:
 def _statx_status(descriptor: int, path: bytes, flags: int) -> Status | None:
     if _statx is None:
         return None
-    buffer, address = _mine.buffer, _mine.address
+    buffer, address = _thread_buffer.buffer, _thread_buffer.address
     if _statx(descriptor, path, flags, _BASIC_STATS_AND_BIRTH, address) != 0:
         code = ctypes.get_errno()
         if code in _NO_STATX:
@@ -151,26 +144,22 @@ class _Buffer(threading.local):
 
 
 _statx = _load_statx()
-_mine = _Buffer()
+_thread_buffer = _Buffer()
 _unpack = _STATX.unpack_from
 
 
 # ----------------------------------------------------------------------------
-# Glob patterns for paths inside a folder, as a regular expression: `*`, `?`, `[a-z]`, `{a,b}` and
-# `**`.
+# Glob patterns: `*`, `?`, `[a-z]`, `{a,b}` and `**`
 #
-# A pattern without a slash is matched with the file's name, in every sub-folder; one with a slash
-# with the whole path relative to the input's folder, where `*` stays inside one name and `**/`
-# stands for any number of folders.
+# A pattern without a slash matches file names in every subfolder. One with a slash matches the
+# whole relative path, where `*` stays within one name and `**/` spans any number of folders.
 
 ALL_FILES = "*"
 _ONE_NAME = {"*": "[^/]*", "?": "[^/]"}
 
 
 def compile_pattern(pattern: str) -> re.Pattern[str]:
-    """The expression that a file's path (with `/` between names) must match in full. BadArgument if
-    it is none.
-    """
+    """Translate a glob to a regex that must match a whole relative path, or raise BadArgument."""
     value: object = pattern
     if not isinstance(value, str) or not pattern or pattern.startswith("/"):
         allowed = "Pass a glob relative to the folder, such as '*.log' or '2024/**/*.txt'"
@@ -218,19 +207,17 @@ def _character_class(pattern: str, start: int) -> tuple[str, int]:
 
 
 # ----------------------------------------------------------------------------
-# One walk over a folder: which files are there, without reading any.
+# Listing a local folder
 #
-# Left alone: names that begin with `_` or `.` (files and folders), what Hadoop's shell is still
-# copying (`NAME._COPYING_`), and all that is neither a file nor a folder. Links are followed, a
-# folder is walked once however many links lead to it, and a file that has several names is one
-# file.
+# Hidden names and special files are ignored. Links are followed, but each folder and each file is
+# listed once, however many names it has.
 
 _HIDDEN = ("_", ".")
-# `hdfs dfs -put` and `-get` give a file its own name when it is whole. One that was interrupted
-# leaves half of it, and the next one writes it again, as another file.
+# `hdfs dfs -put` and `-get` rename a file when it is complete. An interrupted copy leaves a partial
+# file with this suffix, and the next attempt writes the same data to a new file.
 _COPYING = "._COPYING_"
-# Trying again does not help; other errors of the disk may go by.
-_FOR_GOOD = (errno.EACCES, errno.EPERM, errno.ENAMETOOLONG)
+# Retrying these does not help. Other disk errors may be transient.
+_PERMANENT = (errno.EACCES, errno.EPERM, errno.ENAMETOOLONG)
 
 
 class Seen(NamedTuple):
@@ -250,10 +237,10 @@ class Tree:
 
 
 def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
-    """The files below `folder` whose path matches. `name` is the input's, for messages.
+    """List the matching files below `folder`. `name` is the input's name, for messages.
 
-    Raises FolderMissing, or Unreadable for a folder that may not be listed; what vanishes meanwhile
-    is not there."""
+    Raises FolderMissing or Unreadable. Files that are deleted during the walk are left out.
+    """
     root = os.fsencode(folder)
     walker = _Walker(root, pattern, name)
     try:
@@ -268,7 +255,7 @@ def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
 
 
 def is_hidden(name: str) -> bool:
-    """Is a file or folder of this name left alone?"""
+    """Tell whether a file or folder of this name is ignored."""
     return name.startswith(_HIDDEN) or name.endswith(_COPYING)
 
 
@@ -294,14 +281,14 @@ class _Walker:
         self._walked: set[tuple[int, int]] = set()
 
     def step(self) -> None:
-        """Real folders first: what has a name of its own is known by it, and not by a link's."""
+        """Visit real folders before links, so that files are listed under their real paths."""
         try:
             if self.folders:
                 self.enter(self.folders.pop())
             else:
                 self._follow(self.links.pop())
         except (FileNotFoundError, NotADirectoryError):
-            pass  # it was there a moment ago
+            pass  # deleted during the walk
 
     def enter(self, folder: bytes) -> None:
         """List one folder, unless it was listed already."""
@@ -319,7 +306,7 @@ class _Walker:
                     if not is_hidden(os.fsdecode(entry.name)):
                         self._entry(entry, inside + entry.name)
         except OSError as error:
-            if error.errno not in _FOR_GOOD:
+            if error.errno not in _PERMANENT:
                 raise
             raise self._unreadable(absolute, error) from error
 
@@ -339,8 +326,8 @@ class _Walker:
             found = status_at(os.path.join(self._root, link))
         except OSError as error:
             if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
-                return  # it leads nowhere, or in a circle
-            if error.errno not in _FOR_GOOD:
+                return  # a dangling or circular link
+            if error.errno not in _PERMANENT:
                 raise
             raise self._unreadable(link, error) from error
         shown = os.fsdecode(link)
@@ -350,13 +337,13 @@ class _Walker:
             self._linked_file(shown, found)
 
     def _linked_file(self, path: str, found: Status) -> None:
-        """A file is known by its own name; by a link's only if it has none here."""
+        """List a file under a link's name only if it has no real path in the folder."""
         if found.id in self._linked or found.id not in self.files:
             self._linked.add(found.id)
             self._file(path, found)
 
     def _file(self, path: str, found: Status) -> None:
-        """Of several names the first in order: the same on every walk."""
+        """Keep the smallest of a file's names, so that every walk chooses the same one."""
         other = self.files.get(found.id)
         if other is None or path < other.path:
             self.files[found.id] = Seen(path, found.size, found.mtime_ns)
@@ -368,24 +355,21 @@ class _Walker:
 
 
 # ----------------------------------------------------------------------------
-# The one seam between the input and a file system: what planning, index and ranges need of a
-# folder, and nothing more. `LocalFolder` and `HdfsFolder` obey it.
-
-# (address, path, start, end, digest before start, digest before end), for a task.
-TaskRange = tuple[str, str, int, int, str, str]
+# The file system interface
 
 
 class Gone(FileNotFoundError):
-    """A file went away while it was read."""
+    """A file was deleted while it was being read."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenFile:
-    """A file that is open for reading: whatever becomes of its path, `read(length, offset)` gives
-    its own bytes, or raises Gone. Closed by who opened it.
+    """A file that is open for reading. The caller closes it.
 
-    `address` is where a task finds it. `is_written()`: has somebody opened it for writing, so that
-    its last line may go on although nobody wrote for a while? False where that cannot be known.
+    Attributes:
+        address: Where a task finds the file.
+        read: Returns this file's bytes even after a rename, or raises Gone.
+        is_written: Tells whether a writer has the file open. False if that cannot be known.
     """
 
     path: str
@@ -397,79 +381,82 @@ class OpenFile:
 
 
 class FileSystem(Protocol):
-    """A folder with all that is below it. Paths are relative to it, with `/` between names.
+    """A folder tree. Paths are relative to it and use `/`.
 
-    `place` is its name in the log, without secrets; `in_tasks` is False where tasks cannot read it.
-    Making one touches nothing; use from one thread. `name` is the input's, for messages. What the
-    outside does not answer is an error, and never "not there".
+    Creating one does no I/O. Use it from one thread. `name` is the input's name, for messages. An
+    I/O failure is raised and never reported as a missing file.
+
+    Attributes:
+        location: The folder as the log stores it, without secrets.
+        in_tasks: Whether Spark tasks can read it.
     """
 
-    place: str
+    location: str
     in_tasks: bool
 
     def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
         """The files whose path matches. Raises FolderMissing, Unreadable."""
 
     def url(self) -> str:
-        """Its absolute path, or its URL as a log's."""
+        """Return the absolute path, or the URL in the form that a window log uses."""
 
     def reads(self, pattern: re.Pattern[str], path: str) -> bool:
         """Would a walk find a file at this absolute path, if it were there?"""
 
     def status(self, path: str, name: str) -> Status | None:
-        """What stands at a path now; None if nothing does."""
+        """Return the current status of a path, or None if it does not exist."""
 
     def open(self, path: str, name: str) -> OpenFile | None:
         """The file at a path; None if there is none. Raises Unreadable."""
 
-    def load(self, spark: SparkSession, tasks: Sequence[Sequence[TaskRange]]) -> DataFrame:
-        """The lines of all ranges, read by tasks."""
+    def task_login(self) -> Mapping[str, Any] | None:
+        """Return the HDFS login for tasks, or None if they open files by path."""
 
     def close(self) -> None:
-        """Let go of connections. May be used again."""
+        """Release connections. The next call reconnects."""
 
 
 # ----------------------------------------------------------------------------
-# LocalFolder: a folder of this machine, or of a file system that driver and executors have mounted.
+# Local and mounted folders
 
 # A path may have become a pipe since the walk: opening that would wait for a writer.
 _FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK
 
 
-class LocalFileSystem:
-    """Obeys `Folder`. `place` is its absolute path."""
+class LocalFileSystem(FileSystem):
+    """A folder on this machine, or on a file system that driver and executors have mounted."""
 
     in_tasks = True
 
-    def __init__(self, place: str) -> None:
-        self.place = place
+    def __init__(self, location: str) -> None:
+        self.location = location
 
     def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
         """Links are followed."""
-        return walk(self.place, pattern, name)
+        return walk(self.location, pattern, name)
 
     def url(self) -> str:
-        """The place itself."""
-        return self.place
+        """Return the absolute path."""
+        return self.location
 
     def reads(self, pattern: re.Pattern[str], path: str) -> bool:
-        """Touches only links. A URL is no path."""
-        return os.path.isabs(path) and would_find(self.place, pattern, path)
+        """Match an absolute path after resolving links. A URL never matches."""
+        return os.path.isabs(path) and would_find(self.location, pattern, path)
 
     def status(self, path: str, name: str) -> Status | None:
-        """By `statx`."""
+        """Return the status, with the birth time if there is one."""
         try:
-            return status_at(os.fsencode(os.path.join(self.place, path)))
+            return status_at(os.fsencode(os.path.join(self.location, path)))
         except (OSError, UnicodeEncodeError):
             return None
 
     def open(self, path: str, name: str) -> OpenFile | None:
         """A descriptor keeps the file, whatever becomes of its path."""
-        absolute = os.path.join(self.place, path)
+        absolute = os.path.join(self.location, path)
         try:
             descriptor = os.open(absolute, _FLAGS)
         except (FileNotFoundError, NotADirectoryError, UnicodeEncodeError):
-            # The last: planned under a locale that has more letters. Its id finds it.
+            # If this locale cannot encode the planned path, the file is found by its id.
             return None
         except PermissionError as error:
             raise Unreadable(input=name, path=absolute, reason=error.strerror) from error
@@ -482,55 +469,48 @@ class LocalFileSystem:
             os.close(descriptor)
             return None
         read, close = partial(os.pread, descriptor), partial(os.close, descriptor)
-        return OpenFile(path, found, absolute, read, close, _not_known)
+        return OpenFile(path, found, absolute, read, close, is_written=lambda: False)
 
-    def load(self, spark: SparkSession, tasks: Sequence[Sequence[TaskRange]]) -> DataFrame:
-        """Tasks see the same files under the same paths."""
-        from connectors.files.executors_source import LinesSource, load
-
-        return load(spark, tasks, LinesSource)
+    def task_login(self) -> None:
+        """Tasks need no login: they see the same files under the same paths."""
 
     def close(self) -> None:
-        """Nothing is kept."""
-
-
-def _not_known() -> bool:
-    """Who has a file open is not asked here."""
-    return False
+        """There is nothing to release."""
 
 
 # ----------------------------------------------------------------------------
-# HdfsFolder: a folder of an HDFS, listed and read through WebHDFS.
+# HDFS, through WebHDFS
 #
-# A file is its number (`fileId`), which a name node gives away once and keeps through every rename.
-# It is read by that number, too: what comes to stand at its path meanwhile is never read instead.
-# Of a file that is open for writing there is as much as the name node knows of: it refuses to lead
-# to bytes behind that, though data nodes may have them.
+# WebHDFS has no descriptors, so a rotation could swap a file between two requests. Files are
+# therefore read by `fileId`, which survives renames and is never reused. A file that is being
+# written is read only up to the length that the name node reports: it refuses offsets beyond that,
+# even if data nodes have the bytes.
 
 _MISSING = "FileNotFoundException"
 _FORBIDDEN = "AccessControlException"
 _BELOW_A_FILE = "is not a directory"
-_BY_NUMBER = "/.reserved/.inodes"
+_BY_FILE_ID = "/.reserved/.inodes"
 _DEVICE = 0
 _NS_IN_MS = 1_000_000
 # HDFS numbers its files from 16386 on (INodeId.ROOT_INODE_ID is 16385).
-_FIRST_NUMBER = 16_386
+_FIRST_FILE_ID = 16_386
 
 
-class HdfsFileSystem:
-    """Obeys `Folder`. `place` is `hdfs://…/in`, as for Spark; the name nodes are reached by
-    `name_nodes`. StorageUnsuitable where the package hdfs is not installed; what is asked raises
-    StorageFailed and StorageUnsuitable as HdfsStorage does."""
+class HdfsFileSystem(FileSystem):
+    """A folder on HDFS. `location` is the URL that Spark would use, such as `hdfs://cluster/in`.
 
-    def __init__(self, place: str, name_nodes: HdfsPlace) -> None:
-        self.place = place
+    It raises StorageFailed and StorageUnsuitable in the same cases as HdfsStorage.
+    """
+
+    def __init__(self, location: str, name_nodes: HdfsPlace) -> None:
+        self.location = location
         self.in_tasks = not name_nodes.kerberos
-        self._root = inside(place)
+        self._root = inside(location)
         self._name_nodes = name_nodes
         self._web = WebHdfs(name_nodes)
 
     def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
-        """A listing for each folder. A link is left alone."""
+        """List each folder with one request. Links are ignored."""
         files: dict[FileId, Seen] = {}
         folders = [""]
         while folders:
@@ -550,14 +530,14 @@ class HdfsFileSystem:
         return Tree(files, frozenset({_DEVICE}))
 
     def _list(self, folder: str, name: str) -> list[Any]:
-        where = f"{self.place}/{folder}".rstrip("/")
+        where = f"{self.location}/{folder}".rstrip("/")
         try:
-            with self._asking(where, "listing it", name):
+            with self._translating_errors(where, "listing it", name):
                 answer = self._web.ask("LISTSTATUS", f"{self._root}/{folder}".rstrip("/"))
             found: list[Any] = answer["FileStatuses"]["FileStatus"]
         except Gone:
             if folder:
-                return []  # it was there a moment ago
+                return []  # deleted during the walk
             raise FolderMissing(input=name, path=where, found="does not exist") from None
         if any(not each["pathSuffix"] for each in found):
             if folder:
@@ -566,12 +546,11 @@ class HdfsFileSystem:
         return found
 
     def url(self) -> str:
-        """As the name nodes have it, without options."""
+        """Return the WebHDFS URL, without options."""
         return f"{self._name_nodes.text.rstrip('/')}{self._root}"
 
     def reads(self, pattern: re.Pattern[str], path: str) -> bool:
-        """Of a sink's path, `hdfs://…`, and of a log's, `webhdfs://…`, where they are said to be
-        on the same name nodes as this folder."""
+        """Match an `hdfs://` or `webhdfs://` URL if it has the same name nodes as this folder."""
         below = self._inside(path)
         if below is None or not below.startswith(f"{self._root}/"):
             return False
@@ -584,7 +563,7 @@ class HdfsFileSystem:
         try:
             if is_hdfs(path):
                 found = hdfs_path(path)
-                here = found.split("/")[2].lower() == self.place.split("/")[2].lower()
+                here = found.split("/")[2].lower() == self.location.split("/")[2].lower()
                 return inside(found) if here else None
             place = parse_place(path, {})
         except BadArgument:
@@ -593,9 +572,9 @@ class HdfsFileSystem:
         return place.path if here else None
 
     def status(self, path: str, name: str) -> Status | None:
-        """As the name node says."""
+        """Ask the name node for the status."""
         try:
-            with self._asking(f"{self.place}/{path}", "getting its status", name):
+            with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
                 found = self._web.status(f"{self._root}/{path}")
         except Gone:
             return None
@@ -606,34 +585,32 @@ class HdfsFileSystem:
         found = self.status(path, name)
         if found is None or not stat.S_ISREG(found.mode):
             return None
-        address = f"{_BY_NUMBER}/{found.id.inode}"
+        address = f"{_BY_FILE_ID}/{found.id.inode}"
         blocks = Blocks(partial(self._fetch, address, path, name), found.size)
         written = partial(self._is_written, address, path, name, found.size)
-        return OpenFile(path, found, address, blocks.read, _nothing, written)
+        return OpenFile(path, found, address, blocks.read, close=lambda: None, is_written=written)
 
     def _fetch(self, address: str, path: str, name: str, offset: int, length: int) -> bytes:
-        with self._asking(f"{self.place}/{path}", "reading it", name):
+        with self._translating_errors(f"{self.location}/{path}", "reading it", name):
             return self._web.read(address, offset, length)
 
     def _is_written(self, address: str, path: str, name: str, size: int) -> bool:
-        with self._asking(f"{self.place}/{path}", "getting its status", name):
+        with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
             found = self._web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
         # A writer may have ended since the size was asked for: then the last line is longer.
         return bool(found["isUnderConstruction"]) or found["fileLength"] != size
 
-    def load(self, spark: SparkSession, tasks: Sequence[Sequence[TaskRange]]) -> DataFrame:
-        """Tasks read by the package `hdfs`, as the same user."""
-        from connectors.files.executors_source import load, source_on_hdfs
-
-        return load(spark, tasks, source_on_hdfs(login_of(self._name_nodes)))
+    def task_login(self) -> Mapping[str, Any]:
+        """Tasks log in as the same user as the driver."""
+        return login_of(self._name_nodes)
 
     def close(self) -> None:
         """The next call makes new connections."""
         self._web.close()
 
     @contextmanager
-    def _asking(self, where: str, doing: str, name: str) -> Iterator[None]:
-        """Outcomes get their place and meaning. Gone where there is nothing."""
+    def _translating_errors(self, where: str, doing: str, name: str) -> Iterator[None]:
+        """Translate WebHDFS failures to Gone, Unreadable or a storage error."""
         try:
             yield
         except (Refusal, Unavailable, Unanswered) as outcome:
@@ -647,22 +624,18 @@ class HdfsFileSystem:
 
 
 def _status(found: Any) -> Status:
-    """As of a disk, from a name node's words."""
+    """Convert a WebHDFS FileStatus."""
     number = found.get("fileId", 0)
-    if number < _FIRST_NUMBER:
-        raise _without_numbers(number)
+    if number < _FIRST_FILE_ID:
+        raise _invalid_file_id(number)
     file_id = FileId(_DEVICE, number, NEVER_AGAIN)
     kind = stat.S_IFREG if found["type"] == "FILE" else stat.S_IFDIR
     return Status(file_id, kind, found["length"], found["modificationTime"] * _NS_IN_MS)
 
 
-def _without_numbers(number: object) -> StorageUnsuitable:
+def _invalid_file_id(number: object) -> StorageUnsuitable:
     return StorageUnsuitable(
         where="the name node",
         reason=f"it reports the invalid file id {number}, so it is probably a proxy",
         remedy="Pass the addresses of the name nodes themselves in storage=.",
     )
-
-
-def _nothing() -> None:
-    """A file that is read by its number is not held open."""

@@ -16,8 +16,7 @@ from windowlog.errors import NewerFormat, RecordTorn
 from windowlog.values import Json, Part, Plan
 
 # ----------------------------------------------------------------------------
-# A part of a plan: one byte range of one file, and its JSON. The only place that knows a part's
-# field names.
+# Byte ranges and their JSON in a plan
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,12 +109,10 @@ def _escaped(character: str) -> str:
 
 
 # ----------------------------------------------------------------------------
-# What was read of which file: the input's position, kept in memory and folded into the log's
-# storage.
+# The file index
 #
-# The index is fixed by the plans: the same plans give the same index, whoever applies them and
-# however often a reset is applied. It grows with the files that are there, never with history:
-# files that are gone leave it.
+# The plans determine the index: the same plans always give the same one. Deleted files leave it, so
+# it grows with the folder and not with history.
 
 FORMAT = 1
 
@@ -220,7 +217,7 @@ class Index:
         return missing - set(self.known(tree).values()) if missing else set()
 
     def forget(self, tree: Tree) -> None:
-        """Let go of files that are gone for good; take over new device numbers. Part of a fold."""
+        """Drop deleted files and take over new device numbers. Part of a fold."""
         for new, old in self.known(tree).items():
             self.entries[new] = self.entries.pop(old)
         for file_id, entry in list(self.entries.items()):
@@ -272,7 +269,7 @@ def _entries_from_json(rows: Any) -> dict[FileId, Entry]:
 
 
 def _reset_in(end: Any) -> dict[str, Any] | None:
-    """What an empty plan resets. No end at all is the start: an input that was adopted anew."""
+    """What an empty plan resets. No end at all is the start: an input that was newly adopted."""
     if end is None:
         return {"clear": True, "drop": [], "files": []}
     found: dict[str, Any] | None = end.get("reset")
@@ -289,7 +286,7 @@ def _words(position: Any) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Finding a planned file again: under its path, or after a rotation under another one.
+# Finding a planned file again after a rename
 
 
 class Locator:

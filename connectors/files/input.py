@@ -1,7 +1,8 @@
-"""FileInput: growing text files of a folder, each byte read once."""
+"""FileInput: reads the growing files of a folder, each byte once."""
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pyarrow
 
 from connectors.files.errors import NothingMatches
+from connectors.files.file_readers import tail_digest
 from connectors.files.filesystems import (
     ALL_FILES,
     FileSystem,
@@ -20,11 +22,10 @@ from connectors.files.filesystems import (
     HdfsFileSystem,
     LocalFileSystem,
     OpenFile,
-    TaskRange,
     Tree,
     compile_pattern,
 )
-from connectors.files.formats.lines import SCHEMA, split_range, tail_digest
+from connectors.files.formats import Format, find_format
 from connectors.files.index import FileRange, Index, Locator, ranges_of, to_part
 from connectors.files.planning import Planner, Seeker, Tails
 from connectors.tasks import as_dataframe, split_evenly
@@ -37,6 +38,7 @@ from windowlog.access.hdfs_path import (
     webhdfs_of,
 )
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.contracts import Input
 from windowlog.errors import BadArgument, SourceChanged, pipeline_command, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -46,11 +48,12 @@ if TYPE_CHECKING:
 
     from windowlog.contracts import Frame, InputContext
 
+logger = logging.getLogger(__name__)
+
 
 # ----------------------------------------------------------------------------
-# What a FileInput was told, checked. BadArgument names the argument, its value and what is allowed.
+# Arguments
 
-FORMATS = ("lines",)
 READERS = ("auto", "driver", "executors")
 LAST_LINES = ("take", "wait")
 
@@ -66,7 +69,7 @@ class Settings:
     """The checked arguments. `pattern` is the expression that `glob` stands for."""
 
     folder: FileSystem
-    format: str
+    format: Format
     glob: str
     pattern: re.Pattern[str]
     max_bytes_per_window: int
@@ -83,7 +86,7 @@ def utc_now() -> datetime:
 
 
 def check_folder(path: Any) -> str:
-    """An absolute local path. It need not exist yet. BadArgument for other schemes."""
+    """Return the absolute local path, which need not exist yet, or raise BadArgument."""
     allowed = f"Pass a local folder as a path or a file:// URL, or {WITH_STORAGE}"
     try:
         text = os.fsdecode(path)
@@ -101,7 +104,7 @@ def check_folder(path: Any) -> str:
 
 
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
-    """One of a few words."""
+    """Return `value` if it is one of `choices`, or raise BadArgument."""
     if not isinstance(value, str) or value not in choices:
         allowed = f"Supported values: {', '.join(map(repr, choices))}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
@@ -109,7 +112,7 @@ def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
 
 
 def check_count(argument: str, value: Any, highest: int) -> int:
-    """A whole number from 1."""
+    """Return `value` if it is an integer from 1 to `highest`, or raise BadArgument."""
     if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
         allowed = f"Pass a whole number from 1 to {highest}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
@@ -117,7 +120,7 @@ def check_count(argument: str, value: Any, highest: int) -> int:
 
 
 def check_seconds(argument: str, value: Any) -> float:
-    """Seconds, from 0 to a day."""
+    """Return `value` if it is between 0 seconds and one day, or raise BadArgument."""
     number = isinstance(value, int | float) and not isinstance(value, bool)
     if not number or not 0 <= value <= _QUIET_S_MAX:
         allowed = f"Pass a number of seconds from 0 to {_QUIET_S_MAX:.0f}"
@@ -125,23 +128,18 @@ def check_seconds(argument: str, value: Any) -> float:
     return float(value)
 
 
-# ----------------------------------------------------------------------------
-# Which file system an input's path is on.
-
-
 def filesystem_at(path: Any, storage: HdfsPlace | str | None) -> FileSystem:
-    """FileInput's path, checked, and who reads there. BadArgument where they do not go together.
-    Touches nothing."""
+    """Return the file system for `path` and `storage` without any I/O, or raise BadArgument."""
     if storage is None and not is_hdfs(path):
         return LocalFileSystem(check_folder(path))
-    place = hdfs_path(path)
+    location = hdfs_path(path)
     with naming_argument(url="storage"):
-        found = name_nodes(webhdfs_of(place) if storage is None else storage, {})
-    return HdfsFileSystem(place, found)
+        found = name_nodes(webhdfs_of(location) if storage is None else storage, {})
+    return HdfsFileSystem(location, found)
 
 
 def checked_reader(folder: FileSystem, reader: Any) -> str:
-    """FileInput's reader, checked. BadArgument also for one that cannot read there."""
+    """Return `reader` if it can read this folder, or raise BadArgument."""
     checked = check_choice("reader", reader, READERS)
     if checked == "executors" and not folder.in_tasks:
         allowed = (
@@ -153,16 +151,13 @@ def checked_reader(folder: FileSystem, reader: Any) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Is what was planned still what is there? Asked when a plan is read, and again after its rows were
-# used.
+# Checking that planned ranges are unchanged
 
 _NO_FILE = "no such file (deleted or replaced?)"
 
 
 class Checker:
-    """Opens planned ranges. `window` names the window in messages; it is only known to those who
-    have the log.
-    """
+    """Opens planned ranges and checks them. `name` and `window` appear in error messages."""
 
     def __init__(self, name: str, window: str, locator: Locator) -> None:
         self._name = name
@@ -171,9 +166,11 @@ class Checker:
 
     @contextmanager
     def open(self, piece: FileRange) -> Iterator[OpenFile]:
-        """The range's file, under whatever path it has now. SourceChanged unless its bytes are
-        those planned: the same file, at least as long, with equal digests before the range's start
-        and end."""
+        """Open the range's file under its current path.
+
+        Raises SourceChanged unless it is the same file, is long enough, and has the planned digests
+        before the start and the end of the range.
+        """
         # With a birth time, other first bytes are a change of this file, and not another file.
         head = piece.head if piece.file.born_ns == 0 else None
         try:
@@ -187,9 +184,9 @@ class Checker:
             self._refuse(piece, _NO_FILE)
         if file.status.size < piece.end:
             self._refuse(piece, f"a file of {file.status.size} bytes (truncated?)")
-        for place, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
-            if tail_digest(file.read, place) != digest:
-                self._refuse(piece, f"different content before byte {place} (rewritten?)")
+        for offset, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
+            if tail_digest(file.read, offset) != digest:
+                self._refuse(piece, f"different content before byte {offset} (rewritten?)")
         return file
 
     def _refuse(self, piece: FileRange, found: str) -> NoReturn:
@@ -209,35 +206,35 @@ class Checker:
 
 
 # ----------------------------------------------------------------------------
-# Two ways from ranges to rows, with the same rows and schema: in the driver, and in executors.
+# The two readers, which return the same rows and columns
 
 # Up to here the driver alone is faster than tasks with Python workers. CPU seconds of a word count,
 # driver against executors: 0.54 and 0.66 with 30 kB, 1.10 and 0.99 with 1 MB, 2.04 and 1.42 with
 # 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
 DRIVER_BYTES_MAX = 2**20
 
-# Ranges share a task up to about this size. A task costs 0.1 s of CPU: 64 MiB cost 1.0 s in two,
-# 1.5 in four, 1.8 in eight, and a window should keep some cores busy.
+# The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
+# four, 1.8 s in eight), but a window should keep several cores busy.
 TASK_BYTES = 16 * 2**20
 
 
-def read_in_driver(pieces: Sequence[FileRange], checker: Checker) -> pyarrow.Table:
-    """The lines of all ranges in order. SourceChanged if one is not what was planned."""
-    return pyarrow.Table.from_batches(_chunks(pieces, checker), SCHEMA)
-
-
-def _chunks(pieces: Sequence[FileRange], checker: Checker) -> Iterator[pyarrow.RecordBatch]:
+def read_in_driver(
+    file_format: Format, pieces: Sequence[FileRange], checker: Checker
+) -> pyarrow.Table:
+    """Return the rows of all ranges in order, or raise SourceChanged."""
+    batches: list[pyarrow.RecordBatch] = []
     for piece in pieces:
         with checker.open(piece) as file:
-            yield from split_range(file.read, piece.path, piece.start, piece.end)
+            batches += file_format.decode(file.read, piece.path, piece.start, piece.end)
+    return pyarrow.Table.from_batches(batches, file_format.schema)
 
 
 def read_in_executors(
-    spark: SparkSession, folder: FileSystem, pieces: Sequence[FileRange], checker: Checker
+    spark: SparkSession, settings: Settings, pieces: Sequence[FileRange], checker: Checker
 ) -> DataFrame:
-    """The same lines, read by tasks when they are needed. What has changed already is refused
-    here.
-    """
+    """Return the same rows as a lazy frame. Raise SourceChanged if a file has already changed."""
+    from connectors.files.executors_source import TaskRange, load, source_for
+
     tasks = []
     for group in group_for_tasks(pieces):
         task: list[TaskRange] = []
@@ -247,42 +244,71 @@ def read_in_executors(
             digests = piece.before_start, piece.before_end
             task.append((address, piece.path, piece.start, piece.end, *digests))
         tasks.append(task)
-    return folder.load(spark, tasks)
+    return load(spark, source_for(settings.format, settings.folder.task_login()), tasks)
 
 
 def group_for_tasks(pieces: Sequence[FileRange]) -> list[list[FileRange]]:
-    """Consecutive ranges, a group for each task: of about equal size, near TASK_BYTES or half of
-    it, and as many as a power of two. Cores come so; with seven tasks two cores wait an eighth of
-    the time for the last one."""
+    """Group consecutive ranges into tasks of similar size, at most about TASK_BYTES each.
+
+    The number of tasks is a power of two, as core counts usually are. With seven tasks, two cores
+    would be idle for an eighth of the time.
+    """
     total = sum(piece.length for piece in pieces)
     count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
     return split_evenly(pieces, count)
 
 
 # ----------------------------------------------------------------------------
-# FileInput: growing text files of a folder, each byte read once.
+# The input
 
 # Plans are kept until they are folded, and a fold costs two syncs, or 0.5 s with 100,000 files.
 FOLD_EVERY = 100
 
 
-class FileInput:
-    """The lines of all files in a folder and its sub-folders, as they grow. docs/file_input.md has
-    all cases.
+class FileInput(Input):
+    r"""Reads the files of a folder and its subfolders as they grow.
 
-    Guarantee: replays exactly, as long as files only grow, are renamed inside the folder, or go
-    away after they were read; anything else is noticed where a window touches it, and refused.
-    Columns: `value` (the line without its end), `path` (relative to the folder), `offset` (of the
-    line's first byte); none is ever null.
+    A replay returns exactly the same rows as long as files only grow, are renamed within the
+    folder, or are deleted after they were read. Other changes stop the run when a window detects
+    them. docs/file_input.md lists the cases.
 
-    `pattern` chooses files: without a slash by name, with one by the path inside the folder (`**`
-    spans folders). A window reads at most `max_bytes_per_window` (more only for one longer line) of
-    `max_files_per_window` files. An unterminated last line is taken once nobody has written for
-    `quiet_s` seconds (`last_line="take"`), or never (`"wait"`). `reader`: in the `driver`, in
-    `executors` (which see the same folder), or by the window's size (`auto`). `clock` gives the
-    time as an aware datetime. On HDFS `path` is as Spark sees it, `hdfs://namenode:8020/in`, and
-    `storage` where the driver lists, `webhdfs://namenode:9870`, or what
-    `windowlog.access.hdfs_path.name_nodes` gives (docs/hdfs.md). BadArgument for anything else.
+    The format "lines" has the columns `value` (the line without its terminator), `path` (relative
+    to the folder) and `offset` (of the line's first byte). None of them is ever null.
+
+    Args:
+        path: A local folder, or an HDFS folder as Spark sees it: `hdfs://namenode:8020/in`.
+        format: How bytes become rows. Default: "lines".
+        pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
+            spans folders. Default: all files.
+        max_bytes_per_window: Exceeded only by a single longer record. Default: 64 MiB.
+        max_files_per_window: The most files that a window reads. Default: 1000.
+        quiet_s: Seconds without a write before an unterminated last line is read. Default: 2.
+        last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
+        reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
+            chooses by the size of the window.
+        clock: Returns the time as an aware datetime. Default: the system clock.
+        storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
+            result of `windowlog.access.hdfs_path.name_nodes`. See docs/hdfs.md.
+
+    Raises:
+        BadArgument: An argument is invalid. The folder is not accessed until the run.
+
+    Example:
+        >>> from pathlib import Path
+        >>> from windowed import Pipeline
+        >>> from windowed.testing import ListSink
+        >>> Path("in").mkdir()
+        >>> _ = Path("in/a.log").write_text("hello\n")
+        >>> sink = ListSink()
+        >>> _ = Pipeline(
+        ...     "logs",
+        ...     inputs={"lines": FileInput("in", pattern="*.log")},
+        ...     transform=lambda lines: lines,
+        ...     sinks={"out": sink},
+        ...     log="log",
+        ... ).run(None, progress=False)
+        >>> sink.rows
+        [{'value': 'hello', 'path': 'a.log', 'offset': 0}]
     """
 
     remembers = True
@@ -304,7 +330,7 @@ class FileInput:
         folder = filesystem_at(path, storage)
         self._settings = Settings(
             folder=folder,
-            format=check_choice("format", format, FORMATS),
+            format=find_format(format),
             glob=pattern,
             pattern=compile_pattern(pattern),
             max_bytes_per_window=check_count(
@@ -319,37 +345,37 @@ class FileInput:
             clock=clock,
         )
         self._context: InputContext | None = None
-        self._forget()
+        self._clear_run_state()
 
-    def _forget(self) -> None:
-        take = self._settings.last_line == "take"
+    def _clear_run_state(self) -> None:
+        take = self._settings.last_line == "take" or self._settings.format.read_whole
         self._tails = Tails(self._settings.quiet_s, take=take, clock=self._settings.clock)
         self._index = Index()
         self._applied = 0
-        self._told: int | None = None
+        self._committed: int | None = None
         self._folded: int | None = None
         self._tree: Tree | None = None
-        self._nothing_told = False
+        self._warned_no_match = False
 
     @property
     def _name(self) -> str:
         return self._context.name if self._context is not None else "(not open)"
 
     def identity(self) -> InputIdentity:
-        """The folder. Another pattern is the same input: it only adds or leaves out files."""
-        return InputIdentity(f"files/{self._settings.format}", self._settings.folder.place)
+        """Return the format and the folder. The pattern is left out, so users can change it."""
+        return InputIdentity(f"files/{self._settings.format.name}", self._settings.folder.location)
 
     def reads(self, path: str) -> bool:
-        """Is a file at this absolute path one of those that it reads? Touches only links."""
+        """Tell whether a file at this absolute path or URL would be read."""
         return self._settings.folder.reads(self._settings.pattern, path)
 
     def folders(self) -> tuple[str, ...]:
-        """Where it reads: an absolute path, or a URL as a log's."""
+        """Return the folder as an absolute path or URL."""
         return (self._settings.folder.url(),)
 
     def open(self, context: InputContext) -> None:
-        """Rebuild the index: the memory's newest version, then all plans after it."""
-        self._forget()
+        """Load the last saved file index and apply the plans that were logged after it."""
+        self._clear_run_state()
         if self._settings.reader == "executors" and context.spark is None:
             allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
@@ -361,9 +387,11 @@ class FileInput:
         for window_id, plan in context.plans_after(self._applied):
             self._index.apply(plan)
             self._applied = max(self._applied, window_id)
+        location, known = self._settings.folder.location, len(self._index.entries)
+        logger.info("Input %s: opened %s with %d file(s) in its index", self._name, location, known)
 
     def bounds(self) -> Bounds:
-        """All files that are there now, with their sizes: one walk, nothing is read."""
+        """List the files with their sizes, without reading any."""
         self._tree = self._walk()
         return Bounds(self._tree)
 
@@ -375,44 +403,53 @@ class FileInput:
 
     def _planner(self, bounds: Bounds) -> Planner:
         assert isinstance(bounds.detail, Tree), "bounds come from bounds()"
-        return Planner(self._name, self._index, bounds.detail, self._locator(), self._tails)
+        return Planner(
+            self._name,
+            self._settings.format,
+            self._index,
+            bounds.detail,
+            self._locator(),
+            self._tails,
+        )
 
     def waiting(self, bounds: Bounds) -> list[str]:
-        """Files whose last line is unterminated and not yet taken."""
+        """Return the files that have data to read once they are quiet."""
         return self._planner(bounds).waiting()
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
-        """The next ranges. Raises IndexLost, FileTruncated, FileRewritten, UnreadVanished,
-        LineTooLong.
-        """
+        """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""
         self._index.expect(after, self._name)
         limits = self._settings.max_bytes_per_window, self._settings.max_files_per_window
         planner = self._planner(bounds)
         pieces = planner.plan(*limits)
-        begun = sum(piece.start == 0 for piece in pieces)
+        new_files = sum(piece.start == 0 for piece in pieces)
         size = sum(piece.length for piece in pieces)
         if after is None and not planner.tree.files:
-            self._tell_nothing_matches()
-        return Plan(tuple(map(to_part, pieces)), self._index.end(begun, size), bytes=size)
+            self._warn_no_match()
+        if pieces:
+            files = len({piece.file for piece in pieces})
+            logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
+        return Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
 
-    def _tell_nothing_matches(self) -> None:
-        """A pattern that was mistyped looks like a folder in which nothing is new. Once."""
-        of = self._settings
-        if of.glob != ALL_FILES and not self._nothing_told:
-            self._nothing_told = True
-            text = f"no file in {of.folder.place} matches pattern={of.glob!r} yet"
+    def _warn_no_match(self) -> None:
+        """Warn once in a run, because a mistyped pattern looks just like an idle folder."""
+        settings = self._settings
+        if settings.glob != ALL_FILES and not self._warned_no_match:
+            self._warned_no_match = True
+            text = f"no file in {settings.folder.location} matches pattern={settings.glob!r} yet"
+            logger.warning("Input %s: %s", self._name, text)
             warn(NothingMatches(f"Input {self._name}: {text}. If one should, correct the pattern."))
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
-        """The lines, in the driver or in executors. SourceChanged if a file is not what was
-        planned.
-        """
+        """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
         pieces = self._pieces(plan, skips)
         spark = self._context.spark if self._context is not None else None
-        checker = self._checker(plan)
+        checker = self._checker()
         if spark is not None and self._in_executors(pieces):
-            return read_in_executors(spark, self._settings.folder, pieces, checker)
-        table = read_in_driver(pieces, checker)
+            logger.debug("Input %s: reading %d range(s) in executors", self._name, len(pieces))
+            return read_in_executors(spark, self._settings, pieces, checker)
+        logger.debug("Input %s: reading %d range(s) in the driver", self._name, len(pieces))
+        table = read_in_driver(self._settings.format, pieces, checker)
         return table if spark is None else as_dataframe(spark, table)
 
     def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
@@ -422,8 +459,8 @@ class FileInput:
         return self._settings.reader == "executors" and bool(pieces)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
-        """Look at every range again. SourceChanged names the part and the command that skips it."""
-        checker = self._checker(plan)
+        """Check every range again. SourceChanged names the part and the command that skips it."""
+        checker = self._checker()
         for piece in self._pieces(plan, skips):
             with checker.open(piece):
                 pass
@@ -432,28 +469,27 @@ class FileInput:
         skipped = {skip.part for skip in skips if skip.input == self._name}
         return [piece for piece in ranges_of(plan.parts) if piece.id not in skipped]
 
-    def _checker(self, plan: Plan) -> Checker:
-        return Checker(self._name, self._window_of(plan), self._locator())
-
-    def _window_of(self, plan: Plan) -> str:
-        """The window in flight: the one after the newest that was told. Only for messages."""
-        return str(self._told + 1) if self._told is not None else "1"
+    def _checker(self) -> Checker:
+        window_in_flight = (self._committed or 0) + 1
+        return Checker(self._name, str(window_in_flight), self._locator())
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
-        """Take the plans as read, unless `open` did; fold every FOLD_EVERY windows."""
+        """Apply the plans to the index, unless `open` did, and save it every FOLD_EVERY windows."""
         for window_id, plan in windows:
             if window_id > self._applied:
                 self._index.apply(plan)
                 self._applied = window_id
-            self._told = max(window_id, self._told or 0)
-        if self._told is not None and self._told - (self._folded or 0) >= FOLD_EVERY:
+            self._committed = max(window_id, self._committed or 0)
+        if self._committed is not None and self._committed - (self._folded or 0) >= FOLD_EVERY:
             self._fold()
 
     def _fold(self) -> None:
-        """Save the index, if it is that of the newest committed window: plans not yet held may be
-        in it else.
-        """
-        if self._context is None or self._told != self._applied or self._told == self._folded:
+        """Save the index, unless it includes plans that are not committed yet."""
+        if (
+            self._context is None
+            or self._committed != self._applied
+            or self._committed == self._folded
+        ):
             return
         if self._index.gap is None:
             if self._tree is not None:
@@ -461,29 +497,29 @@ class FileInput:
                 self._tails.keep(set(self._tree.files))
             self._context.memory.save(self._applied, self._index.encode())
             self._folded = self._applied
+            logger.debug("Input %s: saved the file index at window %d", self._name, self._folded)
 
     def folded(self) -> int | None:
         """The window of the newest saved index."""
         return self._folded
 
     def seek(self, to: str, after: Json) -> Seek:
-        """ "beginning", "end", or PATH@OFFSET (PATH@beginning, PATH@end) for one file. Reads files
-        to count lines.
+        """Resolve "beginning", "end", or for one file PATH@OFFSET, PATH@beginning or PATH@end.
+
+        This reads the affected files to count their records.
         """
-        return Seeker(self._index, self._walk(), self._locator()).seek(to)
+        return Seeker(self._settings.format, self._index, self._walk(), self._locator()).seek(to)
 
     def recognised(self) -> tuple[int, int]:
-        """How many of the files that the index knows are in the folder, and how many it knows. A
-        copy is another file.
-        """
+        """Return how many indexed files are present (copies do not count), and their total."""
         gone = self._index.gone(self._walk())
         return len(self._index.entries) - len(gone), len(self._index.entries)
 
     def close(self) -> None:
-        """Fold. The instance may be opened again."""
+        """Save the index and release connections. The input may be opened again."""
         try:
             self._fold()
         finally:
             self._context = None
-            self._forget()
+            self._clear_run_state()
             self._settings.folder.close()

@@ -1,4 +1,4 @@
-"""What a window reads: which files, in which order, up to where; and where a reset leads."""
+"""Chooses the byte ranges of the next window, and resolves resets. Changes no stored state."""
 
 from __future__ import annotations
 
@@ -19,29 +19,24 @@ from connectors.files.errors import (
     UnreadVanished,
     reset_to,
 )
+from connectors.files.file_readers import Read, tail_digest
 from connectors.files.filesystems import NEVER_AGAIN, FileId, Gone, OpenFile, Seen, Tree, head_of
-from connectors.files.formats.lines import (
-    Read,
-    begins_a_line,
-    count_lines,
-    cut_at_line_ends,
-    last_line_end,
-    next_line_end,
-    tail_digest,
-)
+from connectors.files.formats import Format
 from connectors.files.index import Entry, FileRange, Index, Locator, entries_to_json, printable
 from windowlog.errors import BadArgument
 from windowlog.values import Json, Seek
 
+# Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
+PART_BYTES = 4 * 2**20
+# An Arrow array holds at most 2 GiB, and a task keeps several copies of a record.
+RECORD_BYTES_MAX = 256 * 2**20
+
 # ----------------------------------------------------------------------------
-# How far a window reads in one file: always to a line's end, within limits, and never past a bound
-# but for that.
+# How far a window reads in one file
 
 
 class TooLong(Exception):
-    """The line that begins where reading goes on is longer than allowed. `end` is where the next
-    line begins.
-    """
+    """The next record exceeds the size limit. `end` is where the record after it begins."""
 
     def __init__(self, end: int) -> None:
         super().__init__(end)
@@ -49,67 +44,93 @@ class TooLong(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Reach:
-    """The limits for one file: read from `start`, of what existed at `bound` (the file has `size`
-    bytes now).
+class Limits:
+    """What limits a window's range in one file.
 
-    `room` is what is left of the window, `alone` is True when nothing else is in it yet,
-    `take_rest()` says whether an unterminated last line counts as a line now.
+    Attributes:
+        start: The first unread byte.
+        bound: The file's size when the folder was listed.
+        size: The file's size now.
+        bytes_left: How many more bytes fit into the window.
+        alone: Whether the window is still empty.
+        record_bytes_max: The size of the longest allowed record.
+        take_tail: Tells whether the end of the file now counts as the end of a record.
     """
 
     start: int
     bound: int
     size: int
-    room: int
+    bytes_left: int
     alone: bool
-    line_bytes_max: int
-    take_rest: Callable[[], bool]
+    record_bytes_max: int
+    take_tail: Callable[[], bool]
 
 
-def choose_end(read: Read, reach: Reach) -> int | None:
-    """Where this window stops reading; None if there is only an unterminated line that is not to be
-    taken now, `start` if there is a line for which this window has no room.
+def choose_end(file_format: Format, read: Read, limits: Limits) -> int | None:
+    """Return where the window stops reading a file, or raise TooLong.
 
-    A line that crosses the bound or the room is taken to its end: past the bound always, past the
-    room only by a window that holds nothing else. Raises TooLong.
+    The result is None if no record is ready, and `limits.start` if the next one does not fit. A
+    record that crosses the bound is read to its end. One that exceeds `bytes_left` is read only if
+    the window is still empty.
     """
-    limit = min(reach.bound, reach.start + reach.room)
-    whole = last_line_end(read, reach.start, limit)
-    if whole == limit or (whole is not None and limit < reach.bound):
+    if file_format.read_whole:
+        if not limits.take_tail():
+            return None
+        return limits.size if limits.size <= limits.bytes_left or limits.alone else limits.start
+    limit = min(limits.bound, limits.start + limits.bytes_left)
+    whole = file_format.last_record_end(read, limits.start, limit)
+    if whole == limit or (whole is not None and limit < limits.bound):
         return whole
-    line_start = reach.start if whole is None else whole
-    line_end = _line_end(read, line_start, limit, reach)
-    if line_end is None:
+    record_start = limits.start if whole is None else whole
+    record_end = _record_end(file_format, read, record_start, limit, limits)
+    if record_end is None:
         return whole
-    if line_end - line_start > reach.line_bytes_max and whole is None:
-        raise TooLong(line_end)
-    fits = line_end - reach.start <= reach.room or (whole is None and reach.alone)
-    return line_end if fits and line_end - line_start <= reach.line_bytes_max else line_start
+    if record_end - record_start > limits.record_bytes_max and whole is None:
+        raise TooLong(record_end)
+    fits = record_end - limits.start <= limits.bytes_left or (whole is None and limits.alone)
+    return (
+        record_end
+        if fits and record_end - record_start <= limits.record_bytes_max
+        else record_start
+    )
 
 
-def _line_end(read: Read, line_start: int, at: int, reach: Reach) -> int | None:
-    """The end of the line that crosses `at`: behind its line end, or the file's end if the rest is
-    taken.
-    """
-    found = next_line_end(read, at, reach.size)
+def _record_end(
+    file_format: Format, read: Read, record_start: int, at: int, limits: Limits
+) -> int | None:
+    """Return the end of the record that crosses `at`, or None if it is not complete yet."""
+    found = file_format.next_record_end(read, record_start, at, limits.size)
     if found is not None:
         return found
-    endless = reach.size - line_start > reach.line_bytes_max
-    return reach.size if reach.size > line_start and (endless or reach.take_rest()) else None
+    endless = limits.size - record_start > limits.record_bytes_max
+    return limits.size if limits.size > record_start and (endless or limits.take_tail()) else None
+
+
+def part_ends(file_format: Format, read: Read, start: int, end: int) -> list[int]:
+    """Cut [start, end) at record ends into parts of about PART_BYTES, and return their ends."""
+    ends: list[int] = []
+    at = start
+    while not file_format.read_whole and end - at > PART_BYTES + PART_BYTES // 2:
+        cut = file_format.last_record_end(read, at, at + PART_BYTES)
+        cut = cut or file_format.next_record_end(read, at, at + PART_BYTES, end)
+        if cut is None or cut == end:
+            break
+        ends.append(cut)
+        at = cut
+    return [*ends, end]
 
 
 # ----------------------------------------------------------------------------
-# Unterminated last lines: whether one is quiet, and which files need not be looked at again until
-# they change.
+# Unterminated last records
 
 _State = tuple[int, int, int]
 
 
 class Tails:
-    """Remembers, for this process only, which files have nothing but an unterminated line after
-    `start`.
+    """Tracks files whose unread bytes are only a tail: an unterminated record.
 
-    Nothing here decides what is read, only when: a new process begins with an empty memory.
+    For a format that reads files whole, the tail is the entire file. This decides only when a tail
+    is read, so nothing here needs to survive a restart.
     """
 
     def __init__(self, quiet_s: float, *, take: bool, clock: Callable[[], datetime]) -> None:
@@ -120,30 +141,27 @@ class Tails:
 
     @property
     def take(self) -> bool:
-        """True when a quiet unterminated line counts as a line."""
+        """Whether a tail is read once its file is quiet."""
         return self._take
 
     def settled(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> bool:
-        """True when a look at the file can give nothing: as it was when its tail was not to be
-        taken.
-        """
+        """Tell whether the file is unchanged and its tail still not ready, so it need not be read."""
         known = self._since.get(file_id)
         if known is None or known[0] != (start, size, mtime_ns):
             return False
         return not (self._take and self.quiet(file_id, start, size, mtime_ns))
 
     def unready(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> None:
-        """Remember that nothing but an unterminated line lies between `start` and `size`."""
+        """Record that only a tail lies between `start` and `size`."""
         state = start, size, mtime_ns
         if self._since.get(file_id, (None,))[0] != state:
             self._since[file_id] = state, self._now_s()
 
     def quiet(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> bool:
-        """True when nobody has written for `quiet_s`: by the file's time, or as long as this
-        process has watched.
+        """Tell whether the file has been unchanged for `quiet_s`, by its mtime or by observation.
 
-        The latter because a clock that was set back, or a time in the future, would never let a
-        file be quiet."""
+        Observation is needed because an mtime in the future would keep the file from being quiet.
+        """
         now_s = self._now_s()
         if now_s - mtime_ns / 1e9 >= self._quiet_s:
             return True
@@ -164,18 +182,16 @@ class Tails:
 
 
 # ----------------------------------------------------------------------------
-# A path that leads to another file than before: the same text copied (an editor, `rsync`, a
-# restored backup), or a new file (rotation)?
+# Replaced files
 #
-# Only content can tell, and only two digests of it are kept: of the first 4 KiB, and of the last 4
-# KiB before the place where reading goes on. If either agrees, a person has to say what it is: to
-# go on would pass over what a new file has, to begin anew would read a copy twice.
+# Another file at a known path is either a copy (an editor, `rsync`, a backup) or new (rotation). If
+# it matches one of the two stored digests, the user must decide: continuing would skip records of a
+# new file, and starting over would read a copy twice.
 
 
 @dataclass(frozen=True, slots=True)
 class Replacement:
-    """File `new` stands where `old` stood, of which `entry` is known, and agrees with it. `follows`
-    is True if it does so up to the place where reading goes on."""
+    """File `new` has the path of `old` and resembles it; at the read offset if `follows`."""
 
     path: str
     old: FileId
@@ -213,8 +229,8 @@ def _replacement(
                 if (follows or _begins_alike(file, entry)) and locator.find(old) is None:
                     found.append(Replacement(path, old, new, entry, follows))
     except Gone:
-        return  # it is no more than the old one
-    # Of several the one of which most was read: all that is less would be read twice.
+        return  # the new file was deleted too
+    # Choose the match that was read furthest, or some records would be read twice.
     yield from sorted(found, key=lambda r: r.entry.offset)[-1:]
 
 
@@ -228,19 +244,11 @@ def _begins_alike(file: OpenFile, entry: Entry) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# What comes next: which files, in which order, and up to where. Reads tails of files; changes
-# nothing.
+# Planning a window
 #
-# Order: a file that waits longest comes first. It waits since it was written last before it was
-# planned last (known files) or since it came into being (new ones: birth or modification, whichever
-# is older), never since "now"; so a file that keeps growing cannot push others back, and is not
-# pushed back by others. Ties go by path.
-
-# Big ranges are cut into parts of this size, from which tasks of equal size are made.
-PART_BYTES = 4 * 2**20
-
-# One line is one value: an Arrow array holds 2 GiB, and a task holds its line several times.
-LINE_BYTES_MAX = 256 * 2**20
+# The file that has waited longest comes first, and ties go by path. A known file waits since the
+# modification time it had when last planned, a new one since its birth or modification, whichever
+# is older. A file that keeps growing thus neither starves others nor is starved.
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,7 +262,7 @@ class Candidate:
 
     @property
     def start(self) -> int:
-        """Where reading goes on."""
+        """The first unread byte."""
         return self.entry.offset if self.entry is not None else 0
 
     def order(self) -> tuple[int, str]:
@@ -271,15 +279,14 @@ class Planner:
     """Plans one window. `name` is the input's, for messages."""
 
     name: str
+    format: Format
     index: Index
     tree: Tree
     locator: Locator
     tails: Tails
 
     def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
-        """The ranges of the next window. The last one may go past `max_bytes` if it is a single
-        line.
-        """
+        """Return the next window's ranges. Only a single record or whole file exceeds `max_bytes`."""
         self._refuse_replaced(self.tree)
         self._refuse_lost()
         pieces: list[FileRange] = []
@@ -299,19 +306,14 @@ class Planner:
         return pieces
 
     def waiting(self) -> list[str]:
-        """Paths of files inside the tree with an unterminated line that will be taken once it is
-        quiet.
-
-        One that has become quiet since the plan is still named: it has not been planned."""
+        """Return the paths whose tail will be read once quiet, including those now quiet."""
         if not self.tails.take:
             return []
         unread = (c for c in self.candidates() if c.seen.size > c.start)
-        return sorted(printable(c.seen.path) for c in unread if self._has_rest(c))
+        return sorted(printable(c.seen.path) for c in unread if self._has_tail(c))
 
     def candidates(self) -> Iterator[Candidate]:
-        """Files that may have something new: another size, or another time, than when they were
-        planned last.
-        """
+        """Yield the files that are new, or whose size or mtime changed since they were planned."""
         renumbered = self.index.known(self.tree)
         for file_id, seen in self.tree.files.items():
             was = renumbered.get(file_id)
@@ -322,7 +324,7 @@ class Planner:
             elif (seen.size, seen.mtime_ns) != (entry.offset, entry.mtime_ns):
                 yield Candidate(file_id, seen, entry, was)
 
-    def _take(self, candidate: Candidate, room: int, *, alone: bool) -> list[FileRange]:
+    def _take(self, candidate: Candidate, bytes_left: int, *, alone: bool) -> list[FileRange]:
         if self._settled(candidate):
             return []
         start = candidate.start
@@ -331,43 +333,43 @@ class Planner:
                 self._refuse_vanished(candidate)
                 return []
             candidate = self._checked(candidate, file)
-            end = self._end(candidate, file, room, alone=alone)
+            end = self._end(candidate, file, bytes_left, alone=alone)
             if end is None:
                 self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
                 return []
             if end == candidate.start:
                 return []
-            return _pieces(candidate, file, end, rest_counts=self.tails.take)
+            return _pieces(self.format, candidate, file, end, tail_counts=self.tails.take)
 
     def _settled(self, candidate: Candidate) -> bool:
-        """True when the file is as it was when it had nothing to take: by its state now, because
-        bounds may be those of a run's start.
-        """
+        """Ask `Tails.settled` with the current status, as the listing may be as old as the run."""
         now = self.locator.status(candidate.seen.path)
         if now is None or now.id != candidate.id:
             return False
         return self.tails.settled(candidate.id, candidate.start, now.size, now.mtime_ns)
 
-    def _end(self, candidate: Candidate, file: OpenFile, room: int, *, alone: bool) -> int | None:
+    def _end(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> int | None:
         start, found = candidate.start, file.status
         bound = min(candidate.seen.size, found.size)
         if bound <= start:
-            # What lies past the bound is there for the next bounds.
+            # Bytes beyond the bound wait for the next listing.
             return start if found.size > start else None
 
-        def take_rest() -> bool:
+        def take_tail() -> bool:
             tail = candidate.id, start, found.size, found.mtime_ns
             return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
 
-        reach = Reach(start, bound, found.size, room, alone, LINE_BYTES_MAX, take_rest)
+        limits = Limits(start, bound, found.size, bytes_left, alone, RECORD_BYTES_MAX, take_tail)
         try:
-            return choose_end(file.read, reach)
+            return choose_end(self.format, file.read, limits)
         except TooLong as error:
             raise LineTooLong(
                 input=self.name,
                 path=printable(file.path),
                 start=start,
-                limit=LINE_BYTES_MAX,
+                limit=RECORD_BYTES_MAX,
                 choices=[
                     ("exclude the file with pattern=, or move it out of the folder", ""),
                     ("skip this record", self._reset(file.path, error.end)),
@@ -375,9 +377,7 @@ class Planner:
             ) from None
 
     def _checked(self, candidate: Candidate, file: OpenFile) -> Candidate:
-        """The candidate, if what was read of it is still there; as a new file if its first bytes
-        are another's.
-        """
+        """Check that what was read is unchanged. A reused inode is returned as a new file."""
         entry = candidate.entry
         if entry is None:
             return candidate
@@ -399,15 +399,16 @@ class Planner:
         ]
         if file.status.size < entry.offset:
             raise FileTruncated(choices=choices, size=file.status.size, **values)
-        if another or tail_digest(file.read, entry.offset) != entry.tail:
+        grown = self.format.read_whole and 0 < entry.offset < file.status.size
+        if another or grown or tail_digest(file.read, entry.offset) != entry.tail:
             raise FileRewritten(choices=choices, **values)
         return candidate
 
     def _reset(self, path: str, at: int | str) -> str:
         return reset_to(self.name, f"{printable(path)}@{at}")
 
-    def _has_rest(self, candidate: Candidate) -> bool:
-        # What a writer has not finished is no line yet: it is not waited for either.
+    def _has_tail(self, candidate: Candidate) -> bool:
+        # A writer may keep its file open for days, so its last record is not waited for.
         try:
             with self._open(candidate) as file:
                 more = file is not None and file.status.size > candidate.start
@@ -422,9 +423,9 @@ class Planner:
         """A copy would be read again from its beginning, silently."""
         for found in replacements(self.index, tree, self.locator):
             known = found.entry.offset
-            place, words, agreement = "end", "its current end", "that starts the same way"
-            if found.follows:
-                place, words = str(known), f"byte {known}"
+            target, words, agreement = "end", "its current end", "that starts the same way"
+            if found.follows and not self.format.read_whole:
+                target, words = str(known), f"byte {known}"
                 agreement = "with the same bytes before that offset"
             raise FileReplaced(
                 input=self.name,
@@ -432,7 +433,7 @@ class Planner:
                 known=known,
                 agreement=agreement,
                 choices=[
-                    (f"it is a copy: continue at {words}", self._reset(found.path, place)),
+                    (f"it is a copy: continue at {words}", self._reset(found.path, target)),
                     ("it is a new file: read all of it", self._reset(found.path, "beginning")),
                 ],
             )
@@ -464,15 +465,16 @@ class Planner:
 
 
 def _pieces(
-    candidate: Candidate, file: OpenFile, end: int, *, rest_counts: bool
+    file_format: Format, candidate: Candidate, file: OpenFile, end: int, *, tail_counts: bool
 ) -> list[FileRange]:
     start, found = candidate.start, file.status
-    # Where an unterminated line is never a line, nobody shall miss it when its file goes away.
-    size = found.size if rest_counts or _more_lines(file, end) else end
+    # An unterminated record that would never be read is not missed when its file is deleted.
+    more = tail_counts or file_format.next_record_end(file.read, end, end, found.size) is not None
+    size = found.size if more else end
     head = head_of(file.read, found.size)
     pieces: list[FileRange] = []
     before = tail_digest(file.read, start)
-    for piece_end in cut_at_line_ends(file.read, start, end, PART_BYTES):
+    for piece_end in part_ends(file_format, file.read, start, end):
         piece_start = pieces[-1].end if pieces else start
         after = tail_digest(file.read, piece_end)
         pieces.append(
@@ -493,62 +495,55 @@ def _pieces(
     return pieces
 
 
-def _more_lines(file: OpenFile, end: int) -> bool:
-    return next_line_end(file.read, end, file.status.size) is not None
-
-
 # ----------------------------------------------------------------------------
-# Where a reset leads, and what it costs in lines. Everything is fixed when it is asked: files that
-# come later are new.
+# Resets
 
 _ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
 
 
 @dataclass(frozen=True)
 class Seeker:
-    """Answers `seek` for one state of index and folder."""
+    """Resolves a reset against one listing of the folder. Files that arrive later count as new."""
 
+    format: Format
     index: Index
     tree: Tree
     locator: Locator
 
     def seek(self, to: str) -> Seek:
-        """As windowlog.contracts.Input.seek says. BadArgument for a place that is none."""
+        """Return the new position and its cost in records, or raise BadArgument."""
         if to == "beginning":
-            again = sum(self._lines_read(file_id) for file_id in self.tree.files)
+            again = _total([self._records_read(file_id) for file_id in self.tree.files])
             return self._answer(to, {}, again=again, clear=True)
         if to == "end":
             return self._to_end()
-        path, _, place = to.rpartition("@")
-        file_id = self._lost(path) if place == "end" else None
+        path, _, target = to.rpartition("@")
+        file_id = self._lost(path) if target == "end" else None
         file_id = file_id or self._find(path)
-        if not (path and (place in ("beginning", "end") or _is_number(place))):
+        if not (path and (target in ("beginning", "end") or _is_number(target))):
             raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
         if file_id is None:
             allowed = f"The input knows no file {path}. Pass a path relative to its folder"
             raise BadArgument(argument="to", value=to, allowed=allowed)
         if file_id not in self.tree.files:
-            return self._give_up(to, file_id, place)
-        return self._to_place(to, file_id, place)
+            return self._give_up(to, file_id, target)
+        return self._to_offset(to, file_id, target)
 
     @cached_property
     def _old(self) -> dict[FileId, FileId]:
-        """New file -> the file that it looks like, and whose place it has taken."""
+        """Map each replacing file to the file that it replaced."""
         found = replacements(self.index, self.tree, self.locator)
         return {r.new: r.old for r in found}
 
     def _lost(self, path: str) -> FileId | None:
-        """A file that is gone with an unread rest: it stands in the way of all others of its
-        path."""
+        """Find a deleted file with unread bytes at this path. It has to be resolved first."""
         gone = self.index.gone(self.tree) - set(self._old.values())
         entries = ((i, self.index.entries[i]) for i in gone)
         names = ((i, e.path) for i, e in entries if e.offset < e.size)
         return next((i for i, p in names if path in (p, printable(p))), None)
 
     def _find(self, path: str) -> FileId | None:
-        """A file by its path, plain or as messages print it: one that is there, else one that
-        was.
-        """
+        """Find a file by its raw or escaped path, preferring one that still exists."""
         seen = ((i, s.path) for i, s in self.tree.files.items())
         gone = ((i, e.path) for i, e in self.index.entries.items())
         return next((i for i, p in chain(seen, gone) if path in (p, printable(p))), None)
@@ -556,54 +551,77 @@ class Seeker:
     def _entry(self, file_id: FileId) -> Entry | None:
         return self.index.entry(self._old.get(file_id, file_id), self.tree)
 
-    def _lines_read(self, file_id: FileId) -> int:
+    def _records_read(self, file_id: FileId) -> int | None:
         entry = self._entry(file_id)
         if entry is None:
             return 0
         with self._open(file_id) as file:
             if file is None:
                 return 0
-            return count_lines(file.read, 0, min(entry.offset, file.status.size))
+            return self._count(file, 0, min(entry.offset, file.status.size))
 
     def _to_end(self) -> Seek:
-        """All files with the end of their last whole line: a line that goes on is then read
-        whole.
-        """
+        """Move each file past its last complete record, so that a growing one is not cut in two."""
         entries: dict[FileId, Entry] = {}
-        passed_over = 0
+        counts: list[int | None] = []
         for file_id in self.tree.files:
             with self._open(file_id) as file:
                 if file is not None and file.status.size:
                     known = self._entry(file_id)
                     start = known.offset if known is not None else 0
-                    end = _whole_lines(file, start)
+                    end = self._complete_end(file, start)
                     entries[file_id] = _entry_at(file, end)
-                    passed_over += count_lines(file.read, min(start, end), end)
-        return self._answer("end", entries, passed_over=passed_over, clear=True)
+                    counts.append(self._count(file, start, end))
+        return self._answer("end", entries, passed_over=_total(counts), clear=True)
 
-    def _to_place(self, to: str, file_id: FileId, place: str) -> Seek:
+    def _to_offset(self, to: str, file_id: FileId, target: str) -> Seek:
         with self._open(file_id) as file:
             if file is None:
                 raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
             known = self._entry(file_id)
             start = min(known.offset if known is not None else 0, file.status.size)
-            offset = _offset(file, place, start)
-            if offset > file.status.size or not _fits(file, offset):
+            offset = self._offset(file, target, start)
+            if not self._is_boundary(file, offset):
                 size = file.status.size
                 allowed = f"Pass an offset where a record begins, from 0 to {size}"
+                if self.format.read_whole:
+                    allowed = "This format reads files whole. Pass PATH@beginning or PATH@end"
                 raise BadArgument(argument="to", value=to, allowed=allowed)
-            again = count_lines(file.read, min(offset, start), start)
-            passed_over = count_lines(file.read, min(offset, start), offset)
+            again, passed_over = self._count(file, offset, start), self._count(file, start, offset)
             entries = {file_id: _entry_at(file, offset)}
-            if offset < start:
-                passed_over = 0
-            return self._answer(
-                to, entries, again=again if offset < start else 0, passed_over=passed_over
-            )
+            return self._answer(to, entries, again=again, passed_over=passed_over)
 
-    def _give_up(self, to: str, file_id: FileId, place: str) -> Seek:
-        """The unread rest of a file that is gone."""
-        if place != "end":
+    def _offset(self, file: OpenFile, target: str, start: int) -> int:
+        if target == "beginning":
+            return 0
+        if target == "end":
+            # If only an unterminated record is left, that is what the user wants to skip.
+            end = self._complete_end(file, start)
+            return end if end > start else file.status.size
+        return int(target)
+
+    def _is_boundary(self, file: OpenFile, offset: int) -> bool:
+        if offset in (0, file.status.size):
+            return True
+        if self.format.read_whole or offset > file.status.size:
+            return False
+        return self.format.next_record_end(file.read, 0, offset - 1, offset) == offset
+
+    def _complete_end(self, file: OpenFile, start: int) -> int:
+        """Return the end of the last complete record, but never go back before `start`."""
+        size = file.status.size
+        if self.format.read_whole:
+            return size
+        if start > size:  # the file was truncated
+            start = 0
+        return self.format.last_record_end(file.read, start, size) or start
+
+    def _count(self, file: OpenFile, start: int, end: int) -> int | None:
+        return self.format.count_records(file.read, start, end) if start < end else 0
+
+    def _give_up(self, to: str, file_id: FileId, target: str) -> Seek:
+        """Skip the unread bytes of a deleted file."""
+        if target != "end":
             allowed = "This file no longer exists. Pass PATH@end to skip its unread bytes"
             raise BadArgument(argument="to", value=to, allowed=allowed)
         entry = self.index.entries[file_id]
@@ -614,7 +632,7 @@ class Seeker:
         to: str,
         entries: dict[FileId, Entry],
         *,
-        again: int = 0,
+        again: int | None = 0,
         passed_over: int | None = 0,
         clear: bool = False,
     ) -> Seek:
@@ -631,32 +649,12 @@ class Seeker:
         return self.locator.open(self.tree.files[file_id].path, file_id, None)
 
 
-def _is_number(place: str) -> bool:
-    return place.isascii() and place.isdecimal() and len(place) < 19
+def _is_number(target: str) -> bool:
+    return target.isascii() and target.isdecimal() and len(target) < 19
 
 
-def _offset(file: OpenFile, place: str, start: int) -> int:
-    if place == "beginning":
-        return 0
-    if place == "end":
-        # An unterminated line that is all the rest: to pass over it is what was asked for.
-        end = _whole_lines(file, start)
-        return end if end > start else file.status.size
-    return int(place)
-
-
-def _fits(file: OpenFile, offset: int) -> bool:
-    return offset == file.status.size or begins_a_line(file.read, offset)
-
-
-def _whole_lines(file: OpenFile, start: int) -> int:
-    """The end of the last whole line; what was read already (an unterminated line, too) stays
-    read.
-    """
-    size = file.status.size
-    if start > size:
-        start = 0
-    return last_line_end(file.read, start, size) or start
+def _total(counts: list[int | None]) -> int | None:
+    return None if None in counts else sum(count or 0 for count in counts)
 
 
 def _entry_at(file: OpenFile, offset: int) -> Entry:

@@ -1,4 +1,8 @@
-"""FileInput passes the contract of inputs: without Spark, with each reader, and on HDFS."""
+"""FileInput passes the contract of inputs: without Spark, with each reader, and on HDFS.
+
+The variants share their planning, so they are soak tests. test_lines.py, test_readers.py,
+test_formats.py and test_hdfs.py cover what differs between them.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +40,7 @@ class TestFileInput(InputContract):
                 file.write(f"line {number:06}\n")
 
 
+@pytest.mark.soak
 @pytest.mark.spark
 class TestWithSparkInTheDriver(TestFileInput):
     """The driver reads, Spark gets a DataFrame."""
@@ -53,6 +58,7 @@ class TestWithSparkInExecutors(TestWithSparkInTheDriver):
     reader = "executors"
 
 
+@pytest.mark.soak
 class TestOnHdfs(InputContract):
     """Two files of a real HDFS, in windows of some seventeen lines."""
 

@@ -149,7 +149,7 @@ def test_a_line_longer_than_the_kit_reads_is_refused(
     make_world: MakeWorld, monkeypatch: pytest.MonkeyPatch, end: str
 ) -> None:
     """Lines before it are read first; the message has path, place, limit and a way past it."""
-    monkeypatch.setattr(planning, "LINE_BYTES_MAX", 15)
+    monkeypatch.setattr(planning, "RECORD_BYTES_MAX", 15)
     world = make_world(max_bytes_per_window=4, quiet_s=60)
     world.write("a.txt", f"a\n{'x' * 20}{end}")
     assert world.run.window() is not None
@@ -164,7 +164,7 @@ def test_a_line_of_exactly_the_limit_is_read(
     make_world: MakeWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its end counts."""
-    monkeypatch.setattr(planning, "LINE_BYTES_MAX", 15)
+    monkeypatch.setattr(planning, "RECORD_BYTES_MAX", 15)
     world = make_world(max_bytes_per_window=4)
     world.write("a.txt", "x" * 14 + "\n")
     assert world.values() == ["x" * 14]
@@ -176,8 +176,8 @@ def test_a_line_of_many_blocks_is_one_value(
     """Reading and looking for its end go block by block."""
     for module, name in (
         (lines, "BLOCK_BYTES"),
-        (lines, "_BLOCK_BYTES"),
-        (lines, "_BIG_BLOCK_BYTES"),
+        (lines, "_SCAN_BACK_BYTES"),
+        (lines, "_SCAN_AHEAD_BYTES"),
     ):
         monkeypatch.setattr(module, name, 7)
     world = make_world()

@@ -8,17 +8,23 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pytest
 
+from connectors import FileInput
 from connectors.files.errors import (
     FileReplaced,
     FileRewritten,
     FileTruncated,
+    FolderMissing,
+    Unreadable,
     UnreadVanished,
 )
 from connectors.files.filesystems import Gone, HdfsFileSystem
 from tests.connectors.files.hdfs_world import HdfsWorld
+from tests.windowlog.storage.fake_name_node import nobody
+from tests.windowlog.storage.hdfs_world import ask
+from windowed.testing.input_contract import InputRun
 from windowlog.access.hdfs_path import name_nodes
 from windowlog.access.webhdfs import WebHdfs
-from windowlog.errors import SourceChanged
+from windowlog.errors import SourceChanged, StorageFailed
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -283,3 +289,37 @@ def test_tasks_read_the_same_rows_from_hdfs(make_world: MakeWorld, spark: SparkS
     read = [world.run.input.read(window.plans["source"], ()).schema for world, window in frames]
     assert read[0].names == read[1].names
     assert [f.dataType for f in read[0].fields] == [f.dataType for f in read[1].fields]
+
+
+def test_a_folder_of_hdfs_that_is_missing_or_a_file_is_an_error(world: HdfsWorld) -> None:
+    """When it is looked at."""
+    world.delete("")
+    with pytest.raises(FolderMissing, match="does not exist"):
+        world.run.input.bounds()
+    ask(world.url, "PUT", "CREATE", b"one\n")
+    with pytest.raises(FolderMissing, match="is not a folder"):
+        world.run.input.bounds()
+
+
+def test_what_may_not_be_read_on_hdfs_is_an_error(world: HdfsWorld) -> None:
+    """A folder that may not be listed, a file that may not be read: leaving them out would lose
+    their lines."""
+    world.write("a.txt", "one\n")
+    world.write("sub/b.txt", "two\n")
+    other = HdfsWorld(world.url, storage=f"{world.options['storage']}?user.name=somebody")
+    assert other.run.plan().bytes == 8
+    ask(world.at("a.txt"), "PUT", "SETPERMISSION", permission="600")
+    with pytest.raises(Unreadable, match=r"a\.txt cannot be read: .*denied"):
+        other.run.plan()
+    ask(world.at("sub"), "PUT", "SETPERMISSION", permission="700")
+    with pytest.raises(Unreadable, match=r"sub cannot be read: .*denied"):
+        other.run.input.bounds()
+
+
+def test_a_name_node_that_does_not_answer_is_an_error() -> None:
+    """And never a folder without files, which would be believed."""
+    with nobody() as node:
+        storage = f"webhdfs://{node}?patience_s=0.2"
+        run = InputRun(lambda: FileInput("hdfs://cluster/in", storage=storage)).start()
+        with pytest.raises(StorageFailed, match=r"hdfs://cluster/in: listing it failed"):
+            run.input.bounds()
