@@ -1,4 +1,4 @@
-"""What tests of your own pipelines, inputs, sinks and storages use. Needs the extra `testing`."""
+"""Tools to test your own pipelines, inputs, sinks and storages. Needs the extra `testing`."""
 
 from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput, StorageState
 from windowed.testing.faults import (

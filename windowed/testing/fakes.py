@@ -13,7 +13,7 @@ import pyarrow
 
 from windowed.state import column_types
 from windowed.testing.faults import Crash
-from windowlog.contracts import Checkpoint, Staged
+from windowlog.contracts import Checkpoint, Input, Sink, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
 from windowlog.records import (
     STATES,
@@ -33,39 +33,47 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# A clock by hand: time passes when a test says so, and when somebody waits.
+# Clock
 
 START = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 
 
 class ManualClock:
-    """windowed.lifecycle.Clock without waiting: `wait` moves the clock at once.
+    """A clock for `Pipeline.run(clock=)` that never sleeps: each wait advances it at once.
 
-    `on_wait(clock)` is called at each wait: the place for new data to arrive, or for `stop.set()`.
+    Args:
+        start: The initial time. Default: a fixed time in 2001.
+        on_wait: Called with the clock after each wait. Use it to add data or to stop the run.
+
+    Example:
+        >>> clock = ManualClock()
+        >>> clock.wait(90, threading.Event())
+        >>> clock.monotonic_s(), clock.waits
+        (90.0, [90])
     """
 
     def __init__(
         self, start: datetime = START, on_wait: Callable[[ManualClock], None] | None = None
     ) -> None:
         self._start = start
-        self._passed_s = 0.0
+        self._elapsed_s = 0.0
         self._on_wait = on_wait
         self.waits: list[float] = []
 
     def now(self) -> datetime:
-        """The start plus all that has passed."""
-        return self._start + timedelta(seconds=self._passed_s)
+        """Return the start time plus the elapsed time."""
+        return self._start + timedelta(seconds=self._elapsed_s)
 
     def monotonic_s(self) -> float:
         """Seconds since the start."""
-        return self._passed_s
+        return self._elapsed_s
 
     def advance(self, seconds: float) -> None:
-        """Let time pass."""
-        self._passed_s += seconds
+        """Move the clock forward."""
+        self._elapsed_s += seconds
 
     def wait(self, seconds: float, stop: threading.Event) -> None:
-        """Let that time pass at once, and remember it in `waits`."""
+        """Advance by `seconds` and record them in `waits`."""
         self.waits.append(seconds)
         self.advance(seconds)
         if self._on_wait is not None:
@@ -73,7 +81,7 @@ class ManualClock:
 
 
 # ----------------------------------------------------------------------------
-# RowsInput: rows that a test writes down, window by window, with crashes among them.
+# Input
 
 
 class _CrashType:
@@ -82,7 +90,7 @@ class _CrashType:
 
 
 CRASH: Final = _CrashType()
-"""Among a RowsInput's windows: the driver dies before the next one is planned, once."""
+"""Put this between the windows of a RowsInput to crash the driver there, once."""
 
 _TYPES: dict[str, pyarrow.DataType] = {
     "binary": pyarrow.binary(),
@@ -98,33 +106,40 @@ _TYPES: dict[str, pyarrow.DataType] = {
 }
 
 
-class RowsInput:
-    """An input of rows in memory. Guarantee: replays exactly, as long as the object lives.
+class RowsInput(Input):
+    """An input of rows in memory. It replays exactly for as long as the object lives.
 
-    `windows` holds for each window a list of rows (tuples in the schema's order, or dicts), or
-    CRASH. `schema` is a pyarrow.Schema or text like "word string, count bigint". More windows may
-    be appended to `windows` between runs.
+    Args:
+        windows: For each window a list of rows, or CRASH. A row is a dict, or a tuple in the order
+            of the schema. You can append windows between runs.
+        schema: A pyarrow.Schema, or text such as "word string, count bigint".
+
+    Raises:
+        BadArgument: The schema text is invalid or, on reading, a row does not fit the schema.
+
+    Example:
+        >>> source = RowsInput([[("a", 1)], CRASH, [("b", 2)]], schema="word string, n bigint")
+        >>> source.read(source.plan(None, source.bounds()), skips=()).to_pylist()
+        [{'word': 'a', 'n': 1}]
     """
-
-    remembers = False
 
     def __init__(self, windows: list[Any], *, schema: pyarrow.Schema | str) -> None:
         self.windows = windows
         self.schema = schema if isinstance(schema, pyarrow.Schema) else parse_schema(schema)
         self._context: InputContext | None = None
-        self._told: int | None = None
+        self._committed: int | None = None
 
     def identity(self) -> InputIdentity:
-        """The columns: rows in memory have no other place."""
+        """Identify the input by its column names."""
         return InputIdentity("rows", ", ".join(self.schema.names))
 
     def open(self, context: InputContext) -> None:
         """Remember the session."""
         self._context = context
-        self._told = None
+        self._committed = None
 
     def bounds(self) -> Bounds:
-        """How many windows are written down."""
+        """Return the number of windows."""
         return Bounds(len(self.windows))
 
     def waiting(self, bounds: Bounds) -> list[str]:
@@ -132,8 +147,7 @@ class RowsInput:
         return []
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
-        """The next window's rows. Raises Crash where CRASH is written, and takes it away: a driver
-        dies once."""
+        """Plan the next window. At a CRASH, remove it from the list and raise Crash."""
         at = after if isinstance(after, int) else 0
         assert isinstance(bounds.detail, int), "bounds come from bounds()"
         if at >= bounds.detail or at >= len(self.windows):
@@ -190,16 +204,16 @@ class RowsInput:
         """Rows in memory do not change."""
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
-        """Remember the newest."""
+        """Record the newest committed window."""
         for window_id, _ in windows:
-            self._told = max(window_id, self._told or 0)
+            self._committed = max(window_id, self._committed or 0)
 
     def folded(self) -> int | None:
-        """The newest window it was told."""
-        return self._told
+        """Return the newest committed window."""
+        return self._committed
 
     def seek(self, to: str, after: Json) -> Seek:
-        """ "beginning", "end", or the number of windows to pass over."""
+        """Resolve "beginning", "end", or the number of windows to skip from the beginning."""
         ends = {"beginning": 0, "end": len(self.windows)}
         if to not in ends and not to.isdecimal():
             allowed = "Pass 'beginning', 'end' or a number of windows"
@@ -217,8 +231,7 @@ class RowsInput:
 
 
 def parse_schema(text: str) -> pyarrow.Schema:
-    """ "word string, count bigint" as an Arrow schema. BadArgument for a type that is not one of
-    the simple ones."""
+    """Parse text such as "word string, count bigint". Raise BadArgument for an unknown type."""
     fields = []
     for column in text.split(","):
         words = column.split()
@@ -231,22 +244,35 @@ def parse_schema(text: str) -> pyarrow.Schema:
 
 
 # ----------------------------------------------------------------------------
-# ListSink: a sink that remembers, in memory; for pipelines' unit tests, and the shortest example of
-# the contract.
+# Sink
 
 
 @dataclass
 class ListStore:
-    """What lasts when a driver dies: rows by window, and the memory of each (pipeline, sink)."""
+    """What survives a crash: the rows by window, and in `memory` the ledger by (pipeline, sink)."""
 
     windows: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
     memory: dict[tuple[str, str], Held] = field(default_factory=dict)
 
 
-class ListSink:
-    """Keeps rows in a list. Guarantee: exactly once, as long as its store lives.
+class ListSink(Sink):
+    """A sink that keeps rows in a list, exactly once for as long as its store lives.
 
-    Two drivers of one pipeline are two ListSinks with one `store`.
+    Args:
+        store: Holds the rows and the ledger. Share one to simulate two drivers. Default: a new one.
+
+    Example:
+        >>> from windowed import Pipeline
+        >>> sink = ListSink()
+        >>> _ = Pipeline(
+        ...     "words",
+        ...     inputs={"words": RowsInput([[("a",)], [("b",)]], schema="word string")},
+        ...     transform=lambda words: words,
+        ...     sinks={"out": sink},
+        ...     log="log",
+        ... ).run(None, progress=False)
+        >>> sink.rows
+        [{'word': 'a'}, {'word': 'b'}]
     """
 
     def __init__(self, store: ListStore | None = None) -> None:
@@ -271,11 +297,11 @@ class ListSink:
         self._staged = None
 
     def held(self) -> Held | None:
-        """The store's memory."""
+        """Return this sink's ledger entry."""
         return self.store.memory.get(self._key())
 
     def target(self) -> TargetState:
-        """Always there; other sinks are those that hold windows of the same log in this store."""
+        """List the other sinks of this log that share the store. The target always exists."""
         pipeline, name = self._key()
         log_id = self._open().log_id
         others = sorted(
@@ -287,7 +313,7 @@ class ListSink:
         return TargetState(exists=True, other_sinks=names, other_windows=windows)
 
     def adopt(self, before: Held | None, after: Held) -> None:
-        """Compare, and set."""
+        """Set the ledger entry to `after` if it equals `before`."""
         if self.held() != before:
             raise self._fenced(f"the sink's ledger says {self.held()}, not {before}")
         self.store.memory[self._key()] = after
@@ -301,14 +327,14 @@ class ListSink:
         self._staged = window.id, table.to_pylist()
 
     def hold(self, window: Window) -> None:
-        """Rows and memory in one step, only from the window before, of the same log and sink."""
+        """Store the rows and advance the ledger, provided that it is at the previous window."""
         assert self._staged is not None, "call stage() first"
         assert self._staged[0] == window.id, "one window in flight"
         held = self.held()
         expected = (window.log_id, window.id - 1, window.previous, self.identity())
         if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
             raise self._fenced(f"the sink's ledger says {held}, not window {window.id - 1}")
-        # Extended, not replaced: a window held twice must show.
+        # Append, so that a test notices a window that was committed twice.
         self.store.windows.setdefault(window.id, []).extend(self._staged[1])
         self.store.memory[self._key()] = replace(
             held,
@@ -344,13 +370,25 @@ class ListSink:
 
 
 # ----------------------------------------------------------------------------
-# StorageState: a state of Arrow tables in any Storage, in memory by default; for pipelines' unit
-# tests without Spark, and the shortest example of the contract.
+# State store
 
 
-class StorageState:
-    """Keeps each state as one record of Arrow's stream format. Two drivers of one pipeline are two
-    of these with one `storage`. `schema` is a pyarrow.Schema or text like "word string, n long"."""
+class StorageState(StateStore):
+    """A state store for tests without Spark. It keeps each state as one Arrow record.
+
+    Args:
+        schema: A pyarrow.Schema, or text such as "word string, n bigint".
+        key: The columns that identify a row. Default: none.
+        storage: Holds the records. Share one to simulate two drivers. Default: in memory.
+
+    Raises:
+        BadArgument: The schema text is invalid, or `key` has an unknown or repeated column.
+
+    Example:
+        >>> state = StorageState("word string, n bigint", key=["word"])
+        >>> state.load(None).frame.to_pydict()
+        {'word': [], 'n': []}
+    """
 
     def __init__(
         self,
@@ -373,11 +411,11 @@ class StorageState:
         return self.storage.describe()
 
     def open(self, context: StateContext) -> None:
-        """Nothing is remembered."""
+        """Begin a run."""
         self._context = context
 
     def checkpoints(self) -> tuple[Checkpoint, ...]:
-        """Each with its rows looked at."""
+        """Return all checkpoints after checking their rows."""
         found = []
         for saved in self._records().all():
             problem = saved.checkpoint.problem or self._problem(saved)
@@ -399,17 +437,17 @@ class StorageState:
         return ""
 
     def present(self) -> set[tuple[int, int]]:
-        """By their names."""
+        """Return the window and attempt of each checkpoint, without reading it."""
         return self._records().present()
 
     def load(self, checkpoint: Checkpoint | None) -> Staged:
-        """A table."""
+        """Return a checkpoint's rows, or an empty table for None."""
         if checkpoint is None or not checkpoint.folder:
             return Staged("", self.schema.empty_table())
         return Staged(checkpoint.folder, _table(self._read(checkpoint.folder)))
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
-        """One record; what is read later is what was written."""
+        """Write the rows as one record and read them back."""
         assert isinstance(frame, pyarrow.Table), "StorageState works only without Spark"
         if not frame.num_rows:
             return Staged("", self.schema.empty_table())
@@ -418,12 +456,12 @@ class StorageState:
         sink = pyarrow.BufferOutputStream()
         with pyarrow.ipc.new_stream(sink, frame.schema) as writer:
             writer.write_table(frame)
-        storage, name = self._place(folder)
+        storage, name = self._locate(folder)
         storage.create(name, sink.getvalue().to_pybytes())
         return Staged(folder, _table(self._read(folder)))
 
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
-        """The record, after the rows."""
+        """Make the rows durable, then create the checkpoint record."""
         context = self._opened()
         files: tuple[SavedFile, ...] = ()
         rows = 0
@@ -444,7 +482,7 @@ class StorageState:
         return self._records().create(saved).checkpoint
 
     def _durable(self, folder: str) -> bytes:
-        storage, name = self._place(folder)
+        storage, name = self._locate(folder)
         try:
             storage.sync(name)
             return storage.read(name)
@@ -453,13 +491,13 @@ class StorageState:
             raise Fenced(pipeline=self._opened().pipeline, evidence=evidence) from gone
 
     def drop(self, staged: Staged) -> None:
-        """Its record goes."""
+        """Delete staged rows."""
         if staged.folder:
-            storage, name = self._place(staged.folder)
+            storage, name = self._locate(staged.folder)
             storage.delete(name, durable=False)
 
     def let_go(self, floor: int) -> None:
-        """As the contract says."""
+        """Delete the checkpoints before window `floor`, and old rows that no checkpoint uses."""
         self._records().let_go(floor)
         kept = [saved.checkpoint.folder.rpartition("/")[2] for saved in self._records().all()]
         log_id = self._opened().log_id
@@ -468,7 +506,7 @@ class StorageState:
             states.delete(name, durable=False)
 
     def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
-        """A record of the other log that names the same rows."""
+        """Create a checkpoint for another log that refers to the same rows."""
         context = self._opened()
         saved = self._records().find(checkpoint)
         handed = replace(checkpoint, window_id=window_id, digest=digest, attempt=0)
@@ -477,11 +515,11 @@ class StorageState:
         )
 
     def folders(self) -> Sequence[str]:
-        """None of any file system."""
+        """Claim no folders."""
         return ()
 
     def close(self) -> None:
-        """The storage's."""
+        """Close the storage."""
         self._context = None
         self.storage.close()
 
@@ -493,13 +531,13 @@ class StorageState:
         context = self._opened()
         return CheckpointRecords(self.storage, context.pipeline, context.log_id)
 
-    def _place(self, folder: str) -> tuple[Storage, str]:
+    def _locate(self, folder: str) -> tuple[Storage, str]:
         """Where a state's record is, and its name there."""
         log_id, states, name = folder.split("/")
         return self.storage.within(log_id).within(states), name
 
     def _read(self, folder: str) -> bytes:
-        storage, name = self._place(folder)
+        storage, name = self._locate(folder)
         return storage.read(name)
 
     def _columns(self) -> dict[str, str]:

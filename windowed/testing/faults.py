@@ -1,4 +1,4 @@
-"""Drivers that die, and storages that fail or forget: each moment in turn."""
+"""Fault injection: driver crashes, storage failures and power loss, at every possible moment."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cache
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, TypeVar
 
 from windowed.pipeline import Pipeline
-from windowlog.contracts import Storage
+from windowlog.contracts import Input, Sink, StateStore, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.records import check_name
@@ -20,14 +21,14 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# A driver that dies, without a process: `Crash`, and `crash_everywhere`, which tries every moment.
+# Simulated driver crashes
 
-# More moments than any test wants: a pipeline that never comes to rest is a mistake in the test.
+# Ends the search if a pipeline never drains.
 MOMENTS_MAX = 100_000
 # With Spark a moment takes about a second, and there are a hundred.
-TELL_EVERY_S = 3.0
+REPORT_EVERY_S = 3.0
 
-# What a driver does that somebody else could see, or that decides what it does next.
+# The calls that have a visible effect or that decide what the driver does next.
 STORAGE_VERBS = ("read", "create", "list", "rename", "delete", "sync")
 INPUT_METHODS = ("open", "bounds", "plan", "read", "verify", "committed", "close")
 STATE_METHODS = (
@@ -46,12 +47,11 @@ SINK_METHODS = ("open", "held", "target", "adopt", "prepare", "stage", "hold", "
 
 
 class Crash(BaseException):
-    """The driver dies here. Not an Exception: nothing in a pipeline may catch it and go on."""
+    """A simulated driver crash. It is a BaseException so that no error handler swallows it."""
 
 
 class Fuse:
-    """Counts what a driver does and lets it die before or after the moment `at`; dead, it does
-    nothing more."""
+    """Counts a driver's calls and crashes before or after call `at`. All later calls crash too."""
 
     def __init__(self, at: int | None = None, *, after: bool = False) -> None:
         self.at = at
@@ -61,7 +61,7 @@ class Fuse:
         self.where = ""
 
     def call(self, name: str, action: Callable[[], Any]) -> Any:
-        """Do it, unless the driver is dead; die before or after it, if this is the moment."""
+        """Run `action`, and raise Crash before or after it if this is the chosen call."""
         if self.dead:
             raise Crash(f"dead since {self.where}")
         self.count += 1
@@ -79,13 +79,16 @@ class Fuse:
 
 
 class Seam:
-    """Stands in front of a storage, an input or a sink, and passes every call through a fuse."""
+    """A proxy for an input, sink, storage or state store that passes `methods` through a fuse.
+
+    It subclasses the interface that `inner` implements, which supplies any hook that `inner` lacks.
+    """
 
     def __new__(cls, inner: Any, *_: Any) -> Self:
-        """An instance whose class has the members of `inner`: since Python 3.12 a protocol looks
-        for them there, and not at `__getattr__`."""
-        members = {name: _member(name) for name in dir(inner) if not name.startswith("_")}
-        return super().__new__(type(cls.__name__, (cls,), members))
+        """Create an instance that also inherits from the interface of `inner`."""
+        interfaces = Storage, Input, Sink, StateStore
+        implemented = (each for each in interfaces if not each.missing_methods(inner))
+        return super().__new__(_seam_class(*implemented))
 
     def __init__(self, inner: Any, name: str, methods: tuple[str, ...], fuse: Fuse) -> None:
         self._inner = inner
@@ -93,7 +96,10 @@ class Seam:
         self._methods = methods
         self._fuse = fuse
 
-    def __getattr__(self, attribute: str) -> Any:
+    def __getattribute__(self, attribute: str) -> Any:
+        # With __getattr__, the inherited defaults would hide the hooks of `inner`.
+        if attribute.startswith("_") or not hasattr(self._inner, attribute):
+            return super().__getattribute__(attribute)
         value = getattr(self._inner, attribute)
         if attribute == "within":
             return lambda folder: Seam(
@@ -109,8 +115,9 @@ class Seam:
         return through
 
 
-def _member(name: str) -> property:
-    return property(lambda seam: seam.__getattr__(name))
+@cache
+def _seam_class(*interfaces: Any) -> Any:
+    return type("Seam", (Seam, *interfaces), {})
 
 
 def crash_everywhere(
@@ -120,16 +127,38 @@ def crash_everywhere(
     spark: SparkSession | None = None,
     tell: Callable[[str], None] | None = None,
 ) -> int:
-    """Kill a pipeline before and after everything it does, restart it, and check what it left. How
-    many moments.
+    """Crash a pipeline before and after each of its steps, restart it, and check the result.
 
-    `build` makes the pipeline and its whole world anew (a new folder or `WindowLog.in_memory()`, a
-    new database); `check` is called after the restarted pipeline has drained, and asserts: first
-    once after a run that nobody disturbed. A failed check names the moment. `tell` gets a line now
-    and then; by default it is printed on standard error, if that is a terminal.
+    Args:
+        build: Creates the pipeline, each time with a new log and new, empty targets.
+        check: Asserts on the drained pipeline. It is first called after a run without a crash.
+        spark: The session to run with. Default: None, which runs on Arrow tables.
+        tell: Receives a progress line every few seconds. Default: print it on standard error, if
+            that is a terminal.
+
+    Returns:
+        The number of crashes that were tried.
+
+    Raises:
+        AssertionError: `check` failed. A note on the error says where the driver crashed.
+
+    Example:
+        >>> from windowed.testing import ListSink, RowsInput
+        >>> def build():
+        ...     return Pipeline(
+        ...         "words",
+        ...         inputs={"words": RowsInput([[("a",)]], schema="word string")},
+        ...         transform=lambda words: words,
+        ...         sinks={"out": ListSink()},
+        ...         log=WindowLog.in_memory(),
+        ...     )
+        >>> def check(pipeline):
+        ...     assert pipeline.sinks["out"].rows == [{"word": "a"}]
+        >>> crash_everywhere(build, check) > 20
+        True
     """
-    moments, total = 0, 2 * _undisturbed(build, check, spark)
-    tell_s = time.monotonic()
+    moments, total = 0, 2 * _run_without_crash(build, check, spark)
+    reported_s = time.monotonic()
     for after in (False, True):
         for at in range(1, MOMENTS_MAX):
             pipeline, fuse = build(), Fuse(at, after=after)
@@ -141,16 +170,18 @@ def crash_everywhere(
                 break
             moments += 1
             _check(check, pipeline, f"the driver died {fuse.where} (moment {at})")
-            if time.monotonic() - tell_s >= TELL_EVERY_S:
-                tell_s = time.monotonic()
-                (tell or _tell_terminal)(f"crash_everywhere: {moments} of about {total} moments")
+            if time.monotonic() - reported_s >= REPORT_EVERY_S:
+                reported_s = time.monotonic()
+                (tell or _print_on_terminal)(
+                    f"crash_everywhere: {moments} of about {total} moments"
+                )
     return moments
 
 
-def _undisturbed(
+def _run_without_crash(
     build: Callable[[], Pipeline], check: Callable[[Pipeline], None], spark: SparkSession | None
 ) -> int:
-    """How many moments there are: a check that fails here already says nothing about crashes."""
+    """Count the calls of a normal run, and make sure that `check` passes after it."""
     pipeline, fuse = build(), Fuse()
     try:
         fused(pipeline, fuse).run(spark, progress=False)
@@ -180,56 +211,52 @@ def _check(check: Callable[[Pipeline], None], pipeline: Pipeline, note: str) -> 
         raise
 
 
-def _tell_terminal(line: str) -> None:
+def _print_on_terminal(line: str) -> None:
     if sys.stderr.isatty():
         sys.stderr.write(f"{line}\n")
         sys.stderr.flush()
 
 
 def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
-    """The same pipeline over the same world, with a fuse in everything it does."""
+    """Return a copy of the pipeline whose log, inputs, sinks and state are called through `fuse`."""
     state = pipeline.state
+
+    def seam(inner: object, name: str, methods: tuple[str, ...]) -> Any:
+        return Seam(inner, name, methods, fuse)
+
     return Pipeline(
         pipeline.name,
-        inputs={n: Seam(i, n, INPUT_METHODS, fuse) for n, i in pipeline.inputs.items()},
-        sinks={n: Seam(s, n, SINK_METHODS, fuse) for n, s in pipeline.sinks.items()},
-        log=WindowLog(Seam(pipeline.log.storage, "log", STORAGE_VERBS, fuse)),
+        inputs={n: seam(i, n, INPUT_METHODS) for n, i in pipeline.inputs.items()},
+        sinks={n: seam(s, n, SINK_METHODS) for n, s in pipeline.sinks.items()},
+        log=WindowLog(seam(pipeline.log.storage, "log", STORAGE_VERBS)),
         transform=pipeline.transform,
-        state=Seam(state, "state", STATE_METHODS, fuse) if state is not None else None,
+        state=seam(state, "state", STATE_METHODS) if state is not None else None,
         checkpoint_every=pipeline.checkpoint_every if state is not None else None,
         keep=pipeline.keep,
     )
 
 
 # ----------------------------------------------------------------------------
-# FaultyStorage: a storage in which one operation goes wrong; `every_fault` lets each in turn.
-#
-#     for fault in every_fault():
-#         place = MemoryStorage()
-#         with fault.suffered():
-#             work(fault.over(place))
-#         work(place)         # a new start
-#         check(place)
-#
-# The first pass fails the first operation, the next one the second …, until a pass needs no fault.
-# Each is tried as an error and as a crash, before and after the operation took effect (a lost
-# reply), and midway if asked for.
+# Storage faults
 
 Moment: TypeAlias = Literal["before", "midway", "after"]
 _Result = TypeVar("_Result")
 
-# More operations than any test wants: work that never comes to rest is a mistake in the test.
+# Ends the search if the code under test never finishes.
 OPERATIONS_MAX = 100_000
 
 
 @dataclass
 class Fault:
-    """The fault of operation `number`, counted from 1 over all verbs and sub-folders it is over.
+    """A fault in one storage operation.
 
-    `moment`: before the operation takes effect, after it, or midway: visible and not yet durable,
-    on a storage that knows this state (ForgetfulStorage; elsewhere it is after). `crash`: the
-    driver dies, and its storage does nothing more; else StorageFailed, once. `struck` says what it
-    hit.
+    Attributes:
+        number: Which operation fails, counted from 1 across all methods and subfolders.
+        moment: "before" (default) or "after" it takes effect, or "midway": visible but not yet
+            durable. Only ForgetfulStorage has that state; elsewhere it means "after".
+        crash: If True, this and every later operation raise Crash. By default, this operation alone
+            raises StorageFailed.
+        struck: A description of the operation that failed, or None if none has.
     """
 
     number: int
@@ -240,13 +267,13 @@ class Fault:
     _used: bool = field(default=False, repr=False)
 
     def over(self, storage: Storage) -> FaultyStorage:
-        """The storage with this fault in it. Over several storages operations count together."""
+        """Wrap a storage with this fault. Several wrapped storages share one operation count."""
         self._used = True
         return FaultyStorage(storage, self)
 
     @contextmanager
     def suffered(self) -> Iterator[None]:
-        """Let pass what the fault brings about: a crash, or an error of the kit after it struck."""
+        """Suppress a Crash or KitError, but only if the fault has occurred."""
         try:
             yield
         except (Crash, KitError):
@@ -254,7 +281,7 @@ class Fault:
                 raise
 
     def meet(self, name: str, whole: Callable[[], _Result], half: Callable[[], object]) -> _Result:
-        """Do `whole` under this fault; `half` in its place where it strikes midway."""
+        """Run the operation `whole` under this fault, or `half` if the fault occurs midway."""
         if self.crash and self.struck is not None:
             raise Crash(f"dead since {self.struck}")
         self._count += 1
@@ -272,9 +299,23 @@ class Fault:
 
 
 def every_fault(*moments: Moment) -> Iterator[Fault]:
-    """Faults of operation 1, 2, 3 …, as errors and as crashes, until one strikes nothing.
+    """Yield a fault for operation 1, 2, 3 and so on, first as errors and then as crashes.
 
-    Each is to be used `over` a storage. `moments` are "before" and "after" unless given.
+    Each series ends with a fault that the code under test no longer reaches.
+
+    Args:
+        moments: When the operation fails; see `Fault`. Default: "before" and "after".
+
+    Raises:
+        AssertionError: A fault was not applied with `fault.over(storage)`.
+
+    Example:
+        >>> for fault in every_fault():
+        ...     storage = ForgetfulStorage()
+        ...     storage.create("old", b"data")
+        ...     with fault.suffered():
+        ...         fault.over(storage).rename("old", "new")
+        ...     assert storage.list() in (["old"], ["new"])
     """
     for crash in (False, True):
         for moment in moments or ("before", "after"):
@@ -286,64 +327,64 @@ def every_fault(*moments: Moment) -> Iterator[Fault]:
                     break
 
 
-class FaultyStorage:
-    """Any storage, with a fault in it. Obeys `Storage` but for the fault.
+class FaultyStorage(Storage):
+    """Wraps a storage and injects a fault. Create it with `Fault.over`.
 
-    Counted are read, create, list, rename, delete and sync, in sub-folders too.
+    Calls of read, create, list, rename, delete and sync count as operations, also in subfolders.
     """
 
     def __init__(self, inner: Storage, fault: Fault) -> None:
         self._inner = inner
-        self._half: Storage = getattr(inner, "halfway", inner)
+        self._half: Storage = inner.halfway if isinstance(inner, ForgetfulStorage) else inner
         self._fault = fault
 
     def read(self, name: str) -> bytes:
-        """As the storage inside, or the fault."""
-        return self._meet(f"read {name}", lambda storage: storage.read(name))
+        """Call the wrapped storage, subject to the fault."""
+        return self._call(f"read {name}", lambda storage: storage.read(name))
 
     def create(self, name: str, data: bytes) -> None:
-        """As the storage inside, or the fault."""
-        self._meet(f"create {name}", lambda storage: storage.create(name, data))
+        """Call the wrapped storage, subject to the fault."""
+        self._call(f"create {name}", lambda storage: storage.create(name, data))
 
     def list(self) -> list[str]:
-        """As the storage inside, or the fault."""
-        return self._meet("list", lambda storage: storage.list())
+        """Call the wrapped storage, subject to the fault."""
+        return self._call("list", lambda storage: storage.list())
 
     def rename(self, source: str, target: str) -> None:
-        """As the storage inside, or the fault."""
-        self._meet(f"rename {source} {target}", lambda storage: storage.rename(source, target))
+        """Call the wrapped storage, subject to the fault."""
+        self._call(f"rename {source} {target}", lambda storage: storage.rename(source, target))
 
     def delete(self, name: str, *, durable: bool = True) -> None:
-        """As the storage inside, or the fault."""
-        self._meet(f"delete {name}", lambda storage: storage.delete(name, durable=durable))
+        """Call the wrapped storage, subject to the fault."""
+        self._call(f"delete {name}", lambda storage: storage.delete(name, durable=durable))
 
     def sync(self, name: str | None = None) -> None:
-        """As the storage inside, or the fault."""
-        self._meet(f"sync {name or ''}".strip(), lambda storage: storage.sync(name))
+        """Call the wrapped storage, subject to the fault."""
+        self._call(f"sync {name or ''}".strip(), lambda storage: storage.sync(name))
 
     def within(self, folder: str) -> FaultyStorage:
         """The sub-folder, under the same fault."""
         return FaultyStorage(self._inner.within(folder), self._fault)
 
     def describe(self) -> str:
-        """As the storage inside."""
+        """Describe the wrapped storage."""
         return self._inner.describe()
 
     def close(self) -> None:
-        """As the storage inside: a release is no operation."""
+        """Close the wrapped storage. This never triggers the fault."""
         self._inner.close()
 
-    def _meet(self, what: str, verb: Callable[[Storage], _Result]) -> _Result:
+    def _call(self, what: str, verb: Callable[[Storage], _Result]) -> _Result:
         name = f"{what} in {self._inner.describe()}"
         return self._fault.meet(name, lambda: verb(self._inner), lambda: verb(self._half))
 
 
 # ----------------------------------------------------------------------------
-# ForgetfulStorage: what was not made durable is lost in a power cut, as on a real disk.
+# Power loss
 #
-# Each record has a history: the states it had since it was last durable. A verb that returns leaves
-# one state, its own; `delete(durable=False)` and an interrupted verb add one; `sync` keeps only the
-# last. A power cut chooses one of the states: any of them may be what the disk had.
+# Each record has a history: the states it had since it was last durable. A completed operation
+# leaves one state. `delete(durable=False)` and an interrupted operation add one, and `sync` keeps
+# only the last. After a power loss, the disk may have any of them.
 
 History: TypeAlias = Sequence[bytes | None]
 """The states a record may come back in, oldest first; None: it is not there."""
@@ -352,16 +393,23 @@ _States: TypeAlias = "list[bytes | None]"
 
 
 def oldest(path: str, history: History) -> bytes | None:
-    """What a power cut leaves at worst: everything not durable is lost."""
+    """Choose the worst outcome of a power loss: every change that was not durable is lost."""
     return history[0]
 
 
-class ForgetfulStorage:
-    """Records in memory that can lose their power. Obeys `Storage` as strictly as its words allow.
+class ForgetfulStorage(Storage):
+    """A storage in memory that can simulate a power loss.
 
-    Stricter than a file system: a verb makes nothing durable but its own record; only `sync()`
-    makes durable what others left in this folder. `halfway` is the same place, seen by a driver
-    that dies in the middle of each verb.
+    It gives only the guarantees of `Storage`, which are weaker than those of a file system: an
+    operation makes only its own record durable, and only `sync()` does so for the whole folder.
+
+    Example:
+        >>> storage = ForgetfulStorage()
+        >>> storage.create("record", b"data")
+        >>> storage.delete("record", durable=False)
+        >>> storage.power_loss()
+        >>> storage.list()
+        ['record']
     """
 
     def __init__(self) -> None:
@@ -375,8 +423,8 @@ class ForgetfulStorage:
 
     def create(self, name: str, data: bytes) -> None:
         """Create a record. RecordExists if the name is taken."""
-        self._free(name)
-        self._become(name, bytes(data))
+        self._check_free(name)
+        self._set(name, bytes(data))
 
     def list(self) -> list[str]:
         """Names of the records here, sorted; durable or not."""
@@ -385,19 +433,19 @@ class ForgetfulStorage:
     def rename(self, source: str, target: str) -> None:
         """Move a record to a free name. Halfway both names are there."""
         data = self._existing(source)
-        self._free(target)
-        self._become(target, data)
+        self._check_free(target)
+        self._set(target, data)
         if not self._halfway:
-            self._become(source, None)
+            self._set(source, None)
 
     def delete(self, name: str, *, durable: bool = True) -> None:
         """Remove a record. Not durable, or halfway: it may come back."""
         check_name(name)
         if name in self._records():
-            self._become(name, None, durable=durable)
+            self._set(name, None, durable=durable)
 
     def sync(self, name: str | None = None) -> None:
-        """Forget how it was before: of record `name`, or of all records here. Halfway: nothing."""
+        """Make one record durable, or all of this folder. Does nothing in the `halfway` view."""
         if name is not None:
             self._existing(name)
         for each, history in self._records().items():
@@ -418,11 +466,11 @@ class ForgetfulStorage:
 
     @property
     def halfway(self) -> ForgetfulStorage:
-        """The same records; here each verb stops where its effect shows and is not yet durable."""
+        """A view of the same records in which each change becomes visible but not durable."""
         return self._other(self._folder, halfway=True)
 
     def undecided(self) -> dict[str, History]:
-        """Path -> history of the records whose fate a power cut would decide, in all folders."""
+        """Return the history, by path, of every record that a power loss could change."""
         return {
             f"{folder}/{name}": tuple(history)
             for folder, records in self._tree.items()
@@ -454,12 +502,12 @@ class ForgetfulStorage:
             raise RecordNotFound(name=name, where=self._folder)
         return data
 
-    def _free(self, name: str) -> None:
+    def _check_free(self, name: str) -> None:
         check_name(name)
         if self._records().get(name, [None])[-1] is not None:
             raise RecordExists(name=name, where=self._folder)
 
-    def _become(self, name: str, data: bytes | None, *, durable: bool = True) -> None:
+    def _set(self, name: str, data: bytes | None, *, durable: bool = True) -> None:
         history = self._records().setdefault(name, [None])
         if data != history[-1]:
             history.append(data)

@@ -1,4 +1,4 @@
-"""InputContract: the tests that every input passes. An author subclasses it."""
+"""InputContract: the tests that every input must pass."""
 
 from __future__ import annotations
 
@@ -28,25 +28,20 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# InputRun: what the loop does with one input, step by step, over a log in memory and without a
-# sink.
-#
-# For tests of inputs: plan, log, read, hold, crash, stop and start again, in any order a run can
-# have.
+# Driving an input step by step
 
 NAME = "source"
 
-# Rows of a test come in far fewer windows. With Spark this many take two minutes.
+# Far more windows than a test needs. With Spark, reaching this limit takes two minutes.
 WINDOWS_MAX = 1000
 _MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 
 
 class InputRun:
-    """One input with its log. `make` gives a new instance for each start; `input` is the present
-    one.
+    """Drives one input as a pipeline would, step by step, with a log in memory and no sink.
 
-    Nothing is started on construction. What `log` has logged and `hold` has not held is replayed
-    by `replay` after the next `start`, as a run would.
+    Call `start` first. Each start gets a new instance from `make`, available as `input`. After a
+    restart, `replay` runs the windows that were logged but not held.
     """
 
     def __init__(self, make: Callable[[], Input], spark: SparkSession | None = None) -> None:
@@ -58,8 +53,7 @@ class InputRun:
         self.input: Input = make()
 
     def start(self) -> InputRun:
-        """A new instance, opened as a run opens it: with its memory and all plans it has not
-        folded."""
+        """Open a new instance with its saved memory and the logged plans."""
         self.windows = WindowLog(self._storage)
         self.windows.open("pipeline", "run")
         self.windows.create()
@@ -83,7 +77,7 @@ class InputRun:
         return self.input.plan(self.after, bounds if bounds is not None else self.input.bounds())
 
     def log(self, plan: Plan) -> Window:
-        """Log a plan: it is fixed now, and comes back as a record's JSON gives it."""
+        """Log a plan and return the window as it would be read back from the log."""
         identities = {NAME: self.input.identity()}
         window_id = self.windows.newest + 1
         draft = Draft(window_id, _MOMENT, {NAME: plan}, identities, {}, "run")
@@ -97,13 +91,13 @@ class InputRun:
         return rows
 
     def hold(self, window: Window) -> None:
-        """Verify, and tell that every sink holds the window."""
+        """Verify the window and report it to the input as committed."""
         self.input.verify(window.plans[NAME], window.skips)
         self._held = window.id
         self.input.committed([(window.id, window.plans[NAME])])
 
     def window(self, bounds: Bounds | None = None) -> list[dict[str, Any]] | None:
-        """One whole window: its rows; None if there was nothing new (then nothing is logged)."""
+        """Plan, log, read and hold one window. Return its rows, or None if nothing is new."""
         plan = self.plan(bounds)
         if plan.empty:
             return None
@@ -113,8 +107,10 @@ class InputRun:
         return rows
 
     def drain(self, bounds: Bounds | None = None) -> list[dict[str, Any]]:
-        """All windows until there is nothing new inside `bounds` (now, if not given).
-        AssertionError after WINDOWS_MAX: an input that never comes to an end would never fail."""
+        """Return the rows of all windows within `bounds` (default: the current ones).
+
+        Raises AssertionError after WINDOWS_MAX windows, so that a broken input cannot hang a test.
+        """
         found: list[dict[str, Any]] = []
         bounds = bounds if bounds is not None else self.input.bounds()
         for _ in range(WINDOWS_MAX):
@@ -129,7 +125,7 @@ class InputRun:
         )
 
     def replay(self) -> list[dict[str, Any]]:
-        """The windows that were logged and not held, as a start runs them first."""
+        """Read and hold the windows that were logged but not held, and return their rows."""
         found: list[dict[str, Any]] = []
         for window_id in range(self._held + 1, self.windows.newest + 1):
             window = self.windows.read(window_id)
@@ -138,8 +134,7 @@ class InputRun:
         return found
 
     def stop(self) -> InputRun:
-        """A clean stop: the input folds, all plans that it can do without are purged, it is closed
-        and folds once more."""
+        """Stop cleanly: purge the plans that the input no longer needs, then close it."""
         folded = self.input.folded()
         if folded is not None and self.windows.newest:
             self.windows.purge(min(folded, self._held))
@@ -147,47 +142,40 @@ class InputRun:
         return self
 
     def crash(self) -> InputRun:
-        """The driver dies: the instance is gone, and what was not durable with it."""
+        """Discard the instance without closing it."""
         self.input = self._make()
         return self
 
     def reset(self, to: str) -> Seek:
-        """What the command `reset` does between two runs: an empty window that says where to go on.
-        `start` again afterwards."""
+        """Log a reset as the command `reset` does. Call `start` afterwards."""
         seek = self.input.seek(to, self.after)
         self._held = self.log(Plan((), seek.end)).id
         return seek
 
 
 # ----------------------------------------------------------------------------
-# InputContract: the tests that every input passes. An author subclasses it.
-#
-# class TestMyInput(InputContract):
-#     def make(self, place):
-#         return MyInput(place, …)            # reads `place`, in windows of a few rows
-#
-#     def add(self, place, count):
-#         …                                   # `count` new rows, all different from those before
-#
-# `place` is an empty folder of the test; an input that does not read files takes its name.
+# The contract
 
 # More than one window's worth for any input that is made for tests.
 MANY = 40
 
 
 class InputContract:
-    """What windowlog.contracts.Input promises. Works with Spark and without (`spark` is None)."""
+    """Tests an implementation of `windowlog.contracts.Input`, with or without Spark.
+
+    Subclass it in a test module and define `make` and `add`. docs/adding_an_input.md has an
+    example.
+    """
 
     secrets: tuple[str, ...] = ()
     """Words that must appear in no plan, identity or message: passwords the input was given."""
 
     def make(self, place: Path) -> Input:
-        """A new input that reads `place`, and plans some of MANY rows in a window. Yours to
-        give."""
+        """Required: return a new input that reads `place`, fewer than MANY rows in each window."""
         raise NotImplementedError("Define the method `make` in your subclass.")
 
     def add(self, place: Path, count: int) -> None:
-        """Add so many rows, all different. Yours to give."""
+        """Required: add `count` rows that differ from each other and from all earlier ones."""
         raise NotImplementedError("Define the method `add` in your subclass.")
 
     @pytest.fixture
@@ -197,7 +185,7 @@ class InputContract:
 
     @pytest.fixture
     def place(self, tmp_path: Path) -> Path:
-        """Where rows are added and read."""
+        """An empty folder. An input that does not read files can use its name, or override this."""
         place = tmp_path / "place"
         place.mkdir()
         return place
@@ -208,13 +196,13 @@ class InputContract:
         return InputRun(lambda: self.make(place), session).start()
 
     def test_it_is_an_input(self, place: Path) -> None:
-        """All methods are there, and whether it remembers."""
+        """It has every required method."""
         source = self.make(place)
-        assert isinstance(source, Input)
-        assert isinstance(source.remembers, bool)
+        assert Input.missing_methods(source) == []
+        assert isinstance(Input.adapt(source).remembers, bool)
 
     def test_its_identity_needs_no_source_and_stays(self, place: Path, run: InputRun) -> None:
-        """Kind and place, the same before `open` and after, for every instance, without secrets."""
+        """The identity has no secrets, and is the same for every instance, open or not."""
         identity = self.make(place).identity()
         assert identity.kind
         assert identity.place
@@ -222,7 +210,7 @@ class InputContract:
         assert not [secret for secret in self.secrets if secret in repr(identity)]
 
     def test_planning_changes_nothing(self, place: Path, run: InputRun) -> None:
-        """A plan that is never logged is planned again, the same."""
+        """Planning twice gives the same plan and saves nothing."""
         self.add(place, MANY)
         bounds = run.input.bounds()
         first = run.plan(bounds)
@@ -262,8 +250,7 @@ class InputContract:
         assert len(run.drain()) == MANY
 
     def test_an_empty_plan_repeats_the_position(self, place: Path, run: InputRun) -> None:
-        """At the start and after some windows; and reading it gives no rows and the same
-        columns."""
+        """An empty plan keeps the position, and reading it gives the usual columns."""
         first = run.log(run.plan())
         assert run.rows(first) == []
         run.hold(first)
@@ -312,7 +299,7 @@ class InputContract:
         assert Counter(_counted(held).values()) == {1: MANY}
 
     def test_committed_may_be_told_again(self, place: Path, run: InputRun) -> None:
-        """Each window at least once: the second time changes nothing."""
+        """Reporting a committed window twice changes nothing."""
         self.add(place, MANY)
         run.window()
         bounds = run.input.bounds()
@@ -322,7 +309,7 @@ class InputContract:
         assert run.plan(bounds) == expected
 
     def test_what_is_folded_was_told(self, place: Path, run: InputRun) -> None:
-        """A plan that a replay needs is never said to be folded."""
+        """`folded` never includes a plan that a replay still needs."""
         self.add(place, MANY)
         assert run.input.folded() is None
         run.window()
@@ -348,14 +335,14 @@ class InputContract:
         assert total == len(rows)
 
     def test_nothing_waits_once_all_is_read(self, place: Path, run: InputRun) -> None:
-        """So that `drained()` ends."""
+        """Otherwise a run with `drained()` would never end."""
         self.add(place, MANY)
         bounds = run.input.bounds()
         run.drain(bounds)
         assert run.input.waiting(bounds) == []
 
     def test_a_reset_to_the_beginning_reads_all_again(self, place: Path, run: InputRun) -> None:
-        """It says how many rows that are, if it can, and changes nothing by asking."""
+        """`seek` counts the rows if it can, and changes nothing by itself."""
         self.add(place, MANY)
         run.drain()
         asked = run.input.seek("beginning", run.after)
@@ -368,7 +355,7 @@ class InputContract:
         assert run.plan().empty
 
     def test_a_reset_to_the_end_passes_over_what_is_there(self, place: Path, run: InputRun) -> None:
-        """And over nothing that comes later, even before the next start."""
+        """Rows added after the reset are read, even if they arrive before the next start."""
         self.add(place, MANY)
         first = run.window()
         assert first is not None

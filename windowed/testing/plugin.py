@@ -1,6 +1,7 @@
-"""Fixtures for the tests of your own pipelines, found by pytest wherever this package is installed.
+"""Fixtures for testing your pipelines. pytest finds them wherever this package is installed.
 
-Their names begin with `windowed_`. Nothing of Spark or DuckDB is imported before a test asks."""
+Spark and DuckDB are imported only when a test needs them.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +22,6 @@ pytest.register_assert_rewrite(
     "windowed.testing.input_contract",
     "windowed.testing.sink_contract",
     "windowed.testing.state_contract",
-    "windowed.testing.state_contract",
-    "windowed.testing.state_contract",
-    "windowed.testing.state_contract",
     "windowed.testing.storage_contract",
 )
 
@@ -32,10 +30,11 @@ _LOGGING = "rootLogger.level = error\n"
 
 @pytest.fixture(scope="session")
 def windowed_spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSession]:
-    """A small Spark session on this machine, started once for all tests: two cores, one partition
-    after a shuffle, UTC, no web page, errors only, all its files in a temporary folder.
+    """A local Spark session shared by all tests, or your own if one is already active.
 
-    If a session of yours is active already, it is that one, and is left running."""
+    It has two cores, one shuffle partition, the time zone UTC and no web UI. It logs only errors
+    and keeps its files in a temporary folder. A session of your own is left running.
+    """
     from pyspark.sql import SparkSession
 
     active = SparkSession.getActiveSession()
@@ -66,7 +65,7 @@ def windowed_spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSe
 
 @pytest.fixture
 def windowed_duckdb() -> Iterator[DuckDBPyConnection]:
-    """An empty DuckDB database in memory, open: give it to JdbcSink, and ask it afterwards."""
+    """An open, empty DuckDB database in memory. Pass it to JdbcSink and query it afterwards."""
     import duckdb
 
     with duckdb.connect() as connection:
@@ -75,5 +74,5 @@ def windowed_duckdb() -> Iterator[DuckDBPyConnection]:
 
 @pytest.fixture
 def windowed_log(tmp_path: Path) -> Path:
-    """A folder for a window log, which is not there yet: `Pipeline(…, log=windowed_log)`."""
+    """The path of a folder that does not exist yet, for `Pipeline(log=windowed_log)`."""
     return tmp_path / "windowed_log"

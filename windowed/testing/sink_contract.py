@@ -1,6 +1,4 @@
-"""SinkContract: the tests that every sink passes, those of fencing among them. An author
-subclasses it.
-"""
+"""SinkContract: the tests that every sink must pass."""
 
 from __future__ import annotations
 
@@ -14,19 +12,17 @@ from windowlog.contracts import Sink
 from windowlog.errors import Fenced, KitError
 from windowlog.values import Skip
 
-# ----------------------------------------------------------------------------
-# FencingContract: no sink takes anything from any memory but the one it was told of. A part of
-# SinkContract.
-
 _OTHER = "22222222-2222-2222-2222-222222222222"
 
 
 class FencingContract(SinkPlace):
-    """Compare-and-set: log, window, digest and identity are compared, and a loser's rows are
-    nowhere."""
+    """The part of SinkContract that tests fencing.
+
+    A commit compares log, window, digest and identity with the ledger. The loser leaves no rows.
+    """
 
     def test_an_adoption_from_another_memory_is_fenced(self, story: Story) -> None:
-        """Compare-and-set: neither from nothing, nor from another digest, log or window."""
+        """`adopt` fails if it expects no entry, or another digest, log or window."""
         now = story.beginning
         wrong = (None, replace(now, digest="0" * 64), replace(now, log_id=_OTHER), None)
         for before in (*wrong, replace(now, window_id=now.window_id + 1)):
@@ -37,7 +33,7 @@ class FencingContract(SinkPlace):
     def test_a_window_out_of_order_is_fenced_and_rolled_back(
         self, story: Story, place: Any
     ) -> None:
-        """n+1 before n."""
+        """Window n+1 cannot be committed before window n."""
         story.window()
         with pytest.raises(Fenced):
             hold(story.sink, story.window(), ("wrong", 1))
@@ -47,7 +43,7 @@ class FencingContract(SinkPlace):
     def test_a_second_driver_is_fenced_and_its_rows_rolled_back(
         self, story: Story, place: Any
     ) -> None:
-        """The slower of two drivers that replay one window, with other rows even."""
+        """When two drivers replay one window, only the rows of the first to commit remain."""
         window = story.window()
         slower = story.open(self.sink(place), run_id=_OTHER)
         slower.prepare(SCHEMA)
@@ -63,8 +59,7 @@ class FencingContract(SinkPlace):
         assert self.rows(place) == [("faster", 1)]
 
     def test_the_right_number_with_another_digest_is_fenced(self, story: Story, place: Any) -> None:
-        """A restored backup gives a paused driver the number it waits for, with other rows
-        behind."""
+        """After a restore from backup, the window number may match although the rows do not."""
         hold(story.sink, story.window(), ("a", 1))
         second = story.window()
         for other in (replace(second, previous="0" * 64), replace(second, log_id=_OTHER)):
@@ -93,8 +88,7 @@ class FencingContract(SinkPlace):
         assert self.rows(place) == []
 
     def test_an_adoption_between_stage_and_hold_fences(self, story: Story, place: Any) -> None:
-        """The memory is moved while a driver has rows in hand; moved back, the window is held
-        once."""
+        """The commit fails if the ledger moved after staging, and works once it is moved back."""
         hold(story.sink, story.window(), ("a", 1))
         before, window = story.sink.held(), story.window()
         assert before is not None
@@ -116,33 +110,21 @@ class FencingContract(SinkPlace):
         assert sorted(self.rows(place)) == [("a", 1), ("in time", 1)]
 
 
-# ----------------------------------------------------------------------------
-# SinkContract: the tests that every sink passes, those of fencing among them. An author subclasses
-# it.
-#
-# class TestMySink(SinkContract):
-#     @pytest.fixture
-#     def place(self, tmp_path):
-#         return tmp_path                     # where an empty target is to be
-#
-#     def sink(self, place):
-#         return MySink(place)                # as another process would make it
-#
-#     def rows(self, place):
-#         return [("a", 1)]                   # what a reader sees there now, in any order
-
-
 class SinkContract(FencingContract):
-    """What windowlog.contracts.Sink promises, on frames of `word string, n bigint`."""
+    """Tests an implementation of `windowlog.contracts.Sink` on rows of `word string, n bigint`.
+
+    Subclass it in a test module and define the fixture `place` and the methods `sink` and `rows`.
+    docs/adding_a_sink.md has an example.
+    """
 
     def test_it_is_a_sink_and_knows_its_identity_unopened(self, place: Any) -> None:
         """Target and mode are the same before it is opened, and in another process."""
         first, second = self.sink(place), self.sink(place)
-        assert isinstance(first, Sink)
+        assert Sink.missing_methods(first) == []
         assert first.identity() == second.identity()
 
     def test_opening_and_asking_creates_nothing(self, place: Any) -> None:
-        """No memory, no rows, no target made by looking."""
+        """Inspecting a sink creates no ledger entry, rows or target."""
         story = Story(self.sink(place))
         sink = story.open(story.sink)
         assert sink.held() is None
@@ -163,7 +145,7 @@ class SinkContract(FencingContract):
         assert self.rows(place) == []
 
     def test_a_held_window_is_there_for_everybody(self, story: Story, place: Any) -> None:
-        """Rows and memory together, also after a new start."""
+        """The rows and the ledger entry are both visible, also after a restart."""
         first, second = story.window(), story.window()
         hold(story.sink, first, ("a", 1), ("b", 2))
         hold(story.sink, second, ("c", 3))
@@ -177,7 +159,7 @@ class SinkContract(FencingContract):
         assert story.open(self.sink(place)).held() == held
 
     def test_what_is_only_staged_is_seen_by_nobody(self, story: Story, place: Any) -> None:
-        """Neither after abandon, nor after a crash, and the window can be staged again."""
+        """Staged rows stay invisible after abandon or close, and the window can be staged again."""
         window = story.window()
         story.sink.prepare(SCHEMA)
         story.sink.stage(window, frame(("lost", 1)))
@@ -193,7 +175,7 @@ class SinkContract(FencingContract):
         assert self.rows(place) == [("kept", 3)]
 
     def test_an_empty_window_is_held(self, story: Story, place: Any) -> None:
-        """Without a row, and the next one with."""
+        """A window without rows advances the ledger too."""
         hold(story.sink, story.window())
         hold(story.sink, story.window(), ("a", 1))
         story.sink.committed(2)
@@ -232,7 +214,7 @@ class SinkContract(FencingContract):
         assert sorted(self.rows(place)) == [("a", 1), ("b", 2)]
 
     def test_two_sinks_in_one_place_have_a_memory_each(self, story: Story, place: Any) -> None:
-        """And each names the other as one that fills the same target."""
+        """Each sink has its own ledger entry and reports the others that share its target."""
         hold(story.sink, story.window(), ("a", 1))
         release(story.sink)
         other = story.open(self.sink(place), name="other")
@@ -253,7 +235,7 @@ class SinkContract(FencingContract):
 
 
 class SparkSinkContract(SinkContract):
-    """SinkContract, and one test more: for a sink that takes DataFrames. Give a fixture `spark`."""
+    """SinkContract plus a test with a DataFrame. It needs a fixture named `spark`."""
 
     def test_a_dataframe_is_held_as_a_table_is(self, story: Story, place: Any, spark: Any) -> None:
         """The same rows, whoever computes them."""

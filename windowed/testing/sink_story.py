@@ -1,5 +1,4 @@
-"""What the tests of a sink are made of: a place, windows of one log, and what a loop does with
-them."""
+"""Helpers that drive a sink step by step, for SinkContract and for a sink's own tests."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ def frame(*rows: tuple[str, int]) -> pyarrow.Table:
 
 
 class Story:
-    """Windows of one log, as a loop would give them to a sink."""
+    """Creates consecutive windows of one log for a sink under test."""
 
     def __init__(self, sink: Sink, run_id: str = _RUN) -> None:
         self.log = WindowLog.in_memory()
@@ -39,13 +38,13 @@ class Story:
 
     @property
     def beginning(self) -> Held:
-        """The memory of a sink that holds nothing yet."""
+        """The ledger entry of a sink that holds no window yet."""
         header = self.log.header
         identity = self.sink.identity()
         return Held(header.log_id, header.first - 1, header.digest, self.run_id, identity)
 
     def open(self, sink: Sink, name: str = "out", run_id: str | None = None) -> Sink:
-        """Open a sink of this story."""
+        """Open a sink for this log."""
         context = SinkContext("contract", name, self.log.header.log_id, run_id or self.run_id)
         sink.open(context)
         return sink
@@ -74,31 +73,29 @@ def hold(sink: Sink, window: Window, *rows: tuple[str, int]) -> None:
 
 
 def release(sink: Sink) -> None:
-    """As the loop does before it waits: let others in."""
-    idle = getattr(sink, "idle", None)
-    if idle is not None:
-        idle()
+    """Have the sink release its locks, as a run does before it waits."""
+    Sink.adapt(sink).idle()
 
 
 class SinkPlace:
-    """What an author gives: where an empty target is to be, a sink, and what a reader sees."""
+    """The fixtures and methods that a subclass of SinkContract defines."""
 
     @pytest.fixture
     def place(self) -> Any:
-        """Where an empty target is to be. Yours to give."""
+        """Required: return the location for a new, empty target."""
         raise NotImplementedError("Define the fixture `place` in your subclass.")
 
     def sink(self, place: Any) -> Sink:
-        """A new sink on this place, as another process would make it. Yours to give."""
+        """Required: return a new sink for this location, as another process would create it."""
         raise NotImplementedError("Define the method `sink` in your subclass.")
 
     def rows(self, place: Any) -> list[tuple[str, int]]:
-        """What a reader sees. Yours to give."""
+        """Required: return the rows that a reader sees now, in any order."""
         raise NotImplementedError("Define the method `rows` in your subclass.")
 
     @pytest.fixture
     def story(self, place: Any) -> Iterator[Story]:
-        """A sink that is open and enrolled, and holds nothing yet."""
+        """A sink that is open and has a ledger entry, but holds no window yet."""
         story = Story(self.sink(place))
         story.open(story.sink)
         story.sink.adopt(None, story.beginning)

@@ -1,4 +1,4 @@
-"""StateContract: the tests that every store of a state passes. An author subclasses it."""
+"""StateContract: the tests that every state store must pass."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from windowlog.contracts import Checkpoint, Staged, StateContext, StateStore
 from windowlog.errors import Fenced
 
 # ----------------------------------------------------------------------------
-# What the tests of a state's store are made of: a place, stores of one log, and what a keeper does
-# with them.
+# Helpers
 
 SCHEMA = "word string, n bigint"
 _TABLE = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
@@ -24,35 +23,38 @@ Row = tuple[Any, ...]
 
 
 def digest_of(window_id: int) -> str:
-    """What stands for the digest of a window's record: any 64 digits that no other window has."""
+    """Return a made-up digest that is unique to this window."""
     return f"{window_id:064x}"
 
 
 class StatePlace:
-    """What an author gives: where an empty store is to be, a store, what is there, and ways to
-    damage it. `frame`, `rows` and `session` are for stores that take no Arrow tables."""
+    """The fixtures and methods that a subclass of StateContract defines.
+
+    Override `session` or `frame` for a store that does not take Arrow tables.
+    """
 
     @pytest.fixture
     def place(self) -> Any:
-        """Where an empty store is to be. Yours to give."""
+        """Required: return the location for a new, empty store."""
         raise NotImplementedError("Define the fixture `place` in your subclass.")
 
     def store(self, place: Any, schema: str = SCHEMA) -> StateStore:
-        """A new store on this place with columns like "word string, n bigint" and the key `word`,
-        as another process would make it. Yours to give."""
+        """Required: return a new store for this location, with `schema` and the key `word`."""
         raise NotImplementedError("Define the method `store` in your subclass.")
 
     def listing(self, place: Any) -> Sequence[str]:
-        """All files or records that are there, as paths from the place on with `/` between, below
-        LOG/checkpoints and LOG/states; without empty folders. Yours to give."""
+        """Required: list all files or records below LOG/checkpoints and LOG/states.
+
+        Paths are relative to the location and use `/`. Leave out empty folders.
+        """
         raise NotImplementedError("Define the method `listing` in your subclass.")
 
     def damage(self, place: Any, name: str) -> None:
-        """Change a byte in the middle of what the listing calls so. Yours to give."""
+        """Required: change a byte in the middle of a file that `listing` returned."""
         raise NotImplementedError("Define the method `damage` in your subclass.")
 
     def lose(self, place: Any, name: str) -> None:
-        """Remove what the listing calls so. Yours to give."""
+        """Required: delete a file that `listing` returned."""
         raise NotImplementedError("Define the method `lose` in your subclass.")
 
     @pytest.fixture
@@ -80,7 +82,7 @@ def table_of(*rows: Row) -> pyarrow.Table:
 
 
 def rows_of(staged: Staged) -> list[Row]:
-    """What windows read of a state, in an order of its own; its columns are those of SCHEMA."""
+    """Return the sorted rows of a state that has the columns of SCHEMA."""
     assert list(column_types(staged.frame)) == ["word", "n"]
     frame: Any = staged.frame
     table = frame if isinstance(frame, pyarrow.Table) else frame.toArrow()
@@ -89,7 +91,7 @@ def rows_of(staged: Staged) -> list[Row]:
 
 
 class StateStory:
-    """The stores of one log in one place, and what drivers do with them."""
+    """Opens and drives stores that share one log and one location."""
 
     def __init__(self, by: StatePlace, place: Any, session: Any) -> None:
         self._by = by
@@ -125,17 +127,17 @@ class StateStory:
         return (by or self.store).save(window_id, digest_of(window_id), staged)
 
     def listing(self) -> list[str]:
-        """All that is there."""
+        """Return the sorted paths of all files."""
         return sorted(self._by.listing(self.place))
 
     def record(self, checkpoint: Checkpoint, log_id: str | None = None) -> str:
-        """What the listing calls the record of a checkpoint."""
+        """Return the path of a checkpoint's record."""
         attempt = f".{checkpoint.attempt}" if checkpoint.attempt else ""
         name = f"{checkpoint.window_id:012d}{attempt}.json"
         return self._only(f"{log_id or self.log_id}/checkpoints/{name}")
 
     def rows(self, staged: Checkpoint | Staged) -> list[str]:
-        """What the listing calls the rows of a state: one name, or several."""
+        """Return the paths of the files that hold a state's rows."""
         assert staged.folder
         return [name for name in self.listing() if staged.folder in name]
 
@@ -151,16 +153,14 @@ class StateStory:
 
 
 # ----------------------------------------------------------------------------
-# ApartContract: a state's store keeps the states of each log to themselves, and hands one on to
-# another log. A part of StateContract.
+# Several logs in one location
 
 
 class ApartContract(StatePlace):
-    """Two pipelines may have one place; and a log that takes over gets the state of the one that
-    is lost."""
+    """The part of StateContract that tests isolation and handover between logs."""
 
     def test_two_logs_in_one_place_know_nothing_of_each_other(self, story: StateStory) -> None:
-        """Neither their checkpoints, nor what they let go of."""
+        """One log neither sees nor deletes the checkpoints of another."""
         other = story.another(log_id=str(uuid4()), pipeline="other")
         ours = story.save(1, ("ours", 1))
         assert other.checkpoints() == ()
@@ -200,8 +200,7 @@ class ApartContract(StatePlace):
     def test_the_log_that_takes_over_goes_on_from_what_it_was_handed(
         self, story: StateStory
     ) -> None:
-        """It saves states of its own, lets go of the one that it was handed, and removes nothing
-        of the log before."""
+        """The new log saves and deletes its own checkpoints, and deletes nothing of the old log."""
         saved, log_id = story.save(7, ("a", 1)), str(uuid4())
         before = story.listing()
         story.store.hand_on(saved, log_id, 40, digest_of(40))
@@ -219,15 +218,14 @@ class ApartContract(StatePlace):
 
 
 # ----------------------------------------------------------------------------
-# SweepingContract: what a state's store removes, and what it spares. A part of StateContract.
+# Cleanup
 
 
 class SweepingContract(StatePlace):
-    """Nothing that grows, and nothing that another driver may want."""
+    """The part of StateContract that tests cleanup: old data goes, other drivers' data stays."""
 
     def test_what_is_dropped_is_gone(self, story: StateStory) -> None:
-        """All of it, and nothing else; what is gone already, and the empty state, are dropped
-        without a word."""
+        """`drop` deletes only the given state. Dropping it twice, or an empty one, is harmless."""
         saved = story.save(1, ("a", 1))
         before = story.listing()
         staged, other = story.stage(2, ("b", 2)), story.stage(2, ("c", 3))
@@ -241,8 +239,7 @@ class SweepingContract(StatePlace):
         assert story.another().checkpoints() == (saved,)
 
     def test_checkpoints_before_the_floor_go(self, story: StateStory) -> None:
-        """Records and rows of windows before it, damaged ones and all attempts too; from it on
-        all stay."""
+        """Every attempt before the floor is deleted with its rows; all others stay."""
         for window_id in (1, 2, 2):
             story.save(window_id, ("old", window_id))
         kept = [story.save(n, ("new", n)) for n in (3, 3, 4)]
@@ -261,7 +258,7 @@ class SweepingContract(StatePlace):
         assert story.listing() == sorted([story.record(kept), *story.rows(kept)])
 
     def test_letting_go_again_changes_nothing(self, story: StateStory) -> None:
-        """Nor of a floor that was reached already, nor of an empty place."""
+        """`let_go` is idempotent, and works on an empty store."""
         story.store.let_go(5)
         story.save(1, ("a", 1))
         kept = story.save(2, ("b", 2))
@@ -270,7 +267,7 @@ class SweepingContract(StatePlace):
         assert story.another().checkpoints() == (kept,)
 
     def test_rows_that_a_kept_record_names_stay(self, story: StateStory) -> None:
-        """They are as old as the state has been unchanged."""
+        """A new checkpoint of an unchanged state refers to old rows."""
         staged = story.stage(1, ("a", 1))
         for window_id in (1, 2, 3):
             last = story.store.save(window_id, digest_of(window_id), staged)
@@ -299,7 +296,7 @@ class SweepingContract(StatePlace):
         assert rows_of(story.another().load(saved)) == [("theirs", 6)]
 
     def test_what_others_saved_since_stays(self, story: StateStory) -> None:
-        """A driver that was overtaken lets go of what it knows to be old, and of nothing more."""
+        """A fenced driver deletes only checkpoints that it knows to be old."""
         story.save(3, ("ours", 3))
         other = story.another()
         theirs = [story.save(n, ("theirs", n), by=other) for n in (4, 5)]
@@ -324,37 +321,24 @@ class SweepingContract(StatePlace):
 
 
 # ----------------------------------------------------------------------------
-# StateContract: the tests that every store of a state passes. An author subclasses it.
-#
-# class TestMyState(StateContract):
-#     @pytest.fixture
-#     def place(self, tmp_path):
-#         return tmp_path                     # where an empty store is to be
-#
-#     def store(self, place, schema=SCHEMA):
-#         return MyState(place, schema, key=["word"])     # as another process would make it
-#
-#     def listing(self, place):
-#         return [str(p.relative_to(place)) for p in place.rglob("*") if p.is_file()]
-#
-#     def damage(self, place, name):
-#         …                                   # change a byte in the middle of place / name
-#
-#     def lose(self, place, name):
-#         (place / name).unlink()
+# The contract
 
-# What a file format may change on its way.
+# Values that a file format could alter.
 ODD = [("", 0), ("a\nb", -1), ("ü", 2**62), ("NULL", None), (None, 1)]
 OTHER_SCHEMA = "word string, n int"
 
 
 class StateContract(SweepingContract, ApartContract):
-    """What windowlog.contracts.StateStore promises, on frames of `word string, n bigint`."""
+    """Tests an implementation of `windowlog.contracts.StateStore`.
+
+    Subclass it in a test module and define the fixture `place` and the methods `store`, `listing`,
+    `damage` and `lose`, which `StatePlace` describes.
+    """
 
     def test_it_is_a_store_and_says_where(self, place: Any) -> None:
         """Also before it is opened: messages, and the checks of a pipeline, ask then."""
         first, second = self.store(place), self.store(place)
-        assert isinstance(first, StateStore)
+        assert StateStore.missing_methods(first) == []
         assert first.key == ("word",)
         assert first.describe()
         assert first.describe() == second.describe()
@@ -383,7 +367,7 @@ class StateContract(SweepingContract, ApartContract):
         assert rows_of(staged) == rows_of(staged) == sorted(ODD, key=repr)
 
     def test_a_state_needs_nothing_of_the_one_that_it_was_made_of(self, story: StateStory) -> None:
-        """That is dropped once the window is held."""
+        """The previous state is dropped once the window is held."""
         first = story.stage(1, ("a", 1), ("b", 2))
         second = story.store.stage(2, first.frame)
         story.store.drop(first)
@@ -453,7 +437,7 @@ class StateContract(SweepingContract, ApartContract):
     def test_a_checkpoint_whose_rows_are_spoilt_has_a_problem(
         self, story: StateStory, place: Any, how: str
     ) -> None:
-        """In words, and alone: those beside it can be used."""
+        """Only the damaged checkpoint reports a problem; the others stay usable."""
         good, bad = story.save(1, ("a", 1)), story.save(2, ("b", 2))
         getattr(self, how)(place, story.rows(bad)[0])
         found = story.another().checkpoints()
@@ -476,7 +460,7 @@ class StateContract(SweepingContract, ApartContract):
     def test_an_attempt_stands_beside_a_damaged_one(
         self, story: StateStory, place: Any, what: str
     ) -> None:
-        """A replay makes the state anew; what was damaged stays as it is."""
+        """A replay saves the state again and leaves the damaged attempt as it is."""
         bad = story.save(5, ("a", 1))
         self.damage(place, story.rows(bad)[0] if what == "rows" else story.record(bad))
         again = story.another()
@@ -487,7 +471,7 @@ class StateContract(SweepingContract, ApartContract):
         assert rows_of(again.load(good)) == [("a", 1)]
 
     def test_a_state_of_other_columns_has_a_problem(self, story: StateStory) -> None:
-        """The pipeline was edited: what was saved before fits it no more; back it does again."""
+        """A checkpoint is unusable after a schema change, and usable again if that is undone."""
         saved = story.save(1, ("a", 1))
         found = story.another(schema=OTHER_SCHEMA).checkpoints()
         assert [one.window_id for one in found] == [1]

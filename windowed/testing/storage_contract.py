@@ -1,12 +1,12 @@
-"""StorageContract: the tests that every storage passes. An author subclasses it.
+"""StorageContract: the tests that every storage must pass.
 
 class TestMyStorage(StorageContract):
     @pytest.fixture
     def storage(self):
-        return MyStorage(...)               # an empty place
+        return MyStorage(...)               # an empty location
 
     def another(self, storage):
-        return MyStorage(...)               # as another process would open the same place
+        return MyStorage(...)               # as another process would open the same location
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import pytest
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument, RecordExists, RecordNotFound
 
-# Names like those of the log, and as odd as a storage must bear.
+# Names like those of the log, and unusual ones that a storage must accept.
 NAMES = ("000000000001.json", "000000000001.2.json", "a b", "ü", "UPPER", "upper", "n" * 100)
 BAD_NAMES = ("", ".", "..", ".hidden", "a/b", "/", "a\0b")
 _CREATORS = 8
@@ -28,24 +28,26 @@ _STEPS = 300
 
 
 class StorageContract:
-    """What windowlog.contracts.Storage promises, but for durability, which needs a disk to cut.
+    """Tests an implementation of `windowlog.contracts.Storage`, except for durability.
 
-    `walk_steps` is how long each random walk is: less for a storage that is slow."""
+    Attributes:
+        walk_steps: The length of each random test. Lower it for a slow storage. Default: 300.
+    """
 
     walk_steps = _STEPS
 
     @pytest.fixture
     def storage(self) -> Storage:
-        """An empty place. Yours to give."""
+        """Required: return an empty storage."""
         raise NotImplementedError("Define the fixture `storage` in your subclass.")
 
     def another(self, storage: Storage) -> Storage:
-        """A second, independent storage of the same place. Yours to give."""
+        """Required: return a second, independent storage for the same location."""
         raise NotImplementedError("Define the method `another` in your subclass.")
 
     def test_it_is_a_storage_and_says_where(self, storage: Storage) -> None:
-        """All verbs are there, and messages can name the place."""
-        assert isinstance(storage, Storage)
+        """It has every required method and can describe its location."""
+        assert Storage.missing_methods(storage) == []
         assert storage.describe()
         assert storage.within("folder").describe() != storage.describe()
 
@@ -151,7 +153,7 @@ class StorageContract:
 
     @pytest.mark.parametrize("name", BAD_NAMES)
     def test_a_name_is_one_path_component(self, storage: Storage, name: str) -> None:
-        """Anything else is refused by every verb, and nothing is touched."""
+        """Anything else is refused by every method, and nothing is touched."""
         storage.create("record", b"data")
         for verb in (
             lambda: storage.read(name),
@@ -169,7 +171,7 @@ class StorageContract:
     def test_another_storage_of_the_place_sees_at_once_what_was_done(
         self, storage: Storage
     ) -> None:
-        """Each verb, in either direction, sub-folders included."""
+        """Each method, in either direction, sub-folders included."""
         other = self.another(storage)
         storage.create("record", b"data")
         storage.within("folder").create("inner", b"inner")

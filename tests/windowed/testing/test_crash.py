@@ -12,6 +12,8 @@ import pytest
 from tests.windowed.made import pipeline, rows
 from windowed import Pipeline
 from windowed.testing import ListSink, crash_everywhere
+from windowed.testing.faults import SINK_METHODS, Fuse, Seam
+from windowlog.contracts import Sink
 from windowlog.errors import KitError
 
 
@@ -92,3 +94,11 @@ def test_a_world_that_is_not_made_anew_is_asked_about() -> None:
     notes = caught.value.__notes__
     assert notes[0].startswith("the driver died before ")
     assert notes[1] == "Make sure that build() creates a new log and new databases each time."
+
+
+def test_a_seam_forwards_the_hooks_of_a_duck_typed_sink_and_adds_the_others():
+    inner = ListSink()
+    required = {name: getattr(inner, name) for name in (*SINK_METHODS, "identity", "abandon")}
+    seam = Seam(SimpleNamespace(**required, free_from=lambda: 7), "out", SINK_METHODS, Fuse())
+    assert Sink.adapt(seam) is seam
+    assert (seam.free_from(), seam.folders()) == (7, ())
