@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-# Each Arrow batch becomes a Spark task, so small ones are merged up to this size. Merging copies the
-# rows, which is why there is a limit: merging a million Kafka records at once took 590 MB.
+# Each Arrow batch becomes a Spark task, so small ones are merged up to this size. Merging copies
+# the rows, hence the limit: merging a million Kafka records at once took 590 MB.
 CHUNK_BYTES = 2**23
 # Up to here all rows are one task, without a shuffle before a grouping: 0.44 x the time of
 # foreachBatch for 1,000 lines, instead of 0.49 x. Spark's own readers do the same with files up to

@@ -145,7 +145,7 @@ class Tails:
         return self._take
 
     def settled(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> bool:
-        """Tell whether the file is unchanged and its tail still not ready, so it need not be read."""
+        """Tell whether the file is unchanged and its tail still not ready to be read."""
         known = self._since.get(file_id)
         if known is None or known[0] != (start, size, mtime_ns):
             return False
@@ -286,7 +286,7 @@ class Planner:
     tails: Tails
 
     def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
-        """Return the next window's ranges. Only a single record or whole file exceeds `max_bytes`."""
+        """Return the next ranges. Only a single record or whole file exceeds `max_bytes`."""
         self._refuse_replaced(self.tree)
         self._refuse_lost()
         pieces: list[FileRange] = []

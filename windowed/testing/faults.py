@@ -88,7 +88,8 @@ class Seam:
         """Create an instance that also inherits from the interface of `inner`."""
         interfaces = Storage, Input, Sink, StateStore
         implemented = (each for each in interfaces if not each.missing_methods(inner))
-        return super().__new__(_seam_class(*implemented))
+        subclass: type[Self] = _seam_class(*implemented)
+        return super().__new__(subclass)
 
     def __init__(self, inner: Any, name: str, methods: tuple[str, ...], fuse: Fuse) -> None:
         self._inner = inner
@@ -218,7 +219,7 @@ def _print_on_terminal(line: str) -> None:
 
 
 def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
-    """Return a copy of the pipeline whose log, inputs, sinks and state are called through `fuse`."""
+    """Return a copy of the pipeline whose log, inputs, sinks and state go through `fuse`."""
     state = pipeline.state
 
     def seam(inner: object, name: str, methods: tuple[str, ...]) -> Any:
@@ -233,6 +234,7 @@ def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
         state=seam(state, "state", STATE_METHODS) if state is not None else None,
         checkpoint_every=pipeline.checkpoint_every if state is not None else None,
         keep=pipeline.keep,
+        retry=pipeline.retry,
     )
 
 

@@ -20,6 +20,13 @@ NOBODY = 65534
 
 
 @pytest.fixture
+def tmp_path() -> Iterator[Path]:
+    """A folder on disk, even if other tests work in memory: tmpfs never reuses an inode."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield Path(folder).resolve()
+
+
+@pytest.fixture
 def make_world(tmp_path: Path) -> MakeWorld:
     """A world with these options of FileInput."""
 

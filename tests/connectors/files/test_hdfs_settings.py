@@ -44,7 +44,7 @@ def test_a_folder_of_hdfs_has_one_name(path: str, storage: Any) -> None:
 @pytest.mark.parametrize("path", ["hdfs://nn:8020/in/.snapshot/s0", "hdfs://nn:8020/.reserved/a"])
 def test_a_folder_in_a_snapshot_is_refused(path: str) -> None:
     """A file's number leads to its newest bytes, not to those of the snapshot."""
-    with pytest.raises(BadArgument, match="not in a snapshot"):
+    with pytest.raises(BadArgument, match="Folders in a snapshot"):
         FileInput(path)
 
 
