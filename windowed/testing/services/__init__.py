@@ -1,7 +1,6 @@
-"""Real services on this machine, for tests: started from what pip and Java bring, and surely ended.
+"""Real local HDFS and Kafka servers for tests. They need only Java and stop with your process.
 
-HdfsService starts a name node and a data node, KafkaService a broker.
-`python -m windowed.testing.services start` starts all that there are and leaves them running; see
+`python -m windowed.testing.services start` starts both and leaves them running. See
 docs/testing_your_pipeline.md.
 """
 

@@ -1,6 +1,6 @@
 """python -m windowed.testing.services start|stop [NAME…] [--folder .services]
 
-`start` leaves the services running and prints their addresses, which stand in FOLDER/env, too."""
+`start` leaves the services running and writes their addresses to stdout and FOLDER/env."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from windowlog.errors import KitError
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Start or stop services that stay. 0: done; 1: an error, said on standard error."""
+    """Start or stop background services. Return 0, or print the error and return 1."""
     parser = argparse.ArgumentParser(prog="python -m windowed.testing.services")
     parser.add_argument("verb", choices=["start", "stop"])
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(SERVICES))
     parser.add_argument("--folder", type=Path, default=Path(".services"))
-    given = parser.parse_args(arguments)
-    for name in given.names:
+    options = parser.parse_args(arguments)
+    for name in options.names:
         if name not in SERVICES:
-            parser.error(f"there is no service {name!r}; there are: {', '.join(SERVICES)}")
-    folder = given.folder.absolute()
+            parser.error(f"unknown service {name!r}. Choose from: {', '.join(SERVICES)}")
+    folder = options.folder.absolute()
     try:
-        if given.verb == "stop":
-            stopped = stop(folder, given.names)
-            sys.stdout.write(f"stopped: {', '.join(stopped) or 'nothing ran'}\n")
+        if options.verb == "stop":
+            stopped = stop(folder, options.names)
+            sys.stdout.write(f"stopped: {', '.join(stopped) or 'nothing was running'}\n")
         else:
-            for name, value in sorted(start(folder, given.names).items()):
+            for name, value in sorted(start(folder, options.names).items()):
                 sys.stdout.write(f"{name}={value}\n")
     except KitError as error:
         sys.stderr.write(f"{error}\n")

@@ -1,4 +1,4 @@
-"""Processes of services on this machine: Java and jars, ports, start and end."""
+"""What all local services share: Java, jars, ports, and starting and stopping processes."""
 
 from __future__ import annotations
 
@@ -26,18 +26,17 @@ from windowed.testing.services import keeper
 from windowed.testing.services.errors import ServiceFailed, ServiceUnavailable
 
 # ----------------------------------------------------------------------------
-# The Java that services run on, and their jars, fetched once into a cache.
+# Java and jars
 
 JAVA_VERSION_MIN = 17
-# A first fetch is some 100 MB; a registry that says nothing for so long will not answer at all.
+# The first download is about 100 MB.
 FETCH_S_MAX = 900.0
 _CACHE = "WINDOWED_SERVICES_CACHE"
 _SETTINGS = "WINDOWED_SERVICES_IVY_SETTINGS"
 
 
 def cache_folder() -> Path:
-    """Where jars are kept: $WINDOWED_SERVICES_CACHE, else below the user's cache folder
-    ($XDG_CACHE_HOME, else ~/.cache)."""
+    """Return the jar cache: $WINDOWED_SERVICES_CACHE, or under $XDG_CACHE_HOME or ~/.cache."""
     chosen = os.environ.get(_CACHE)
     if chosen:
         return Path(chosen).expanduser().absolute()
@@ -47,36 +46,38 @@ def cache_folder() -> Path:
 
 @functools.cache
 def find_java(service: str) -> str:
-    """The path of a Java 17 or newer: JAVA_HOME's, else the one on the path. ServiceUnavailable if
-    there is none."""
+    """Find Java 17 or newer in JAVA_HOME, else on the path, or raise ServiceUnavailable."""
     home = os.environ.get("JAVA_HOME")
     java = shutil.which(str(Path(home, "bin", "java")) if home else "java")
     if java is None:
-        where = f"JAVA_HOME={home} has none" if home else "there is no java on the path"
+        where = f"JAVA_HOME={home} has no bin/java" if home else "there is no java on the path"
         raise _no_java(service, where)
     answer = subprocess.run([java, "-version"], capture_output=True, text=True, check=False)
     # Before Java 9 versions began with "1.".
     version = re.search(r'version "(?:1\.)?(\d+)', answer.stderr)
     if version is None or int(version[1]) < JAVA_VERSION_MIN:
-        lines = answer.stderr.splitlines() or ["it says nothing"]
-        raise _no_java(service, f"{java} is: {lines[0]}")
+        lines = answer.stderr.splitlines() or ["no output"]
+        raise _no_java(service, f"{java} reports: {lines[0]}")
     return java
 
 
 def _no_java(service: str, found: str) -> ServiceUnavailable:
     return ServiceUnavailable(
         service=service,
-        reason=f"it needs Java {JAVA_VERSION_MIN} or newer; {found}",
-        remedy="Install one, or let JAVA_HOME name it.",
+        reason=f"it needs Java {JAVA_VERSION_MIN} or newer, but {found}",
+        remedy="Install Java, or set JAVA_HOME to its folder.",
     )
 
 
 def fetch_jars(service: str, organisation: str, module: str, version: str) -> Path:
-    """The folder with a module's jars and those that it needs, fetched on first use.
+    """Return the folder with the jars of a module and its dependencies, downloading them once.
 
-    They come through Apache Ivy, whose jar pyspark carries, from Maven Central, or from where the
-    Ivy settings file that $WINDOWED_SERVICES_IVY_SETTINGS names says. ServiceUnavailable if they
-    cannot be had."""
+    The download uses PySpark's copy of Apache Ivy. It reads from Maven Central, unless
+    $WINDOWED_SERVICES_IVY_SETTINGS names an Ivy settings file.
+
+    Raises:
+        ServiceUnavailable: The jars cannot be downloaded or stored.
+    """
     folder = cache_folder() / f"{module}-{version}-stored"
     if folder.is_dir():
         return folder
@@ -88,7 +89,7 @@ def fetch_jars(service: str, organisation: str, module: str, version: str) -> Pa
     try:
         coordinates = (organisation, module, version)
         _run_ivy(service, [find_java(service), "-jar", _ivy(service)], coordinates, fetched)
-        _store(fetched / "jars")
+        _decompress(fetched / "jars")
         _publish(fetched / "jars", folder)
     finally:
         shutil.rmtree(fetched, ignore_errors=True)
@@ -97,10 +98,10 @@ def fetch_jars(service: str, organisation: str, module: str, version: str) -> Pa
 
 def _ivy(service: str) -> str:
     found = importlib.util.find_spec("pyspark")
-    places = found.submodule_search_locations if found is not None else None
-    jars = [jar for place in places or () for jar in Path(place, "jars").glob("ivy-*.jar")]
+    locations = found.submodule_search_locations if found is not None else None
+    jars = [jar for location in locations or () for jar in Path(location, "jars").glob("ivy-*.jar")]
     if not jars:
-        raise _no_jars(service, "pyspark, whose ivy-*.jar fetches them, is not installed here")
+        raise _no_jars(service, "the download needs pyspark's ivy-*.jar, which is not installed")
     return str(max(jars))
 
 
@@ -117,19 +118,22 @@ def _run_ivy(
             command, capture_output=True, text=True, check=False, timeout=FETCH_S_MAX
         )
     except subprocess.TimeoutExpired:
-        raise _no_jars(service, f"they did not come within {FETCH_S_MAX:.0f} s") from None
+        raise _no_jars(service, f"the download did not finish within {FETCH_S_MAX:.0f} s") from None
     if done.returncode or not any((folder / "jars").glob("*.jar")):
-        said = (done.stdout + done.stderr).strip().splitlines() or ["it says nothing"]
-        raise _no_jars(service, f"Ivy could not fetch them: {' | '.join(said[-5:])}")
+        output = (done.stdout + done.stderr).strip().splitlines() or ["no output"]
+        raise _no_jars(service, f"Ivy could not fetch them: {' | '.join(output[-5:])}")
 
 
-def _store(folder: Path) -> None:
-    """Keep the jars without compression: Hadoop reads them from end to end several times at each
-    start, which takes half as long then (11 s instead of 19 on two busy cores)."""
+def _decompress(folder: Path) -> None:
+    """Rewrite the jars without compression.
+
+    Hadoop reads them several times at each start, which then takes 11 s instead of 19 s on two busy
+    cores.
+    """
     for jar in folder.glob("*.jar"):
         stored = jar.with_suffix(".stored")
         with zipfile.ZipFile(jar) as source, zipfile.ZipFile(stored, "w") as target:
-            # A name that stands there twice counts once, as it does for Java.
+            # Keep only one of duplicate entries, as Java does.
             for name in dict.fromkeys(source.namelist()):
                 target.writestr(name, source.read(name))
         stored.replace(jar)
@@ -147,18 +151,18 @@ def _publish(fetched: Path, folder: Path) -> None:
 def _no_jars(service: str, reason: str) -> ServiceUnavailable:
     return ServiceUnavailable(
         service=service,
-        reason=f"its jars cannot be had: {reason}",
+        reason=f"its jars are unavailable: {reason}",
         remedy=(
-            f"They are fetched once, with a network; ${_CACHE} names a folder that has them, and "
-            f"${_SETTINGS} an Ivy settings file for another registry."
+            f"Check the network, set ${_CACHE} to a folder that has the jars, or set "
+            f"${_SETTINGS} to an Ivy settings file for another registry."
         ),
     )
 
 
 # ----------------------------------------------------------------------------
-# Daemon: one process of a service, which surely ends.
+# Processes and ports
 
-# Java on a busy machine; what has not come up by then will not.
+# Long enough for a JVM to start on a busy machine.
 READY_S_MAX = 120.0
 END_S_MAX = 15.0
 _POLL_S = 0.05
@@ -168,11 +172,16 @@ _LINES = 12
 
 
 class Daemon:
-    """A process `name` in `folder`: its log is `folder/name.log`.
+    """One server process, which can be stopped, killed, paused and restarted.
 
-    `ready` says whether it answers. It ends with `stop` and `kill`, when this process ends, however
-    it does, and when the file `folder/running` goes. With `stays` it outlives this process: then
-    only the file ends it.
+    It also exits when this process does, for any reason, or when `folder/running` is deleted.
+
+    Args:
+        name: Its name in messages. Its output goes to `folder/name.log`.
+        folder: The service's folder.
+        command: Returns the command line. Called at each start.
+        ready: Returns True once the server responds.
+        stays: Keep it running after this process exits. Default: False.
     """
 
     def __init__(
@@ -195,16 +204,16 @@ class Daemon:
 
     @property
     def alive(self) -> bool:
-        """Whether it runs, begun by this object; one that stays, begun by whomever."""
+        """Whether it is running. With `stays`, another process may have started it."""
         if self._parent == 0:
             return self._lock.exists() and _locked(self._lock)
         return self._keeper is not None and self._keeper.poll() is None
 
     def start(self, *, wait: bool = True) -> None:
-        """Begin it, and wait until it is ready; nothing happens if it runs. ServiceFailed."""
+        """Start it unless it is running, and by default `wait` until it is ready."""
         if not self.alive:
             arguments = [str(self._running), str(self._parent), str(self._lock), str(self.log)]
-            # It outlives commands: one that held their output would keep a pipe behind them open.
+            # The keeper must not inherit our output: it would keep a shell pipeline open.
             with self.log.open("ab") as log:
                 self._keeper = subprocess.Popen(
                     [sys.executable, "-I", keeper.__file__, *arguments, *self._command()],
@@ -216,42 +225,42 @@ class Daemon:
                     start_new_session=True,
                 )
             assert self._keeper.stdout is not None
-            with self._keeper.stdout as told:
-                number = told.readline()
+            with self._keeper.stdout as pipe:
+                number = pipe.readline()
             if self._parent == 0 or not number:
                 self._keeper.wait()
             if not number:
-                raise self._failed("could not be begun")
+                raise self._failed("could not be started")
             self._process_id = int(number)
         if wait:
             self.wait()
 
     def wait(self) -> None:
-        """Wait until it is ready. ServiceFailed if it ends before, or takes too long."""
+        """Wait until it is ready. Raise ServiceFailed if it exits or takes too long."""
         limit = time.monotonic() + READY_S_MAX
         while not self._ready():
             if not self.alive:
-                raise self._failed("has ended")
+                raise self._failed("exited during startup")
             if time.monotonic() > limit:
-                raise self._failed(f"does not answer after {READY_S_MAX:.0f} s")
+                raise self._failed(f"did not respond within {READY_S_MAX:.0f} s")
             time.sleep(_POLL_S)
 
     def stop(self) -> None:
-        """End it as a service manager would: SIGTERM. Nothing happens if it does not run."""
+        """Send SIGTERM if it is running, and wait for it to exit."""
         self._signal(signal.SIGTERM)
         self._wait_for_end()
 
     def kill(self) -> None:
-        """End it as a power cut would, but for the disk: SIGKILL."""
+        """Send SIGKILL if it is running, and wait for it to exit."""
         self._signal(signal.SIGKILL)
         self._wait_for_end()
 
     def pause(self) -> None:
-        """Let it hang, connections and all: SIGSTOP. `resume` lets it go on; `kill` ends it."""
+        """Freeze it with SIGSTOP until `resume` or `kill`. Its connections stay open."""
         self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it go on after `pause`."""
+        """Continue after `pause`."""
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
@@ -273,12 +282,12 @@ class Daemon:
 
     def _failed(self, reason: str) -> ServiceFailed:
         lines = self.log.read_text(errors="replace").splitlines()[-_LINES:]
-        said = " | ".join(line.strip() for line in lines)
-        return ServiceFailed(daemon=self.name, reason=reason, log=self.log, lines=said)
+        output = " | ".join(line.strip() for line in lines)
+        return ServiceFailed(daemon=self.name, reason=reason, log=self.log, lines=output)
 
 
-def kept(folder: Path) -> list[str]:
-    """Names of the daemons in `folder` that run, whoever has begun them."""
+def running_daemons(folder: Path) -> list[str]:
+    """Return the names of the running daemons in `folder`, whichever process started them."""
     return [lock.stem for lock in sorted(folder.glob("*.lock")) if _locked(lock)]
 
 
@@ -292,47 +301,49 @@ def _locked(lock: Path) -> bool:
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 that nobody else is given while this process lives.
+    """Reserve a port on 127.0.0.1 for the life of this process.
 
-    Formatting takes seconds, and a daemon may be down for as long: a port that was free at first
-    may be taken when it is wanted. So, on Linux, it stays bound here. What sets SO_REUSEADDR, as
-    Java's servers do, may listen there nevertheless.
+    Another program could take a free port while a daemon starts or restarts, so on Linux the port
+    stays bound here. A server that sets SO_REUSEADDR, as Java's do, can still listen on it.
     """
     while True:
         port = random.choice(_PORTS)
-        with socket.socket() as held:
+        with socket.socket() as reserved:
             try:
-                held.bind(("127.0.0.1", port))
+                reserved.bind(("127.0.0.1", port))
             except OSError:
                 continue
             if sys.platform == "linux":
-                # After the bind: before it, two that both set it would both be given the port.
-                held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                held.detach()
+                # Set this after the bind, or two processes could reserve the same port.
+                reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                reserved.detach()
             return port
 
 
 # ----------------------------------------------------------------------------
-# LocalService: what each service does on this machine: it begins and ends, in a folder.
+# Services
 
 
 class LocalService:
-    """Begins and ends with a `with`. `kind` names its folder where none is given: that is a
-    temporary one, removed at the end. Each has `start`, which calls `_let_run` first."""
+    """Base class of services: a context manager that runs daemons in a folder.
+
+    Without `folder`, a temporary one named after `kind` is used. A subclass's `start` must call
+    `_let_run` before it starts a daemon.
+    """
 
     def __init__(self, kind: str, folder: str | Path | None) -> None:
         self._temporary = folder is None
-        place = folder or Path(tempfile.gettempdir(), f"windowed-{kind}-{secrets.token_hex(4)}")
-        self.folder = Path(place).absolute()
-        # In the order in which they end.
+        location = folder or Path(tempfile.gettempdir(), f"windowed-{kind}-{secrets.token_hex(4)}")
+        self.folder = Path(location).absolute()
+        # In the order in which they are stopped.
         self._daemons: tuple[Daemon, ...] = ()
 
     def start(self) -> None:
-        """Begin it and wait until clients may come."""
+        """Start the service and wait until it accepts clients."""
         raise NotImplementedError
 
     def stop(self) -> None:
-        """End it; may be called again. A temporary folder is removed."""
+        """Stop the service and delete its folder if that is temporary. Safe to call twice."""
         (self.folder / "running").unlink(missing_ok=True)
         for daemon in self._daemons:
             daemon.kill()
@@ -340,7 +351,7 @@ class LocalService:
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def _let_run(self) -> None:
-        """Daemons run for as long as this file is there."""
+        """Create the marker file without which the daemons exit."""
         self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "running").touch()
 

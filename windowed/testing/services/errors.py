@@ -1,8 +1,8 @@
 """The errors of the service starters.
 
 KitError
-├── ServiceUnavailable  WD19  this machine lacks what a service needs: Java, its jars
-└── ServiceFailed       WD20  a daemon ended, or did not answer in time
+├── ServiceUnavailable  WD19  Java or the service's jars are missing
+└── ServiceFailed       WD20  a daemon exited or did not respond in time
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ class ServiceUnavailable(KitError):
 
 
 class ServiceFailed(KitError):
-    """The {daemon} {reason}. Its log is {log}; the last lines are: {lines}"""
+    """The {daemon} {reason}. Look for the cause in {log}, fix it and try again. The log ends with:
+    {lines}
+    """
 
     code = "WD20"

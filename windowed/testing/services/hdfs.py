@@ -18,7 +18,7 @@ from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, f
 from windowed.testing.services.errors import ServiceFailed
 
 # ----------------------------------------------------------------------------
-# How the small HDFS is set up: its settings as Hadoop's XML files. Pure but for `write`.
+# Configuration
 
 _LOGGING = """log4j.rootLogger=WARN,console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
@@ -29,7 +29,7 @@ log4j.appender.console.layout.ConversionPattern=%d{ISO8601} %p %c{2}: %m%n
 
 
 def settings(folder: Path, rpc_port: int, http_port: int) -> dict[str, str]:
-    """One name node and one data node on 127.0.0.1, quick to start and to notice an end."""
+    """Return settings for a cluster on 127.0.0.1 that starts and detects failures quickly."""
     anywhere = "127.0.0.1:0"
     return {
         "fs.defaultFS": f"hdfs://127.0.0.1:{rpc_port}",
@@ -46,11 +46,11 @@ def settings(folder: Path, rpc_port: int, http_port: int) -> dict[str, str]:
         "dfs.datanode.http.address": anywhere,
         "dfs.datanode.https.address": anywhere,
         "dfs.datanode.ipc.address": anywhere,
-        # Else a data node names itself as the machine does, which need not lead here.
+        # The default is the machine's host name, which may not resolve to this machine.
         "dfs.datanode.hostname": "localhost",
         "dfs.namenode.datanode.registration.ip-hostname-check": "false",
         "dfs.replication": "1",
-        # What a record rests on: its blocks are on the disk when its file is closed.
+        # The log relies on this: a file's blocks are on disk once it is closed.
         "dfs.datanode.synconclose": "true",
         # Hadoop waits 400 ms before it asks again whether a file's last block has arrived.
         "dfs.client.block.write.locateFollowingBlock.initial.delay.ms": "10",
@@ -68,21 +68,21 @@ def settings(folder: Path, rpc_port: int, http_port: int) -> dict[str, str]:
 
 
 def write(folder: Path, values: Mapping[str, str]) -> None:
-    """The files that Hadoop reads, in `folder`, which comes first on the class path."""
+    """Write Hadoop's configuration files to `folder`, which goes first on the class path."""
     folder.mkdir(parents=True, exist_ok=True)
     properties = "".join(
         f"  <property><name>{escape(name)}</name><value>{escape(value)}</value></property>\n"
         for name, value in values.items()
     )
     text = f'<?xml version="1.0"?>\n<configuration>\n{properties}</configuration>\n'
-    # Each daemon reads both; what a setting is for stands in its name.
+    # Each daemon reads both files, so the settings need not be split.
     (folder / "core-site.xml").write_text(text)
     (folder / "hdfs-site.xml").write_text(text)
     (folder / "log4j.properties").write_text(_LOGGING)
 
 
 # ----------------------------------------------------------------------------
-# HdfsService: a real HDFS on this machine, one name node and one data node.
+# The service
 
 _SERVICE = "HDFS"
 _MODULES = (
@@ -91,25 +91,38 @@ _MODULES = (
     ("org.slf4j", "slf4j-reload4j", "1.7.36"),
 )
 _CLASSES = "org.apache.hadoop.hdfs"
-# Small and quick to start: nothing here runs long enough for a better compiler.
+# Favor a fast start: tests do not run long enough to gain from the optimizing compiler.
 _JAVA_OPTIONS = ("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto")
-# What a name node with Kerberos says of itself: it is there. Who writes waits for a data node.
-_NOTHING_SHOWN: dict[str, object] = {}
-# A busy machine may be slow; one that has ended is known at once.
+# A name node with Kerberos hides its metrics. It counts as ready; writers wait for the data node.
+_HIDDEN_METRICS: dict[str, object] = {}
+# Generous, for busy machines. A daemon that has exited is detected immediately.
 _ANSWER_S_MAX = 10.0
 _ADMIN_S_MAX = 60.0
 
 
 class HdfsService(LocalService):
-    """A real HDFS: `with HdfsService() as hdfs: WindowLog(f"{hdfs.webhdfs_url}/state/x")`.
+    """A real local HDFS with one name node and one data node.
 
-    `folder` keeps its data, settings and the daemons' logs; none: a temporary one, removed at the
-    end. `more` are Hadoop settings beside its own, `java_options` are for the daemons. With
-    `dfs.http.policy=HTTPS_ONLY` in `more` the daemons' certificate is for localhost, and `ca_file`
-    names who has signed it. The first start ever fetches Hadoop's jars. `namenode` and `datanode`
-    can each be stopped, killed, paused and started again; their data stays, and so do the URLs.
-    Raises ServiceUnavailable where Java or the jars cannot be had, ServiceFailed when a daemon does
-    not come up.
+    Use it in a `with` block, or call `start` and `stop`. The first start downloads Hadoop's jars.
+    `namenode` and `datanode` can each be stopped, killed, paused and restarted without losing data
+    or changing the URLs.
+
+    Args:
+        folder: The folder for data, settings and logs. Default: a temporary one, deleted on stop.
+        more: Additional Hadoop settings.
+        java_options: Additional JVM options for the daemons.
+        ca_file: The CA that signed the daemons' certificate for localhost, if `more` sets
+            `dfs.http.policy=HTTPS_ONLY`.
+        stays: Keep it running after this process exits. Default: False.
+
+    Raises:
+        ServiceUnavailable: On start, if Java or the jars are missing.
+        ServiceFailed: On start, if a process exits or does not respond.
+
+    Example:
+        >>> hdfs = HdfsService()  # `with hdfs:` starts it
+        >>> hdfs.webhdfs_url.startswith("webhdfs://127.0.0.1:")
+        True
     """
 
     def __init__(
@@ -133,18 +146,18 @@ class HdfsService(LocalService):
 
     @property
     def webhdfs_url(self) -> str:
-        """Where WebHDFS is, without a path: webhdfs://127.0.0.1:PORT, swebhdfs://localhost:PORT."""
+        """The WebHDFS URL: webhdfs://127.0.0.1:PORT or swebhdfs://localhost:PORT."""
         if self._https:
             return f"swebhdfs://localhost:{self._http_port}"
         return f"webhdfs://127.0.0.1:{self._http_port}"
 
     @property
     def hdfs_url(self) -> str:
-        """Where Spark finds it, without a path: hdfs://127.0.0.1:PORT."""
+        """The URL for Spark: hdfs://127.0.0.1:PORT."""
         return f"hdfs://127.0.0.1:{self._rpc_port}"
 
     def addresses(self) -> dict[str, str]:
-        """What `make services` tells the tests."""
+        """Return the environment variables that `make services` writes."""
         return {"WEBHDFS_URL": self.webhdfs_url, "HDFS_URL": self.hdfs_url}
 
     def start(self) -> None:
@@ -165,16 +178,18 @@ class HdfsService(LocalService):
             raise
 
     def admin(self, *arguments: str) -> str:
-        """What `hdfs dfsadmin ARGUMENTS` says: "-safemode", "enter"; "-setQuota", "1", "/state"."""
+        """Run `hdfs dfsadmin ARGUMENTS` and return its output."""
         return self._java("tools.DFSAdmin", *arguments)
 
     def safe_mode(self, on: bool) -> None:
-        """Let the name node refuse changes, or take them again."""
+        """Enter or leave safe mode, in which the name node refuses changes."""
         self.admin("-safemode", "enter" if on else "leave")
 
     def metrics(self, daemon: str, bean: str) -> dict[str, object]:
-        """What the daemon ("NameNode", "DataNode") tells of itself under the beginning of a name,
-        as in metrics("NameNode", "FSNamesystem"). Empty if it does not answer."""
+        """Return the first JMX bean whose name starts with `bean`, or {} without a response.
+
+        `daemon` is "NameNode" or "DataNode", as in `metrics("NameNode", "FSNamesystem")`.
+        """
         port = self._http_port if daemon == "NameNode" else self._data_node_port()
         found = self._beans(port, f"Hadoop:service={daemon},name={bean}*")
         return found[0] if found else {}
@@ -193,11 +208,11 @@ class HdfsService(LocalService):
 
     def _data_node_is_known(self) -> bool:
         states = self._beans(self._http_port, "Hadoop:service=NameNode,name=FSNamesystemState")
-        if states == [_NOTHING_SHOWN]:
+        if states == [_HIDDEN_METRICS]:
             return True
         if not states or states[0].get("FSState") != "Operational":
             return False
-        # One that was known before a restart counts as live until it is missed.
+        # A restarted data node's old entry counts as live until its heartbeats time out.
         return states[0].get("NumLiveDataNodes") == 1 and self._data_node_port_answers()
 
     def _data_node_port_answers(self) -> bool:
@@ -210,9 +225,9 @@ class HdfsService(LocalService):
         return Daemon(name, self.folder, lambda: self._command(command), ready, stays)
 
     def _command(self, main: str) -> list[str]:
-        places = [str(self.folder / "settings")]
-        places += [f"{fetch_jars(_SERVICE, *module)}/*" for module in _MODULES]
-        path = os.pathsep.join(places)
+        entries = [str(self.folder / "settings")]
+        entries += [f"{fetch_jars(_SERVICE, *module)}/*" for module in _MODULES]
+        path = os.pathsep.join(entries)
         options = (*_JAVA_OPTIONS, *self._java_options)
         return [find_java(_SERVICE), *options, "-cp", path, f"{_CLASSES}.{main}"]
 
@@ -224,13 +239,15 @@ class HdfsService(LocalService):
         )
         log.write_text(done.stdout + done.stderr)
         if done.returncode:
-            reason = f"could not do {' '.join(arguments)}"
-            said = " | ".join((done.stdout + done.stderr).strip().splitlines()[-5:])
-            raise ServiceFailed(daemon=main.rpartition(".")[2], reason=reason, log=log, lines=said)
+            reason = f"failed to run {' '.join(arguments)}"
+            output = " | ".join((done.stdout + done.stderr).strip().splitlines()[-5:])
+            raise ServiceFailed(
+                daemon=main.rpartition(".")[2], reason=reason, log=log, lines=output
+            )
         return done.stdout
 
     def _beans(self, port: int, query: str) -> list[dict[str, object]]:
-        """What a daemon's own page says, or nothing where none answers."""
+        """Query a daemon's JMX page. The list is empty if it does not respond."""
         context = ssl.create_default_context(cafile=self._ca_file) if self._https else None
         base = f"https://localhost:{port}" if self._https else f"http://127.0.0.1:{port}"
         url = f"{base}/jmx?qry={query}"
@@ -238,7 +255,7 @@ class HdfsService(LocalService):
             with urllib.request.urlopen(url, timeout=_ANSWER_S_MAX, context=context) as answer:
                 beans: list[dict[str, object]] = json.load(answer)["beans"]
         except urllib.error.HTTPError as refusal:
-            return [_NOTHING_SHOWN] if refusal.code == http.HTTPStatus.UNAUTHORIZED else []
+            return [_HIDDEN_METRICS] if refusal.code == http.HTTPStatus.UNAUTHORIZED else []
         except (OSError, ValueError):
             return []
         return beans

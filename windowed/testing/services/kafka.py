@@ -13,12 +13,12 @@ from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, f
 from windowed.testing.services.errors import ServiceFailed
 
 # ----------------------------------------------------------------------------
-# How the small Kafka is set up: its settings as Java properties. Pure but for `write`.
+# Configuration
 
-# What the broker says once clients may come.
+# The broker logs this line when it accepts clients.
 STARTED = "Kafka Server started"
 
-# The listener that is always there, without security; other ones come beside it.
+# The name of the plaintext listener, which always exists.
 PLAIN = "PLAIN"
 _CONTROLLER = "CONTROLLER"
 
@@ -34,11 +34,10 @@ log4j.appender.console.layout.ConversionPattern=%d{ISO8601} %p %c{2}: %m%n
 def settings(
     folder: Path, ports: Mapping[str, int], protocols: Mapping[str, str], controller_port: int
 ) -> dict[str, str]:
-    """One process that is broker and controller, on 127.0.0.1. `ports` and `protocols` by the
-    listener's name."""
+    """Return settings for a combined broker and controller. Mappings are keyed by listener."""
     here = {name: f"{name}://127.0.0.1:{port}" for name, port in ports.items()}
     controller = f"127.0.0.1:{controller_port}"
-    spoken = {**protocols, _CONTROLLER: "PLAINTEXT"}
+    all_protocols = {**protocols, _CONTROLLER: "PLAINTEXT"}
     return {
         "process.roles": "broker,controller",
         "node.id": "1",
@@ -47,7 +46,7 @@ def settings(
         "inter.broker.listener.name": PLAIN,
         "listeners": ",".join([*here.values(), f"{_CONTROLLER}://{controller}"]),
         "advertised.listeners": ",".join(here.values()),
-        "listener.security.protocol.map": ",".join(f"{n}:{p}" for n, p in spoken.items()),
+        "listener.security.protocol.map": ",".join(f"{n}:{p}" for n, p in all_protocols.items()),
         "log.dirs": f"{folder}/data",
         "auto.create.topics.enable": "false",
         "offsets.topic.replication.factor": "1",
@@ -60,21 +59,21 @@ def settings(
         "group.initial.rebalance.delay.ms": "0",
         # A transaction that nobody ends is aborted when it is due, not up to 10 s later.
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
-        # Retention and compaction are looked at at once, not after half a minute.
+        # Retention and compaction start immediately, not after half a minute.
         "log.initial.task.delay.ms": "500",
         "log.retention.check.interval.ms": "500",
         "log.cleaner.backoff.ms": "200",
         "log.cleaner.dedupe.buffer.size": str(4 * 2**20),
-        # A broker that comes back is let in when the controller has given up the one before it.
+        # A restarted broker can register only after its old session has expired.
         "broker.session.timeout.ms": "1000",
         "broker.heartbeat.interval.ms": "200",
-        # One that is told to end has nobody to hand its partitions to.
+        # There is no other broker to hand partitions to.
         "controlled.shutdown.enable": "false",
     }
 
 
 def write(folder: Path, values: Mapping[str, str]) -> None:
-    """The files that the broker reads, in `folder`, which comes first on the class path."""
+    """Write the broker's configuration files to `folder`, which goes first on the class path."""
     folder.mkdir(parents=True, exist_ok=True)
     lines = "".join(f"{name}={_escaped(value)}\n" for name, value in values.items())
     (folder / "server.properties").write_text(lines)
@@ -82,17 +81,19 @@ def write(folder: Path, values: Mapping[str, str]) -> None:
 
 
 def _escaped(value: str) -> str:
-    """Java's properties take a backslash for the beginning of an escape."""
+    """Escape a value for a Java properties file."""
     return value.replace("\\", "\\\\").replace("\n", "\\n")
 
 
 # ----------------------------------------------------------------------------
-# Spark's own Kafka source, for a session on this machine.
+# Spark's Kafka source
 
 
 def jars_of_spark_kafka() -> str:
-    """Its jars, as the option `spark.jars` takes them: a class path is chosen at the start. Fetched
-    once. Raises ServiceUnavailable where they cannot be had."""
+    """Return the value of `spark.jars` that adds Spark's Kafka source to a new session.
+
+    The jars are downloaded once. Raises ServiceUnavailable if that fails.
+    """
     import pyspark
 
     version = ".".join([*pyspark.__version__.split(".")[:2], "0"])
@@ -102,7 +103,7 @@ def jars_of_spark_kafka() -> str:
 
 
 # ----------------------------------------------------------------------------
-# KafkaService: a real Kafka on this machine, one process that is broker and controller.
+# The service
 
 _SERVICE = "Kafka"
 _MODULES = (
@@ -110,20 +111,32 @@ _MODULES = (
     # Without it the broker logs nothing.
     ("org.slf4j", "slf4j-reload4j", "1.7.36"),
 )
-# Small and quick to start: nothing here runs long enough for a better compiler.
+# Favor a fast start: tests do not run long enough to gain from the optimizing compiler.
 _JAVA_OPTIONS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto")
 _FORMAT_S_MAX = 60.0
 
 
 class KafkaService(LocalService):
-    """A real Kafka: `with KafkaService() as kafka: KafkaInput(kafka.bootstrap, topics=["x"])`.
+    """A real local Kafka: one process that is both broker and controller.
 
-    `folder` keeps its data, settings and log; none: a temporary one, removed at the end. `more` are
-    settings of the broker beside its own. `listeners` come beside the one without security: name ->
-    protocol, as in {"SECRET": "SASL_SSL"}, each at `address(name)`. The first start ever fetches
-    Kafka's jars. `broker` can be stopped, killed, paused and started again; its data and addresses
-    stay. Topics are never created by asking for them. Raises ServiceUnavailable where Java or the
-    jars cannot be had, ServiceFailed when the broker does not come up.
+    Use it in a `with` block, or call `start` and `stop`. The first start downloads Kafka's jars.
+    `broker` can be stopped, killed, paused and restarted without losing data or changing its
+    addresses. Topics are not created automatically.
+
+    Args:
+        folder: The folder for data, settings and logs. Default: a temporary one, deleted on stop.
+        more: Additional broker settings.
+        listeners: Listeners besides the plaintext one, as a mapping from name to protocol.
+        stays: Keep it running after this process exits. Default: False.
+
+    Raises:
+        ServiceUnavailable: On start, if Java or the jars are missing.
+        ServiceFailed: On start, if a process exits or does not respond.
+
+    Example:
+        >>> kafka = KafkaService(listeners={"SECURE": "SASL_SSL"})  # `with kafka:` starts it
+        >>> kafka.address("SECURE") == kafka.bootstrap
+        False
     """
 
     def __init__(
@@ -140,24 +153,24 @@ class KafkaService(LocalService):
         self._ports = {name: free_port() for name in self._protocols}
         self._controller_port = free_port()
         self._log_seen = 0
-        self.broker = Daemon("broker", self.folder, self._begin, self._has_started, stays)
+        self.broker = Daemon("broker", self.folder, self._prepare_start, self._has_started, stays)
         self._daemons = (self.broker,)
 
     @property
     def bootstrap(self) -> str:
-        """Where it is reached without security: 127.0.0.1:PORT."""
+        """The address of the plaintext listener: 127.0.0.1:PORT."""
         return self.address(PLAIN)
 
     def address(self, listener: str) -> str:
-        """Where a listener is: 127.0.0.1:PORT."""
+        """Return the address of a listener: 127.0.0.1:PORT."""
         return f"127.0.0.1:{self._ports[listener]}"
 
     def addresses(self) -> dict[str, str]:
-        """What `make services` tells the tests."""
+        """Return the environment variables that `make services` writes."""
         return {"KAFKA_BOOTSTRAP": self.bootstrap}
 
     def start(self) -> None:
-        """Format its folder on first use, start it and wait until clients may come."""
+        """Format the data folder on first use, start the broker and wait until it is ready."""
         values = settings(self.folder, self._ports, self._protocols, self._controller_port)
         write(self._settings, values | self._more)
         self._let_run()
@@ -181,8 +194,8 @@ class KafkaService(LocalService):
     def _settings(self) -> Path:
         return self.folder / "settings"
 
-    def _begin(self) -> list[str]:
-        """The broker's command, asked for at each start: what the log says later is of this one."""
+    def _prepare_start(self) -> list[str]:
+        """Return the broker's command, and note where the log of this start begins."""
         log = self.broker.log
         self._log_seen = log.stat().st_size if log.exists() else 0
         return [*self._java("kafka.Kafka"), str(self._settings / "server.properties")]
@@ -195,7 +208,7 @@ class KafkaService(LocalService):
             return STARTED.encode() in log.read()
 
     def _format(self) -> None:
-        # A cluster's id is a UUID of 16 bytes in the letters of URLs.
+        # A cluster's id is a UUID of 16 bytes in URL-safe Base64.
         cluster = base64.urlsafe_b64encode(b"\x01" + secrets.token_bytes(15)).decode().rstrip("=")
         command = [*self._java("kafka.tools.StorageTool"), "format", "--cluster-id", cluster]
         command += ["--config", str(self._settings / "server.properties")]
@@ -206,11 +219,11 @@ class KafkaService(LocalService):
         log.write_text(done.stdout + done.stderr)
         if done.returncode:
             lines = (done.stdout + done.stderr).strip().splitlines()
-            said = " | ".join([line for line in lines if not line.startswith("\tat ")][-5:])
+            output = " | ".join([line for line in lines if not line.startswith("\tat ")][-5:])
             raise ServiceFailed(
-                daemon="broker", reason="could not format its folder", log=log, lines=said
+                daemon="broker", reason="could not format its folder", log=log, lines=output
             )
 
     def _java(self, main: str) -> list[str]:
-        places = [str(self._settings), *(f"{fetch_jars(_SERVICE, *m)}/*" for m in _MODULES)]
-        return [find_java(_SERVICE), *_JAVA_OPTIONS, "-cp", os.pathsep.join(places), main]
+        entries = [str(self._settings), *(f"{fetch_jars(_SERVICE, *m)}/*" for m in _MODULES)]
+        return [find_java(_SERVICE), *_JAVA_OPTIONS, "-cp", os.pathsep.join(entries), main]

@@ -1,11 +1,11 @@
-"""A process beside each daemon, which ends the daemon when it is no longer wanted.
+"""A supervisor process that stops its daemon when it is no longer needed.
 
 keeper.py RUNNING PARENT LOCK LOG COMMAND…
 
-The daemon ends when the file RUNNING goes, when the process PARENT does (0: nobody is waited for),
-or on SIGTERM; where the system can do it, also when the keeper itself is killed. While it lives,
-the keeper holds a lock on the file LOCK. It prints the daemon's process id. Run as a file, by a
-Python that need not find this package.
+The daemon is stopped when the file RUNNING is deleted, when the process PARENT exits (0: no
+parent), or on SIGTERM. On Linux it also dies if the keeper is killed. The keeper locks the file
+LOCK while it runs and prints the daemon's process id. It runs as a script and must not import this
+package.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ import time
 from typing import NoReturn
 
 _POLL_S = 0.1
-# A name node that is told to end writes its log out; a second one is killed.
+# Time for a daemon to flush its log after SIGTERM, before it is killed.
 _END_S_MAX = 10.0
 _PARENT_DEATH = 1  # PR_SET_PDEATHSIG
 
 
 def main(running: str, parent: int, lock: str, log: str, command: list[str]) -> int:
-    """Keep the daemon until it ends or is to end; its exit status."""
+    """Run the daemon until it exits or has to stop, and return its exit status."""
     signal.signal(signal.SIGTERM, _end)
     if parent == 0 and os.fork():
-        # Whoever began it need not bury it.
+        # Detach, so that the caller does not have to reap this process.
         os._exit(0)
     with open(lock, "w") as held, open(log, "ab") as output:
         fcntl.flock(held, fcntl.LOCK_EX)

@@ -1,4 +1,4 @@
-"""Services that stay: started once, used by many test runs, ended by hand.
+"""Background services: started once, used by many test runs, and stopped by the user.
 
 .services/env            NAME=value lines, one for each address
 .services/hdfs/          a service's folder: data, settings, logs, `running`
@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from windowed.testing.services.daemon import END_S_MAX, kept
+from windowed.testing.services.daemon import END_S_MAX, running_daemons
 from windowed.testing.services.errors import ServiceFailed
 from windowed.testing.services.hdfs import HdfsService
 from windowed.testing.services.kafka import KafkaService
@@ -22,16 +22,16 @@ _POLL_S = 0.1
 
 
 class Service(Protocol):
-    """What each starter offers here."""
+    """What this module needs from a service."""
 
     def start(self) -> None:
-        """Begin it and wait until it can be used."""
+        """Start the service and wait until it is ready."""
 
     def addresses(self) -> Mapping[str, str]:
-        """Names of environment variables, and what they hold."""
+        """Return its addresses as environment variables."""
 
 
-# Name -> how it is made so that it stays, in a folder of its own.
+# Each factory takes the service's own folder.
 SERVICES: dict[str, Callable[[Path], Service]] = {
     "hdfs": lambda folder: HdfsService(folder, stays=True),
     "kafka": lambda folder: KafkaService(folder, stays=True),
@@ -39,11 +39,12 @@ SERVICES: dict[str, Callable[[Path], Service]] = {
 
 
 def start(folder: Path, names: Sequence[str] = ()) -> dict[str, str]:
-    """Start the named services, all without names, that do not run yet; the addresses of all that
-    run. ServiceUnavailable or ServiceFailed for the first that cannot be had: those before it
-    run."""
+    """Start the named services (default: all) and return the addresses of all running ones.
+
+    Running services are left alone. If one fails to start, those before it keep running.
+    """
     for name in names or SERVICES:
-        if kept(folder / name) and (folder / name / ENV).exists():
+        if running_daemons(folder / name) and (folder / name / ENV).exists():
             continue
         stop(folder, [name])
         shutil.rmtree(folder / name, ignore_errors=True)
@@ -51,25 +52,24 @@ def start(folder: Path, names: Sequence[str] = ()) -> dict[str, str]:
         service = SERVICES[name](folder / name)
         service.start()
         _write(folder / name / ENV, service.addresses())
-        _tell(folder)
+        _publish_addresses(folder)
     return _read(folder / ENV)
 
 
 def stop(folder: Path, names: Sequence[str] = ()) -> list[str]:
-    """End the named services, all without names; those that ran. Their folders stay, for their
-    logs."""
-    chosen = [name for name in names or SERVICES if kept(folder / name)]
+    """Stop the named services (default: all) and return those that ran. Their logs are kept."""
+    chosen = [name for name in names or SERVICES if running_daemons(folder / name)]
     for name in chosen:
         (folder / name / "running").unlink(missing_ok=True)
     for name in chosen:
         _wait_for_end(folder / name)
-    _tell(folder)
+    _publish_addresses(folder)
     return chosen
 
 
-def _tell(folder: Path) -> None:
-    """Write the addresses of all that run."""
-    running = [name for name in SERVICES if kept(folder / name)]
+def _publish_addresses(folder: Path) -> None:
+    """Write the addresses of all running services."""
+    running = [name for name in SERVICES if running_daemons(folder / name)]
     found = {k: v for name in running for k, v in _read(folder / name / ENV).items()}
     if found:
         _write(folder / ENV, found)
@@ -88,9 +88,10 @@ def _write(path: Path, addresses: Mapping[str, str]) -> None:
 
 def _wait_for_end(folder: Path) -> None:
     limit = time.monotonic() + 2 * END_S_MAX
-    while names := kept(folder):
+    while names := running_daemons(folder):
         if time.monotonic() > limit:
-            reason = f"has not ended within {2 * END_S_MAX:.0f} s"
+            reason = f"did not stop within {2 * END_S_MAX:.0f} s"
             log = folder / f"{names[0]}.log"
-            raise ServiceFailed(daemon=names[0], reason=reason, log=log, lines="")
+            lines = " | ".join(log.read_text(errors="replace").splitlines()[-5:])
+            raise ServiceFailed(daemon=names[0], reason=reason, log=log, lines=lines)
         time.sleep(_POLL_S)

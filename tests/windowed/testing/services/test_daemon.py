@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from windowed.testing.services import ServiceFailed
-from windowed.testing.services.daemon import Daemon, free_port, kept
+from windowed.testing.services.daemon import Daemon, free_port, running_daemons
 
 # A daemon in five lines: says that it is there by a file, and writes its id.
 PROGRAM = """
@@ -82,10 +82,10 @@ def until(true: Callable[[], bool]) -> None:
 def test_it_ends_when_it_is_told_and_starts_again(folder: Path, daemon: Daemon, end: str) -> None:
     """Any number of times; ending what has ended does nothing."""
     first = process_id(folder)
-    assert (daemon.alive, lives(first), kept(folder)) == (True, True, ["sleeper"])
+    assert (daemon.alive, lives(first), running_daemons(folder)) == (True, True, ["sleeper"])
     for _ in range(2):
         getattr(daemon, end)()
-        assert (daemon.alive, lives(first), kept(folder)) == (False, False, [])
+        assert (daemon.alive, lives(first), running_daemons(folder)) == (False, False, [])
     (folder / "there").unlink()
     daemon.start()
     daemon.start()
@@ -124,10 +124,10 @@ def test_it_ends_with_the_process_that_began_it_unless_it_stays(folder: Path, st
     if stays:
         time.sleep(0.5)
         assert lives(number)
-        assert kept(folder) == ["sleeper"]
+        assert running_daemons(folder) == ["sleeper"]
         (folder / "running").unlink()
     until(lambda: not lives(number))
-    until(lambda: kept(folder) == [])
+    until(lambda: running_daemons(folder) == [])
 
 
 def test_one_that_stays_holds_nothing_of_who_began_it(folder: Path) -> None:
@@ -142,17 +142,17 @@ def test_one_that_stays_holds_nothing_of_who_began_it(folder: Path) -> None:
         with beginner.stdout as said:
             assert select.select([said], [], [], 1.0)[0], "somebody holds it"
             assert said.read() == b""
-        assert kept(folder) == ["sleeper"]
+        assert running_daemons(folder) == ["sleeper"]
     finally:
         (folder / "running").unlink()
-    until(lambda: kept(folder) == [])
+    until(lambda: running_daemons(folder) == [])
 
 
 def test_what_its_keeper_says_stands_in_the_log(folder: Path) -> None:
     """A command that cannot be begun is said as any daemon's end is."""
     missing = str(folder / "no-such-program")
     daemon = Daemon("sleeper", folder, lambda: [missing], lambda: False)
-    with pytest.raises(ServiceFailed, match=r"could not be begun.*no-such-program"):
+    with pytest.raises(ServiceFailed, match=r"could not be started.*no-such-program"):
         daemon.start()
 
 
@@ -167,7 +167,9 @@ def test_it_ends_when_its_keeper_is_killed(folder: Path, daemon: Daemon) -> None
 def test_one_that_does_not_come_up_says_what_it_said(folder: Path) -> None:
     """The last lines of its log, and where that is."""
     daemon = made(folder, "raise SystemExit('the port is taken')")
-    with pytest.raises(ServiceFailed, match=r"sleeper has ended.*the port is taken") as raised:
+    with pytest.raises(
+        ServiceFailed, match=r"sleeper exited during startup.*the port is taken"
+    ) as raised:
         daemon.start()
     assert str(folder / "sleeper.log") in str(raised.value)
 
@@ -178,7 +180,7 @@ def test_one_that_never_answers_is_not_waited_for_long(
     """Said with the seconds that were waited."""
     monkeypatch.setattr("windowed.testing.services.daemon.READY_S_MAX", 0.2)
     daemon = made(folder, "import time; time.sleep(60)")
-    with pytest.raises(ServiceFailed, match="does not answer after 0 s"):
+    with pytest.raises(ServiceFailed, match="did not respond within 0 s"):
         daemon.start()
     daemon.kill()
 

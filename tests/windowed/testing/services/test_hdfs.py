@@ -24,7 +24,7 @@ def test_it_tells_where_it_is(hdfs: HdfsService) -> None:
 
 def test_a_command_that_fails_says_what_it_said(hdfs: HdfsService) -> None:
     """With Hadoop's own words."""
-    with pytest.raises(ServiceFailed, match="could not do -setQuota nonsense /"):
+    with pytest.raises(ServiceFailed, match="failed to run -setQuota nonsense /"):
         hdfs.admin("-setQuota", "nonsense", "/")
 
 

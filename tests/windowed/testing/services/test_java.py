@@ -49,10 +49,10 @@ def test_a_machine_without_java_is_told_so(monkeypatch: pytest.MonkeyPatch, tmp_
     with pytest.raises(ServiceUnavailable, match=r"HDFS cannot be.*no java on the path"):
         daemon.find_java("HDFS")
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "jdk"))
-    with pytest.raises(ServiceUnavailable, match=r"JAVA_HOME=\S+jdk has none"):
+    with pytest.raises(ServiceUnavailable, match=r"JAVA_HOME=\S+jdk has no bin/java"):
         daemon.find_java("HDFS")
     program(tmp_path / "jdk" / "bin" / "java", """echo 'openjdk version "11.0.2"' >&2""")
-    with pytest.raises(ServiceUnavailable, match=r'needs Java 17 or newer; .* version "11'):
+    with pytest.raises(ServiceUnavailable, match=r'needs Java 17 or newer, but .* version "11'):
         daemon.find_java("HDFS")
 
 

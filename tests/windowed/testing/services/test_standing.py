@@ -10,7 +10,7 @@ import pytest
 from tests.windowed.testing.services.test_daemon import made
 from windowed.testing.services import ServiceFailed, standing
 from windowed.testing.services.__main__ import main
-from windowed.testing.services.daemon import kept
+from windowed.testing.services.daemon import running_daemons
 
 
 class Sleeper:
@@ -61,10 +61,10 @@ def test_all_are_started_once_and_stay_until_they_are_stopped(
     assert (folder / "env").read_text() == written
     assert (folder / "one" / "there").read_text() == before
     assert main(["stop", "one", *arguments]) == 0
-    assert (kept(folder / "one"), kept(folder / "two")) == ([], ["sleeper"])
+    assert (running_daemons(folder / "one"), running_daemons(folder / "two")) == ([], ["sleeper"])
     assert main(["stop", *arguments]) == 0
     assert main(["stop", *arguments]) == 0
-    told = "stopped: one\nstopped: two\nstopped: nothing ran\n"
+    told = "stopped: one\nstopped: two\nstopped: nothing was running\n"
     assert capsys.readouterr().out == told
     assert not (folder / "env").exists()
 
@@ -77,14 +77,14 @@ def test_an_address_goes_with_its_service(folder: Path) -> None:
     assert standing.start(folder, ["one"]).keys() == {"ONE_URL", "TWO_URL"}
 
 
-def test_one_that_has_died_is_started_anew(folder: Path) -> None:
+def test_one_that_has_died_is_restarted(folder: Path) -> None:
     """Whatever the file says."""
     standing.start(folder)
     (folder / "one" / "running").unlink()
-    while kept(folder / "one"):
+    while running_daemons(folder / "one"):
         pass
     standing.start(folder)
-    assert kept(folder / "one") == ["sleeper"]
+    assert running_daemons(folder / "one") == ["sleeper"]
 
 
 def test_a_failure_is_said_and_what_runs_is_told(
@@ -103,5 +103,5 @@ def test_an_unknown_service_is_refused_with_those_that_there_are(
     """Before anything starts."""
     with pytest.raises(SystemExit, match="2"):
         main(["start", "three", "--folder", str(folder)])
-    assert "there is no service 'three'; there are: one, two" in capsys.readouterr().err
+    assert "unknown service 'three'. Choose from: one, two" in capsys.readouterr().err
     assert not folder.exists()
