@@ -1,4 +1,4 @@
-"""`python -m benchmarks [NAME …] [--quick]`: all benchmarks, or those named, and all promises in
+"""`python -m benchmarks [NAME …] [--quick]`: all benchmarks, or those named, and all targets in
 one table at the end.
 
 Each runs in a process of its own, so that none finds another's JVM or memory.
@@ -39,20 +39,20 @@ def main(words: list[str] | None = None) -> int:
     """0 when each has run, whether or not its promises are met; 1 when one could not."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument(
-        "names", metavar="NAME", nargs="*", help=f"of {', '.join((*NAMES, *GROUPS))}"
+        "names", metavar="NAME", nargs="*", help=f"any of: {', '.join((*NAMES, *GROUPS))}"
     )
-    parser.add_argument("--quick", action="store_true", help="smaller sizes; figures scatter more")
+    parser.add_argument("--quick", action="store_true", help="use less data; results vary more")
     given = parser.parse_args(words)
     names = [name for word in given.names or NAMES for name in GROUPS.get(word, (word,))]
     unknown = sorted(set(names) - set(NAMES))
     if unknown:
-        parser.error(f"no benchmark is called {', '.join(unknown)}; there are {', '.join(NAMES)}")
+        parser.error(f"unknown benchmark: {', '.join(unknown)}. Choose from: {', '.join(NAMES)}")
     failed = [name for name in names if not _run(name, quick=given.quick)]
     done = [name for name in names if name not in failed]
     if len(done) > 1:  # one has just shown its own
-        Console(highlight=False).print(figures("all promises", _promises(done)))
+        Console(highlight=False).print(figures("all targets", _promises(done)))
     if failed:
-        print(f"Could not run: {', '.join(failed)}", file=sys.stderr)
+        print(f"These benchmarks failed (see above): {', '.join(failed)}", file=sys.stderr)
     return 1 if failed else 0
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from windowlog.contracts import Input, StateStore
 
-_UNIT = "of its time"
+_UNIT = "x baseline"
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,17 +102,17 @@ def _result(match: Match, sizes: Sizes, turns: Turns, phases: dict[str, list[flo
         _row(phase, [ms / 1000 for ms in taken[-sizes.windows :]])
         for phase, taken in phases.items()
     ]
-    told = "a window against foreachBatch, median of pairs"
+    told = "window time against foreachBatch, median of pairs"
     return Result(
         match.name,
         f"How long does a window of {sizes.lines:,} lines take, {_what(match)} into DuckDB?",
         [Figure(told, median(ratios), _UNIT, match.limit)],
         [
-            Grid("a window, ms", ("", "median", "p99"), rows),
-            Grid("ours by step, ms", ("step", "median", "p99"), by_step),
-            Grid("foreachBatch around its batch, ms", ("phase", "median", "p99"), by_phase),
+            Grid("time per window, ms", ("", "median", "p99"), rows),
+            Grid("pipeline time by step, ms", ("step", "median", "p99"), by_step),
+            Grid("foreachBatch time by phase, ms", ("phase", "median", "p99"), by_phase),
         ],
-        ["One session, the same lines and query; the stream's sink is written by hand, by Arrow."],
+        ["Both use the same session, lines and query. The stream has a hand-written Arrow sink."],
     )
 
 

@@ -1,4 +1,4 @@
-"""The rivals' sink: what a person writes into DuckDB by hand, in the fastest way we know.
+"""The baselines' sink: the fastest hand-written way we know to load DuckDB.
 
 `ByHand.add` promises nothing after a crash. `ByHand.add_once` remembers a number in the same
 transaction, as foreachBatch needs it to be idempotent.

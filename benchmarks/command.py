@@ -27,7 +27,7 @@ _Sizes = TypeVar("_Sizes")
 def alone(measure: Callable[[_Sizes, Path], Result], *, full: _Sizes, quick: _Sizes) -> None:
     """Parse the command line, measure in a folder that goes away afterwards, show and save."""
     parser = argparse.ArgumentParser(description="Measure, show a table, write a JSON file.")
-    parser.add_argument("--quick", action="store_true", help="smaller sizes; figures scatter more")
+    parser.add_argument("--quick", action="store_true", help="use less data; results vary more")
     is_quick: bool = parser.parse_args().quick
     name = Path(sys.argv[0]).stem
     how_long = "seconds" if is_quick else "some minutes"
@@ -42,4 +42,4 @@ def alone(measure: Callable[[_Sizes, Path], Result], *, full: _Sizes, quick: _Si
     console.width = max(console.width, WIDTH_MIN)
     show(result, seen, console)
     path = save(result, seen, quick=is_quick)
-    console.print(f"  also in {os.path.relpath(path)}", style="dim")
+    console.print(f"  Saved to {os.path.relpath(path)}", style="dim")

@@ -117,9 +117,11 @@ def _result(sizes: Sizes, ours: list[float], plain: list[float], summary: Summar
                 ("", "s, median", "rows/s"),
                 [(name, median(taken), sizes.rows / median(taken)) for name, taken in named],
             ),
-            Grid("ours by step, s, last round", ("step", "s"), list(summary.seconds.items())),
+            Grid(
+                "pipeline time by step, s, last round", ("step", "s"), list(summary.seconds.items())
+            ),
         ],
-        ["Ours also counts, digests and syncs all files; Spark's own write syncs nothing."],
+        ["FileSink also counts, checksums and syncs all files. Spark's writer syncs nothing."],
     )
 
 

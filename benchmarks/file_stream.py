@@ -107,7 +107,7 @@ def _outputs(folders: Folders, batches: int) -> Iterator[dict[str, Any]]:
 def _only_entry(path: Path) -> dict[str, Any]:
     version, *entries = path.read_text().splitlines()
     if version != "v1" or len(entries) != 1:
-        raise RuntimeError(f"{path} is not in the form that is known here: {version}")
+        raise RuntimeError(f"{path} has an unsupported format version: {version}")
     found: dict[str, Any] = json.loads(entries[0])
     return found
 

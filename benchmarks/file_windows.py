@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from windowlog.contracts import Frame
 
-_UNIT = "of its time"
+_UNIT = "x baseline"
 _LOOKS = 3
 
 
@@ -92,7 +92,7 @@ class Ours:
             start_s = time.perf_counter()
             said, deed = self._sink.roll_up()
             if deed is None:
-                raise RuntimeError(f"nothing is joined: {'; '.join(said)}")
+                raise RuntimeError(f"no files were rolled up: {'; '.join(said)}")
             deed()
             return time.perf_counter() - start_s
 
@@ -216,11 +216,11 @@ def _files(folder: Path, sizes: Sizes) -> list[Path]:
 def _result(sizes: Sizes, measured: Sequence[Measured], joining_s: float) -> Result:
     past = f"after {sizes.past:,} windows"
     names = (
-        ("a window", "a window against Spark's file sink, median of pairs"),
+        ("a window", "window time against Spark's file sink, median of pairs"),
         (f"a window {past}", f"a window {past}"),
         (f"a start {past}", f"a start and its first window {past}"),
         (f"listing {past}", f"listing the files {past}"),
-        ("listing, ours joined", "listing the files once ours are joined"),
+        ("listing after roll-up", "listing the files after a roll-up"),
     )
     pairs = list(zip(names, measured, strict=True))
     figures = [
@@ -235,8 +235,8 @@ def _result(sizes: Sizes, measured: Sequence[Measured], joining_s: float) -> Res
         figures,
         [Grid("ms", ("", "ours", "p99", "Spark's file sink", "p99"), rows)],
         [
-            "A batch's time is Spark's own account of it (triggerExecution), a start's by clock.",
-            "The rival's past is written in Spark's own forms, ours was run.",
+            "Batch times are Spark's triggerExecution metric. Start times are wall-clock times.",
+            "Spark's history is generated in its own format. The pipeline's comes from real runs.",
         ],
     )
 

@@ -1,4 +1,4 @@
-"""Logs with a past, and pipelines that go on with them. All without Spark and with a sink in
+"""Logs with a history, and pipelines that go on with them. All without Spark and with a sink in
 memory: what is measured is the log."""
 
 from __future__ import annotations

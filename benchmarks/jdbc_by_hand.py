@@ -1,4 +1,4 @@
-"""What a person writes by hand for the same rows: one durable transaction, without a ledger.
+"""The hand-written baseline for the same rows: one durable transaction, without a ledger.
 
 Each function makes a new database file, and gives the seconds from BEGIN until the file is
 closed."""

@@ -63,7 +63,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     for race in _races(sizes, folder):
         ours, theirs = _run(race, folder)
         pairs = median([other / own for own, other in zip(ours, theirs, strict=True)])
-        figures.append(Figure(race.name, pairs, "of by hand", race.limit, at_least=True))
+        figures.append(Figure(race.name, pairs, "x baseline", race.limit, at_least=True))
         rows.append((race.name, median(ours), median(theirs)))
     figures.append(small_windows(sizes.small_windows, folder))
     return Result(
@@ -71,7 +71,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
         "How fast is the JDBC sink with its ledger, against the same rows by hand?",
         figures,
         [Grid("seconds, median", ("", "ours", "by hand"), rows)],
-        ["Throughput is by hand's time over ours, pair by pair. Files are closed inside the time."],
+        ["Throughput is baseline time over sink time, per pair. Times include closing the file."],
     )
 
 

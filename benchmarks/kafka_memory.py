@@ -39,7 +39,7 @@ def compare(topic: Topic, folder: Path) -> Result:
     found = {reader: _peaks(topic, reader, folder) for reader in READERS}
     return Result(
         "kafka_memory",
-        f"How much memory takes a window of {topic.records:,} records of {VALUE_BYTES} bytes?",
+        f"How much memory does a window of {topic.records:,} records of {VALUE_BYTES} bytes need?",
         [
             Figure(f"driver's Python, reader {reader}", of["python_mb"], "MB", _LIMIT_MB)
             for reader, of in found.items()
@@ -54,7 +54,7 @@ def compare(topic: Topic, folder: Path) -> Result:
                 ],
             )
         ],
-        ["Each in a process of its own, word count into DuckDB; seconds are of a cold session."],
+        ["Each reader counts words into DuckDB in its own process, on a cold Spark session."],
     )
 
 

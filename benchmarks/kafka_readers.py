@@ -128,10 +128,10 @@ def _task(topic: Topic) -> list[tuple[str, float]]:
     over_s = time.perf_counter()
     each = 1e6 / max(count, 1)
     return [
-        ("fetching, and opening packets", (over_s - opened_s - arrays_s) * each),
-        ("rows of them", arrays_s * each),
+        ("fetching and unpacking batches", (over_s - opened_s - arrays_s) * each),
+        ("building rows", arrays_s * each),
         ("both, CPU", (time.process_time() - before) * each),
-        ("a consumer, once a task, in all", (opened_s - start_s) * each * count),
+        ("creating a consumer (total per task)", (opened_s - start_s) * each * count),
     ]
 
 
@@ -159,7 +159,7 @@ def _result(
         f"How fast are records of {VALUE_BYTES} bytes read, by which reader?",
         [
             Figure(
-                "executors against Spark's reader, rows/s of a core",
+                "executors against Spark's reader, rows/s per core",
                 cores["executors"] / cores["spark"],
                 "of its",
                 0.5,
@@ -172,10 +172,10 @@ def _result(
                 _COLUMNS,
                 [_row(reader, sizes.records, taken[reader], cores[reader]) for reader in READERS],
             ),
-            Grid("a task's work, microseconds a record", ("", "µs"), task),
+            Grid("task time, microseconds per record", ("", "µs"), task),
             Grid("a word count, ms by reader", ("records", *READERS), limits),
         ],
-        ["CPU seconds are of all processes but the broker; a row is looked at and added up."],
+        ["CPU time covers all processes except the broker. Every row is read and summed."],
     )
 
 

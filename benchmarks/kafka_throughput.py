@@ -127,7 +127,7 @@ def _result(sizes: Sizes, rivals: dict[str, Rival[_Job]]) -> Result:
         [
             Figure("throughput against one job, median", median(of_plain), "of its", 0.97, True),
             Figure("… against foreachBatch, median", median(of_stream), "of its", 1.0, True),
-            Figure("peak of the driver's Python", ours.peaks.python_mb, "MB"),
+            Figure("peak memory of the driver's Python", ours.peaks.python_mb, "MB"),
         ],
         [
             Grid(
@@ -146,9 +146,11 @@ def _result(sizes: Sizes, rivals: dict[str, Rival[_Job]]) -> Result:
                     for name, one in named
                 ],
             ),
-            Grid("ours by step, s, last round", ("step", "s"), list(summary.seconds.items())),
+            Grid(
+                "pipeline time by step, s, last round", ("step", "s"), list(summary.seconds.items())
+            ),
         ],
-        ["All read with Spark's own Kafka source; the rivals' sink is written by hand, by Arrow."],
+        ["All use Spark's Kafka source. The baselines have a hand-written Arrow sink."],
     )
 
 

@@ -46,7 +46,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     subjects = [
         grown(folder, "window 10", 10),
         grown(folder, f"window {MILLION:,}", 10, first=MILLION - 9),
-        grown(folder, f"window {sizes.history:,}, grown here", sizes.history),
+        grown(folder, f"window {sizes.history:,}, full history", sizes.history),
         grown(folder, f"{sizes.kept:,} plans kept", sizes.kept, keep=sizes.kept),
         killed(folder, f"killed, {UNFOLDED} plans to fold", UNFOLDED),
     ]
@@ -105,9 +105,9 @@ def _result(subjects: list[Subject]) -> Result:
             ("open and scan", subject.recover_s, young.recover_s),
         ):
             pairs = median([one / other for one, other in zip(ours, base, strict=True)])
-            figures.append(Figure(f"{what}, {subject.name}", pairs, "of window 10's", 1.2))
+            figures.append(Figure(f"{what}, {subject.name}", pairs, "x window 10", 1.2))
     slowest = max(subjects, key=lambda subject: max(subject.decide_s))
-    name = f"a start decides ({slowest.name}), longest"
+    name = f"recovery decision ({slowest.name}), longest"
     figures.append(Figure(name, max(slowest.decide_s), "s", 1.0))
     columns = ("log", "append p50", "p99", "open, scan p50", "p99", "decide p50", "max")
     return Result(
@@ -115,7 +115,7 @@ def _result(subjects: list[Subject]) -> Result:
         "Does a log append and recover as fast after a million windows as after ten?",
         figures,
         [Grid("ms", columns, [_row(subject) for subject in subjects])],
-        ["The log at window 1,000,000 began ten windows earlier: numbers are all that differs."],
+        ["The log at window 1,000,000 started ten windows earlier, so only its ids differ."],
     )
 
 

@@ -92,10 +92,10 @@ def _result(ours_s: list[float], hand_s: list[float]) -> Result:
     ]
     return Result(
         "log_hdfs",
-        "What does an append to a log on HDFS cost beside the bare write and rename?",
-        [Figure("append on HDFS", pairs, "of the write and rename by hand", 1.2)],
+        "What does an append to a log on HDFS cost compared with a plain write and rename?",
+        [Figure("append on HDFS", pairs, "x baseline", 1.2)],
         [Grid("ms", ("what", "p50", "p90"), rows)],
-        ["One name node, one data node, on this machine. An append also looks at the mark."],
+        ["HDFS is local, with one data node. An append also checks the low-water mark."],
     )
 
 

@@ -76,8 +76,8 @@ def measure(sizes: Sizes, folder: Path) -> Result:
         figures,
         [_against(runs), _by_step(runs)],
         [
-            "The rival: the same reader and one DuckDB transaction a window, and nothing else.",
-            "The rival against itself, in the same measure, is the noise of this machine.",
+            "The baseline uses the same reader and one plain DuckDB transaction per window.",
+            "Comparing the baseline with itself shows this machine's noise.",
         ],
     )
 
@@ -200,7 +200,7 @@ def _against(runs: Mapping[str, Turns]) -> Grid:
             shown += [median(values), percentile(values, 99)]
         rows.append((name, len(ours), *shown))
     columns = ("", "windows", "ours p50", "p99", "by hand p50", "p99", "added p50", "p99")
-    return Grid("a window, ms", columns, rows)
+    return Grid("time per window, ms", columns, rows)
 
 
 def _by_step(runs: Mapping[str, Turns]) -> Grid:

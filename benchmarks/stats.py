@@ -1,4 +1,4 @@
-"""Medians and percentiles. Means hide what a person waits for."""
+"""Medians and percentiles. A mean would hide the slow cases."""
 
 from __future__ import annotations
 

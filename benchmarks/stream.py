@@ -53,7 +53,7 @@ class Stream:
     def _wait(self) -> None:
         if not self._back.acquire(timeout=TURN_MAX_S):
             found = self._query.exception() if self._query is not None else None
-            raise RuntimeError(f"the query gave no sign for {TURN_MAX_S} s: {found}")
+            raise RuntimeError(f"the query made no progress for {TURN_MAX_S} s: {found}")
 
     def _batch(self, frame: DataFrame, number: int) -> None:
         self._back.release()

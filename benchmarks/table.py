@@ -1,4 +1,4 @@
-"""Results as tables that a person can read."""
+"""Print results as tables."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def show(result: Result, machine: Machine, console: Console) -> None:
 
 def figures(title: str, shown: Iterable[Figure]) -> Table:
     """Each figure with its promise and whether it is met."""
-    table = Table("figure", "measured", "promised", "", title=title)
+    table = Table("figure", "measured", "target", "", title=title)
     table.columns[1].justify = table.columns[2].justify = "right"
     for figure in shown:
         measured = f"{number(figure.value)} {figure.unit}"

@@ -1,4 +1,4 @@
-"""Much text: word count in windows of 64 MiB against one plain Spark job over the same files."""
+"""Throughput: word count in windows of 64 MiB against one plain Spark job over the same files."""
 
 from __future__ import annotations
 
@@ -87,9 +87,9 @@ def _result(source: Path, ours: Rival[_Text], plain: Rival[_Text]) -> Result:
         "throughput",
         f"How fast are the words of {size_mb:,.0f} MB of text counted, into a DuckDB table?",
         [
-            Figure("throughput against one job, median", median(pairs), "of its own", 0.9, True),
-            Figure("peak of the driver's Python", ours.peaks.python_mb, "MB"),
-            Figure("peak of its JVM", ours.peaks.jvm_mb, "MB"),
+            Figure("throughput against one job, median", median(pairs), "x baseline", 0.9, True),
+            Figure("peak memory of the driver's Python", ours.peaks.python_mb, "MB"),
+            Figure("peak memory of the JVM", ours.peaks.jvm_mb, "MB"),
         ],
         [
             Grid("rounds", ("", "s, median", "MB/s"), [_speed(n, r, size_mb) for n, r in named]),
@@ -98,9 +98,9 @@ def _result(source: Path, ours: Rival[_Text], plain: Rival[_Text]) -> Result:
                 ("", "Python driver", "JVM", "Python workers"),
                 [(n, r.peaks.python_mb, r.peaks.jvm_mb, r.peaks.workers_mb) for n, r in named],
             ),
-            Grid("ours by step, s, last round", ("step", "s"), list(seconds.items())),
+            Grid("pipeline time by step, s, last round", ("step", "s"), list(seconds.items())),
         ],
-        ["The JVM serves both rivals, one after the other: what it once took it seldom returns."],
+        ["Both jobs share one JVM, which rarely releases memory, so its peak covers both."],
     )
 
 
