@@ -1,1 +1,1 @@
-"""Samples: whole jobs to copy from."""
+"""Complete jobs to copy from. Start with wordcount/job.py."""

@@ -1,4 +1,4 @@
-"""Lines in, the same lines out, in order, whatever instruction the driver dies at."""
+"""Copy lines from one folder to another, in order and exactly once."""
 
 from samples.passthrough.copying import build, written
 

@@ -1,40 +1,36 @@
-"""The pipeline: lines of one folder → the same lines as text files of another."""
+"""The pipeline that copies the lines of one folder into text files in another."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from connectors import FileInput
 from file_sink import FileSink
 from windowed import Pipeline
 
-if TYPE_CHECKING:
-    from windowlog.contracts import Frame
-
 WINDOW_BYTES = 16 * 2**10
 
 
 def build(source: str, target: str, state: str, window_bytes: int = WINDOW_BYTES) -> Pipeline:
-    """Each line of `source` into `target`, in order if there is one file, or one after the
-    other. Touches nothing yet."""
-    given = json.dumps([source, target, state, window_bytes], ensure_ascii=False)
+    """Build the pipeline. Lines keep their order if files are written one after the other."""
+    as_json = json.dumps([source, target, state, window_bytes], ensure_ascii=False)
     return Pipeline(
         "passthrough",
         inputs={"lines": FileInput(source, format="lines", max_bytes_per_window=window_bytes)},
         transform=_text,
         sinks={"lines": FileSink(target, format="text")},
         log=state,
-        locator=f"samples.passthrough:build({given[1:-1]})",
+        locator=f"samples.passthrough:build({as_json[1:-1]})",
     )
 
 
-def _text(lines: Frame) -> Frame:
-    # A frame of Spark and a table of pyarrow have the same word for it.
+def _text(lines: Any) -> Any:
+    # This works on both a Spark DataFrame and a pyarrow Table.
     return lines.select(["value"])
 
 
 def written(target: Path) -> bytes:
-    """What readers find, in the order of windows, tasks and their files: that of their names."""
+    """Return the published output. File names sort by window, task and file number."""
     return b"".join(path.read_bytes() for path in sorted(target.glob("window_id=*/part-*")))

@@ -1,5 +1,7 @@
-"""`python -m samples.passthrough.driver INPUT OUTPUT STATE`: copy everything that is there, on
-Spark, or with `--plain` without it."""
+"""`python -m samples.passthrough.driver INPUT OUTPUT STATE [--plain]`: run the copy job once.
+
+With `--plain` it runs without Spark.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from windowlog import KitError
 
 
 def main(words: list[str]) -> int:
-    """0 when everything is copied, 1 with a message when it is not."""
+    """Return 0 if all input was copied. Otherwise print the reason and return 1."""
     plain = "--plain" in words
     source, target, state = (word for word in words if word != "--plain")
     try:
@@ -25,8 +27,8 @@ def main(words: list[str]) -> int:
             build(source, target, state).run(spark, until=drained(), progress=False)
         finally:
             spark.stop()
-    except (KitError, OSError) as refused:
-        print(refused, file=sys.stderr)
+    except (KitError, OSError) as error:
+        print(error, file=sys.stderr)
         return 1
     return 0
 

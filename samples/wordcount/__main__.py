@@ -1,5 +1,4 @@
-"""`python -m samples.wordcount INPUT_FOLDER`, or `… --kafka BOOTSTRAP --topic TOPIC`: count the
-words of all files there, or of all records, each once, in small letters."""
+"""Count the words of all files in a folder, or of all records in Kafka topics, exactly once."""
 
 from __future__ import annotations
 
@@ -16,63 +15,62 @@ from windowlog import KitError
 
 
 def main(words: list[str] | None = None) -> int:
-    """0 when everything that was there is counted, 1 with a message when it is not."""
-    given = parse(words, __doc__)
+    """Return 0 if all input was counted. Otherwise print the reason and return 1."""
+    options = parse(words, __doc__)
     try:
-        return _count(given)
-    except (KitError, OSError) as refused:
-        print(refused, file=sys.stderr)
+        return _count(options)
+    except (KitError, OSError) as error:
+        print(error, file=sys.stderr)
     except KeyboardInterrupt:
-        print("Stopped at once; the next run goes on from here.", file=sys.stderr)
+        print("Interrupted. Run the same command to continue.", file=sys.stderr)
     return 1
 
 
-def _count(given: argparse.Namespace) -> int:
-    pipeline = _pipeline(given)
+def _count(options: argparse.Namespace) -> int:
+    pipeline = _pipeline(options)
     need_java()
-    _make_folder(given.database)
+    _make_folder(options.database)
     report = Report()
     spark = local_session("wordcount")
     try:
-        until = forever() if given.follow else drained()
+        until = forever() if options.follow else drained()
         summary = pipeline.run(spark, until=until, listeners=[report])
     finally:
         spark.stop()
-    report.show(summary, given.database)
-    print(f"Counts: {given.database}\nWindow log: {given.state}")
-    if given.files:
-        print(f"Counts of each window: {given.files}")
-    if summary.stopped and not given.follow:
-        print("Stopped before everything was counted; the next run goes on.", file=sys.stderr)
+    report.show(summary, options.database)
+    print(f"Counts: {options.database}\nWindow log: {options.state}")
+    if options.files:
+        print(f"Counts of each window: {options.files}")
+    if summary.stopped and not options.follow:
+        print("Stopped before the end. Run the same command to continue.", file=sys.stderr)
         return 1
     return 0
 
 
-def _pipeline(given: argparse.Namespace) -> Pipeline:
-    if given.kafka is not None:
+def _pipeline(options: argparse.Namespace) -> Pipeline:
+    if options.kafka is not None:
         return build_from_topics(
-            given.kafka,
-            given.topic,
-            given.pattern or "",
-            given.start,
-            given.database,
-            given.state,
-            given.window_records,
+            options.kafka,
+            options.topic,
+            options.pattern or "",
+            options.start,
+            options.database,
+            options.state,
+            options.window_records,
         )
     return build(
-        given.input_folder,
-        given.database,
-        given.state,
-        given.window_bytes,
-        given.pattern or "*",
-        given.files,
-        given.storage,
+        options.input_folder,
+        options.database,
+        options.state,
+        options.window_bytes,
+        options.pattern or "*",
+        options.files,
+        options.storage,
     )
 
 
 def _make_folder(database: str) -> None:
-    """The folder of a DuckDB file, if it is a default one: elsewhere a typing mistake should
-    show."""
+    """Create the default database folder only, so that a typo in another path is reported."""
     for home in (HOME, TOPICS_HOME):
         if database.startswith(f"duckdb:///{home}/"):
             home.mkdir(parents=True, exist_ok=True)

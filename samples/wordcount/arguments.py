@@ -1,4 +1,4 @@
-"""What `python -m samples.wordcount` is told: files or topics, and where everything goes."""
+"""The command line of `python -m samples.wordcount`."""
 
 from __future__ import annotations
 
@@ -9,32 +9,32 @@ from samples.wordcount.words import HOME, WINDOW_BYTES
 
 
 def parse(words: list[str] | None, about: str | None) -> argparse.Namespace:
-    """The arguments, defaults filled in; SystemExit for what does not go together."""
+    """Parse the arguments and fill in defaults. Exit with status 2 if options conflict."""
     parser = argparse.ArgumentParser(prog="python -m samples.wordcount", description=about)
     parser.add_argument(
-        "input_folder", metavar="INPUT_FOLDER", nargs="?", help="text files, sub-folders too"
+        "input_folder", metavar="INPUT_FOLDER", nargs="?", help="text files, read recursively"
     )
-    _add_places(parser)
+    _add_common(parser)
     _add_files(parser)
     _add_topics(parser)
-    given = parser.parse_args(words)
-    if (given.input_folder is None) == (given.kafka is None):
-        parser.error("INPUT_FOLDER, or --kafka BOOTSTRAP --topic TOPIC: one of the two")
-    if given.kafka is None and given.topic:
-        parser.error("--topic is for --kafka")
-    if given.kafka is not None and (given.files or given.storage):
-        parser.error("--files and --storage are for files")
-    home = HOME if given.kafka is None else TOPICS_HOME
-    given.database = given.database or f"duckdb:///{home}/counts.duckdb"
-    given.state = given.state or f"{home}/state"
-    return given
+    options = parser.parse_args(words)
+    if (options.input_folder is None) == (options.kafka is None):
+        parser.error("pass either INPUT_FOLDER or --kafka BOOTSTRAP --topic TOPIC, but not both")
+    if options.kafka is None and options.topic:
+        parser.error("--topic requires --kafka BOOTSTRAP")
+    if options.kafka is not None and (options.files or options.storage):
+        parser.error("--files and --storage cannot be used with --kafka")
+    home = HOME if options.kafka is None else TOPICS_HOME
+    options.database = options.database or f"duckdb:///{home}/counts.duckdb"
+    options.state = options.state or f"{home}/state"
+    return options
 
 
-def _add_places(parser: argparse.ArgumentParser) -> None:
+def _add_common(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--database",
         metavar="URL",
-        help=f"where the counts go (default: duckdb:///{HOME}/counts.duckdb, or {TOPICS_HOME}/…)",
+        help=f"the target database (default: duckdb:///{HOME}/counts.duckdb, or {TOPICS_HOME}/…)",
     )
     parser.add_argument(
         "--state",
@@ -45,12 +45,12 @@ def _add_places(parser: argparse.ArgumentParser) -> None:
         "--follow",
         "--forever",
         action="store_true",
-        help="go on with what is added, until Ctrl-C or SIGTERM",
+        help="keep counting new input until Ctrl-C or SIGTERM",
     )
     parser.add_argument(
         "--pattern",
         metavar="PATTERN",
-        help="which files, as *.txt (default: all); or which topics, as a regular expression",
+        help="a glob for files, such as *.txt (default: all), or a regular expression for topics",
     )
 
 
@@ -60,32 +60,32 @@ def _add_files(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         type=int,
         default=WINDOW_BYTES,
-        help="how much of files one window reads (default: %(default)s)",
+        help="maximum bytes of input per window (default: %(default)s)",
     )
     parser.add_argument(
         "--files",
         metavar="FOLDER",
         default="",
-        help="each window's own counts as Parquet files, too (default: none)",
+        help="also write each window's own counts to this folder as Parquet",
     )
     parser.add_argument(
         "--storage",
         metavar="URL",
         default="",
-        help="where HDFS is reached for folders hdfs://… (default: port 9870 of the same machine)",
+        help="the WebHDFS URL for hdfs:// folders (default: port 9870 of the same host)",
     )
 
 
 def _add_topics(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kafka", metavar="BOOTSTRAP", help="HOST:PORT of Kafka's brokers")
     parser.add_argument(
-        "--topic", metavar="TOPIC", action="append", default=[], help="may be said several times"
+        "--topic", metavar="TOPIC", action="append", default=[], help="a topic to read; repeatable"
     )
     parser.add_argument(
         "--start",
         metavar="WHERE",
         default="earliest",
-        help="where the first window of topics starts: earliest, latest or a moment like"
+        help="where the first window of topics starts: earliest, latest or a timestamp such as"
         " 2001-02-03T04:05:06Z (default: %(default)s)",
     )
     parser.add_argument(
@@ -93,5 +93,5 @@ def _add_topics(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         type=int,
         default=WINDOW_RECORDS,
-        help="how much of topics one window reads (default: %(default)s)",
+        help="maximum Kafka records per window (default: %(default)s)",
     )

@@ -1,8 +1,8 @@
-"""`make kafka-wordcount`: start a real Kafka, write text into a topic, count its words, kill the
-word count at random moments while more comes, and compare with an independent count.
+"""`make kafka-wordcount`: count words from a real Kafka topic while the job is killed repeatedly.
 
-The independent count is of what was written, by a regular expression: neither Spark nor Kafka nor
-this kit has touched it."""
+The result is compared with an independent count of the produced lines, which uses a regular
+expression and none of Spark, Kafka or this kit.
+"""
 
 from __future__ import annotations
 
@@ -19,23 +19,26 @@ from itertools import islice
 from pathlib import Path
 
 from samples.session import need_java
-from samples.wordcount.killing import WORD, Killing
+from samples.wordcount.killing import WORD, KillDemo
 from samples.wordcount.stdlib import copy_standard_library
 from samples.wordcount.topics import REJECTS
 from windowed.testing.services import KafkaService
 from windowlog import KitError
 
 PARTITIONS = 3
-# One record of so many is cut inside a character: such a one is set aside.
+# Every nth record ends in the middle of a character, so that the job has to reject it.
 BROKEN_EVERY = 1_000
 _BROKEN = "naïve"[:3].encode()[:-1]
-_SOON_S = 60
+_SEND_TIMEOUT_S = 60
 
 
 @dataclass(kw_only=True)
-class KafkaDemo(Killing):
-    """One demonstration in `home`. `lines` come into a new topic in `shares` shares, each before a
-    start that is killed; the last start is not."""
+class KafkaDemo(KillDemo):
+    """The kill demo over a new topic.
+
+    `lines` are produced in `shares` batches. After each batch the job is started and killed. A
+    final run is allowed to finish.
+    """
 
     bootstrap: str
     lines: Sequence[bytes]
@@ -47,22 +50,19 @@ class KafkaDemo(Killing):
     written: int = 0
 
     def run(self) -> int:
-        """0 if counts and rejects are those of what was written."""
+        """Return 0 if the counts and the number of rejects are correct, otherwise 1."""
         _create(self.bootstrap, self.topic)
         print(f"Topic {self.topic} at {self.bootstrap} has {PARTITIONS} partitions.", flush=True)
         size = -(-len(self.lines) // self.shares)
         for start in range(0, len(self.lines), size):
             self._write(self.lines[start : start + size])
             if self._run_and_kill():
-                self._tell_kill()
+                self._report_kill()
         self._run_and_kill(kill=False)
-        equal = self._verdict(self.expected)
-        [(found,)] = self._ask(f"SELECT count(*) FROM {REJECTS}")
-        verdict = "as many" if found == self.broken else "NOT AS MANY"
-        print(
-            f"{found:,} records that are not UTF-8 are in table {REJECTS},"
-            f" {verdict} as were written ({self.broken:,})"
-        )
+        equal = self._verify(self.expected)
+        [(found,)] = self._query(f"SELECT count(*) FROM {REJECTS}")
+        verdict = "as expected" if found == self.broken else f"but {self.broken:,} were EXPECTED"
+        print(f"{found:,} records that are not UTF-8 are in table {REJECTS}, {verdict}.")
         return 0 if equal and found == self.broken else 1
 
     def _write(self, lines: Sequence[bytes]) -> None:
@@ -77,9 +77,9 @@ class KafkaDemo(Killing):
             sent.append(producer.send(self.topic, record, partition=partition))
             self._expect(record)
         for one in sent:
-            one.get(timeout=_SOON_S)
+            one.get(timeout=_SEND_TIMEOUT_S)
         producer.close()
-        print(f"{len(lines):,} lines are written into it, {self.written:,} in all", flush=True)
+        print(f"Produced {len(lines):,} lines, {self.written:,} in total.", flush=True)
 
     def _expect(self, record: bytes) -> None:
         try:
@@ -92,7 +92,7 @@ class KafkaDemo(Killing):
     def _command(self) -> list[str]:
         words = [sys.executable, "-m", "samples.wordcount", "--kafka", self.bootstrap]
         words += ["--topic", self.topic, "--window-records", str(self.window_records)]
-        return [*words, *self._places()]
+        return [*words, *self._output_options()]
 
 
 def _create(bootstrap: str, topic: str) -> None:
@@ -105,54 +105,56 @@ def _create(bootstrap: str, topic: str) -> None:
 
 
 def lines_of(folder: Path) -> Iterator[bytes]:
-    """The lines of all Python files there that are not empty."""
+    """Yield the non-empty lines of all Python files in `folder`."""
     for path in sorted(folder.rglob("*.py")):
         yield from filter(None, path.read_bytes().splitlines())
 
 
 @contextmanager
 def _kafka(bootstrap: str | None) -> Iterator[str]:
-    """A broker's address: the one that is given, or of one that is started and ended here."""
+    """Yield `bootstrap`, or the address of a temporary broker if it is None."""
     if bootstrap is not None:
         yield bootstrap
         return
-    print("Starting Kafka; the first time its jars are fetched (100 MB).", flush=True)
+    print("Starting Kafka. The first start downloads its jars (100 MB).", flush=True)
     with KafkaService() as service:
         yield service.bootstrap
 
 
 def main(words: list[str] | None = None) -> int:
-    """Over the standard library's own lines, in a folder that is new each time."""
+    """Run the demo in a temporary folder and return its exit status."""
     parser = argparse.ArgumentParser(
         prog="python -m samples.wordcount.kafka_demo", description=__doc__
     )
     parser.add_argument("folder", nargs="?", type=Path, help="default: the standard library")
-    parser.add_argument("--kafka", metavar="BOOTSTRAP", help="default: one is started")
+    parser.add_argument("--kafka", metavar="BOOTSTRAP", help="default: start a local broker")
     parser.add_argument("--lines", type=int, default=80_000)
     parser.add_argument("--shares", type=int, default=4)
     parser.add_argument("--window-records", type=int, default=2_000)
-    parser.add_argument("--seed", type=int, default=None, help="default: another one each time")
-    given = parser.parse_args(words)
-    seed = given.seed if given.seed is not None else random.SystemRandom().randrange(10**6)
+    parser.add_argument("--seed", type=int, default=None, help="default: random")
+    options = parser.parse_args(words)
+    seed = options.seed if options.seed is not None else random.SystemRandom().randrange(10**6)
     again = f"python -m samples.wordcount.kafka_demo --seed {seed}"
     print("Counting lines that come through Kafka, killed at random moments.", flush=True)
-    print(f"To draw the same moments again: {again}", flush=True)
+    print(f"To repeat these kill times: {again}", flush=True)
     try:
         need_java()
         with (
-            _kafka(given.kafka) as bootstrap,
+            _kafka(options.kafka) as bootstrap,
             tempfile.TemporaryDirectory(prefix="kafka-wordcount-") as home,
         ):
             return KafkaDemo(
                 bootstrap=bootstrap,
                 home=Path(home),
                 rng=random.Random(seed),
-                lines=list(islice(lines_of(given.folder or copy_standard_library()), given.lines)),
-                shares=given.shares,
-                window_records=given.window_records,
+                lines=list(
+                    islice(lines_of(options.folder or copy_standard_library()), options.lines)
+                ),
+                shares=options.shares,
+                window_records=options.window_records,
             ).run()
-    except KitError as refused:
-        print(refused, file=sys.stderr)
+    except KitError as error:
+        print(error, file=sys.stderr)
         return 1
 
 

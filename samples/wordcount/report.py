@@ -1,18 +1,19 @@
-"""What the sample shows: the windows of this run, and the words that come most."""
+"""Print the windows of a run and the most frequent words."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+import sqlalchemy
+from rich import filesize
 from rich.console import Console
 from rich.table import Table
 
+from samples.wordcount.job import TABLE
 from samples.wordcount.topics import REJECTS
-from samples.wordcount.words import TABLE
 from windowed import Listener, Summary
-from windowed.progress import size_text
-from windowlog.access.urls import make_engine
 
 if TYPE_CHECKING:
     from windowlog.window import Window
@@ -23,24 +24,24 @@ WORDS_SHOWN = 10
 
 @dataclass
 class Report(Listener):
-    """Listens to a run, and shows it when it is over."""
+    """A listener that collects the windows of a run, to print them at the end."""
 
     console: Console = field(default_factory=lambda: Console(highlight=False))
     windows: list[tuple[Window, bool]] = field(default_factory=list)
 
     def planned(self, window: Window, *, replay: bool) -> None:
-        """Remember it."""
+        """Record the window."""
         self.windows.append((window, replay))
 
     def show(self, summary: Summary, database: str) -> None:
-        """Windows, top words, one sentence."""
+        """Print the windows, the most frequent words and the summary."""
         if self.windows:
             self._show_windows()
         self._show_words(database)
         bad = rejects(database)
         if bad:
-            self.console.print(f"{bad:,} records are not UTF-8: they are in table {REJECTS}.")
-        end = "." if summary.windows_run or summary.stopped else ": so nothing was counted twice."
+            self.console.print(f"{bad:,} records are not UTF-8. They are in table {REJECTS}.")
+        end = "." if summary.windows_run or summary.stopped else ", so nothing was counted twice."
         self.console.print(f"{summary}{end}")
 
     def _show_windows(self) -> None:
@@ -55,7 +56,7 @@ class Report(Listener):
         for window, replay in shown:
             plan = window.plans["lines"]
             planned = f"{window.planned_at:%Y-%m-%d %H:%M:%S} UTC"
-            size = f"{plan.records or 0:,}" if topics else size_text(plan.bytes or 0)
+            size = f"{plan.records or 0:,}" if topics else filesize.decimal(plan.bytes or 0)
             cells = [str(window.id), planned, f"{len(plan.parts):,}", size]
             table.add_row(*cells, *(["yes"] if replay else []))
         self.console.print(table)
@@ -69,23 +70,23 @@ class Report(Listener):
 
 
 def top_words(database: str) -> list[tuple[str, int]]:
-    """The words that come most, asked of the database itself; none if nothing was held yet."""
+    """Query the most frequent words. The list is empty if the table does not exist yet."""
     query = f"SELECT word, count FROM {TABLE} ORDER BY count DESC, word LIMIT {WORDS_SHOWN}"
-    return [(row[0], row[1]) for row in _ask(database, TABLE, query)]
+    return [(row[0], row[1]) for row in _query(database, TABLE, query)]
 
 
 def rejects(database: str) -> int:
-    """How many records were set aside, in this run and before it."""
-    rows = _ask(database, REJECTS, f"SELECT count(*) FROM {REJECTS}")
+    """Return the number of records rejected by all runs so far."""
+    rows = _query(database, REJECTS, f"SELECT count(*) FROM {REJECTS}")
     return int(rows[0][0]) if rows else 0
 
 
-def _ask(database: str, table: str, query: str) -> list[Any]:
-    import sqlalchemy
-
-    engine = make_engine(database)
+def _query(database: str, table: str, query: str) -> list[Any]:
+    # The sink also accepts jdbc:duckdb:FILE, which SQLAlchemy writes as duckdb:///FILE.
+    url = re.sub(r"^(\w+):(?!//)", r"\1:///", database.removeprefix("jdbc:"))
+    engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
     with engine.connect() as connection:
-        known = sqlalchemy.inspect(connection).has_table(table)
-        rows: Any = connection.exec_driver_sql(query).all() if known else []
+        exists = sqlalchemy.inspect(connection).has_table(table)
+        rows: Any = connection.exec_driver_sql(query).all() if exists else []
     engine.dispose()
     return list(rows)

@@ -1,7 +1,7 @@
-"""Real text for the sample: the `.py` files of this machine's Python standard library, about 30 MB.
+"""Sample text: the `.py` files of the Python standard library, about 30 MB.
 
-`python -m samples.wordcount.stdlib` copies them (without site-packages) and prints the folder; the
-second time they are there already."""
+`python -m samples.wordcount.stdlib` copies them once, without site-packages, and prints the folder.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ _LEFT_OUT = {"site-packages", "dist-packages", "__pycache__"}
 
 
 def copy_standard_library(target: Path = HOME / "standard-library") -> Path:
-    """Copy them to `target`, whole or not at all.
+    """Copy the files to `target` atomically, unless it exists.
 
-    A name that begins with `_`, as `__init__.py` does, gets an `x` before it: a file input leaves
-    such names alone, and here every file is to be counted.
+    FileInput ignores names that start with `_`, such as `__init__.py`, so these get the prefix `x`.
     """
     if target.exists():
         return target

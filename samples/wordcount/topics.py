@@ -1,6 +1,7 @@
-"""The same word count from Kafka: records of topics → words and how often they come → a table.
+"""The word count with input from Kafka.
 
-A record that is not UTF-8 is set aside: into a table of its own, in the same transaction."""
+Records that are not valid UTF-8 go into a separate table, in the same transaction.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from connectors import KafkaInput
 from jdbc_sink import JdbcSink, accumulate, append
-from samples.wordcount.words import TABLE, count_words
+from samples.wordcount.job import TABLE, count_words
 from windowed import Pipeline
 
 if TYPE_CHECKING:
@@ -24,7 +25,9 @@ TOPICS_HOME = Path(".run/kafka-wordcount")
 WINDOW_RECORDS = 200_000
 
 
-def _both(lines: DataFrame, lines_rejects: DataFrame) -> dict[str, dict[str, DataFrame]]:
+def _counts_and_rejects(
+    lines: DataFrame, lines_rejects: DataFrame
+) -> dict[str, dict[str, DataFrame]]:
     # Not every database has a type for headers.
     return {"counts": {TABLE: count_words(lines), REJECTS: lines_rejects.drop("headers")}}
 
@@ -38,17 +41,26 @@ def build_from_topics(
     state: str = f"{TOPICS_HOME}/state",
     window_records: int = WINDOW_RECORDS,
 ) -> Pipeline:
-    """The word count of all records of `topics`, or of those whose name matches `pattern`, from
-    `start` on ("earliest", "latest" or a moment). Touches nothing yet."""
+    """Build the word count over Kafka topics. Nothing is read or written until it runs.
+
+    Args:
+        bootstrap: HOST:PORT of the brokers.
+        topics: The topics to read. Leave it empty to use `pattern`.
+        pattern: A regular expression for topic names.
+        start: Where the first window starts: "earliest", "latest" or an ISO 8601 timestamp.
+        database: The URL of the database for the totals and the rejected records.
+        state: The folder of the window log.
+        window_records: The maximum number of records per window.
+    """
     arguments = [bootstrap, list(topics), pattern, start, database, state, window_records]
-    # JSON's double quotes survive a shell's single ones: a refusal prints commands to copy.
-    given = json.dumps(arguments, ensure_ascii=False)
+    # Errors print the locator in shell commands. JSON's double quotes need no escaping there.
+    as_json = json.dumps(arguments, ensure_ascii=False)
     counts = accumulate(key=["word"], add=["count"])
     lines = KafkaInput(
         bootstrap,
         list(topics) or None,
         pattern=pattern or None,
-        start=_start(start),
+        start=_parse_start(start),
         max_records_per_window=window_records,
         value="utf8",
         on_bad_record="set_aside",
@@ -56,14 +68,14 @@ def build_from_topics(
     return Pipeline(
         "wordcount",
         inputs={"lines": lines},
-        transform=_both,
+        transform=_counts_and_rejects,
         sinks={"counts": JdbcSink(database, tables={TABLE: counts, REJECTS: append()})},
         log=state,
-        locator=f"samples.wordcount:build_from_topics({given[1:-1]})",
+        locator=f"samples.wordcount:build_from_topics({as_json[1:-1]})",
     )
 
 
-def _start(text: str) -> str | datetime:
+def _parse_start(text: str) -> str | datetime:
     with suppress(ValueError):
         return datetime.fromisoformat(text)
     return text

@@ -1,7 +1,4 @@
-"""The pipeline: lines of text files → words and how often they come → a table.
-
-A word is a maximal run of ASCII letters, digits or underscore, lower-cased after splitting:
-lower-casing first would make a `k` of the Kelvin sign, and so a letter of what is none."""
+"""The pipeline of job.py with options: other paths, HDFS, and Parquet files as a second sink."""
 
 from __future__ import annotations
 
@@ -12,30 +9,18 @@ from typing import TYPE_CHECKING
 from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
+from samples.wordcount.job import TABLE, count_words
 from windowed import Pipeline
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-TABLE = "word_counts"
 HOME = Path(".run/wordcount")
 WINDOW_BYTES = 16 * 2**20
 
 
-def count_words(lines: DataFrame) -> DataFrame:
-    """`word` and `count` of the column `value`."""
-    from pyspark.sql import functions as f
-
-    words = lines.select(f.explode(f.split("value", "[^A-Za-z0-9_]+")).alias("word"))
-    return (
-        words.where("word <> ''")
-        .groupBy(f.lower("word").alias("word"))
-        .agg(f.count("*").alias("count"))
-    )
-
-
-def _twice(lines: DataFrame) -> dict[str, DataFrame]:
-    """The same counts for both sinks."""
+def _count_for_both_sinks(lines: DataFrame) -> dict[str, DataFrame]:
+    """Send the same counts to both sinks."""
     counts = count_words(lines)
     return {"counts": counts, "files": counts}
 
@@ -49,13 +34,21 @@ def build(
     files: str = "",
     storage: str = "",
 ) -> Pipeline:
-    """The word count of all files in `folder` whose name matches `pattern`; each window's own
-    counts as Parquet files into the folder `files`, if one is named. Folders may be on HDFS
-    (`hdfs://…`), which the driver reaches through `storage`. Touches nothing yet."""
-    given_more = [files, storage] if storage else [files] if files else []
-    arguments = [folder, database, state, window_bytes, pattern, *given_more]
-    # JSON's double quotes survive a shell's single ones: a refusal prints commands to copy.
-    given = json.dumps(arguments, ensure_ascii=False)
+    """Build the word count over files. Nothing is read or written until it runs.
+
+    Args:
+        folder: The input folder, local or `hdfs://...`.
+        database: The URL of the database for the totals.
+        state: The folder of the window log.
+        window_bytes: The maximum input per window, in bytes.
+        pattern: A glob for the names of the input files.
+        files: An optional folder for each window's own counts, as Parquet.
+        storage: The WebHDFS URL through which the driver reaches `hdfs://` folders.
+    """
+    optional = [files, storage] if storage else [files] if files else []
+    arguments = [folder, database, state, window_bytes, pattern, *optional]
+    # Errors print the locator in shell commands. JSON's double quotes need no escaping there.
+    as_json = json.dumps(arguments, ensure_ascii=False)
     counts = JdbcSink(database, table=TABLE, mode=accumulate(key=["word"], add=["count"]))
     sinks: dict[str, JdbcSink | FileSink] = {"counts": counts}
     if files:
@@ -71,14 +64,13 @@ def build(
                 storage=_storage(folder, storage),
             )
         },
-        transform=_twice if files else count_words,
+        transform=_count_for_both_sinks if files else count_words,
         sinks=sinks,
         log=state,
-        locator=f"samples.wordcount:build({given[1:-1]})",
+        locator=f"samples.wordcount:build({as_json[1:-1]})",
     )
 
 
 def _storage(path: str, storage: str) -> str | None:
-    """A folder of this machine needs none; without one FileInput and FileSink know Hadoop's own
-    ports."""
+    """Return the WebHDFS URL for an HDFS path. None selects Hadoop's default port."""
     return storage if storage and path.startswith("hdfs:") else None

@@ -44,7 +44,7 @@ def test_a_word_count_that_fails_by_itself_is_heard(
     demo = Demo(folder=tmp_path, home=tmp_path, window_bytes=1000, rng=random.Random(1))
     command = [sys.executable, "-c", "import sys; sys.exit('no room left')"]
     monkeypatch.setattr(demo, "_command", lambda: command)
-    with pytest.raises(SystemExit, match="with status 1; it said:\nno room left"):
+    with pytest.raises(SystemExit, match="with status 1\\. Its output:\nno room left"):
         demo.run()
 
 
@@ -55,7 +55,7 @@ def test_a_difference_is_shown_and_is_status_1(
     (tmp_path / "a.py").write_text("one two two\n")
     demo = Demo(folder=tmp_path, home=tmp_path, window_bytes=1000, rng=random.Random(1))
     monkeypatch.setattr(demo, "_run_and_kill", lambda: False)
-    monkeypatch.setattr(demo, "_ask", lambda query: [("one", 1), ("two", 3), ("three", 1)])
+    monkeypatch.setattr(demo, "_query", lambda query: [("one", 1), ("two", 3), ("three", 1)])
     assert demo.run() == 1
     said = capsys.readouterr().out
     assert "DIFFERENT" in said

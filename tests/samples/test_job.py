@@ -1,14 +1,16 @@
-"""What a word is."""
+"""The word-count job: what counts as a word, and running a copy of the file."""
 
 from __future__ import annotations
 
+import runpy
+import shutil
 from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
 
-from samples.wordcount import count_words
-from tests.samples.counting import words_of
+from samples.wordcount import count_words, job
+from tests.samples.counting import words_in_database, words_of
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -65,3 +67,14 @@ def test_the_count_by_hand_knows_the_same_rule() -> None:
     """It is the measure of all tests here."""
     for line, expected in CASES.items():
         assert words_of([line.encode()]) == expected
+
+
+@pytest.mark.spark
+def test_a_copy_of_the_job_counts_each_word_once(spark, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copy(job.__file__, "job.py")
+    (tmp_path / "in").mkdir()
+    for name, text in [("a.txt", "To be, or not\n"), ("b.txt", "to be\n")]:
+        (tmp_path / "in" / name).write_text(text)
+        runpy.run_path("job.py", run_name="__main__")
+    assert words_in_database(tmp_path / "counts.duckdb") == {"to": 2, "be": 2, "or": 1, "not": 1}

@@ -91,10 +91,10 @@ def test_words_of_records_are_counted_once(
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ([], "one of the two"),
-        (["in", "--kafka", "a:1"], "one of the two"),
-        (["in", "--topic", "t"], "--topic is for --kafka"),
-        (["--kafka", "a:1", "--topic", "t", "--files", "x"], "are for files"),
+        ([], "pass either INPUT_FOLDER"),
+        (["in", "--kafka", "a:1"], "pass either INPUT_FOLDER"),
+        (["in", "--topic", "t"], "--topic requires --kafka BOOTSTRAP"),
+        (["--kafka", "a:1", "--topic", "t", "--files", "x"], "cannot be used with --kafka"),
     ],
 )
 def test_what_does_not_go_together_is_said(
@@ -126,6 +126,7 @@ def test_what_cannot_be_is_named(
 
 @pytest.mark.spark
 @pytest.mark.kill
+@pytest.mark.soak
 def test_killed_at_random_moments_counts_and_rejects_are_equal(
     kafka: KafkaService, tmp_path: Path
 ) -> None:
@@ -140,9 +141,9 @@ def test_killed_at_random_moments_counts_and_rejects_are_equal(
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "kill 1: SIGKILL" in done.stdout
-    assert "11,988 words, 8 different ones; the independent count is equal" in done.stdout
+    assert "11,988 words, 8 distinct; the independent count is equal" in done.stdout
     assert "6 records that are not UTF-8" in done.stdout
-    assert "as many as were written (6)" in done.stdout
+    assert "as expected" in done.stdout
     assert done.stderr == ""
 
 
@@ -163,13 +164,13 @@ def test_a_difference_of_rejects_is_shown_and_is_status_1(
     )
     answers = {"SELECT count(*) FROM undecodable_records": [(0,)]}
     monkeypatch.setattr(demo, "_run_and_kill", lambda kill=True: False)
-    monkeypatch.setattr(demo, "_found", lambda: Counter(["one", "two"]))
-    monkeypatch.setattr(demo, "_ask", answers.get)
+    monkeypatch.setattr(demo, "_stored_counts", lambda: Counter(["one", "two"]))
+    monkeypatch.setattr(demo, "_query", answers.get)
     assert demo.run() == 1
     said = capsys.readouterr().out
     assert "the independent count is equal" in said
     assert "0 records that are not UTF-8" in said
-    assert "NOT AS MANY as were written (1)" in said
+    assert "but 1 were EXPECTED" in said
 
 
 def test_lines_are_those_of_all_files(tmp_path: Path) -> None:

@@ -24,7 +24,8 @@ def test_after_each_kill_the_output_is_a_beginning_of_the_input(
 ) -> None:
     """Strictly, and in the end all of it."""
     # So many that no machine is through with them before the kill.
-    monkeypatch.setattr("samples.passthrough.__main__.LINES_A_KILL", 20_000)
+    monkeypatch.setattr("samples.passthrough.__main__.LINES_PER_KILL", 20_000)
+    monkeypatch.setattr("samples.passthrough.__main__.DELAY_MAX_S", 0.02)
     demo = Demo(tmp_path, random.Random(2))
     assert demo.run(kills=2) == 0
     said = capsys.readouterr().out
@@ -41,7 +42,7 @@ def test_other_bytes_are_noticed(tmp_path: Path, capsys: pytest.CaptureFixture[s
     window.mkdir(parents=True)
     (window / "part-00000001-00000-000.txt").write_text("b\na\n")
     assert not demo._compare("by hand")
-    assert "NOT THOSE" in capsys.readouterr().out
+    assert "DIFFERENT" in capsys.readouterr().out
 
 
 @pytest.mark.spark

@@ -6,10 +6,11 @@ import io
 from dataclasses import replace
 from pathlib import Path
 
+import duckdb
 import pytest
 from rich.console import Console
 
-from samples.wordcount.report import Report
+from samples.wordcount.report import Report, top_words
 from tests.windowlog.drafts import begun
 from windowed import Summary
 from windowlog.storage.memory import MemoryStorage
@@ -34,7 +35,7 @@ def _shown(place: Path, summary: Summary, *replays: bool) -> str:
 def test_a_run_that_found_nothing_says_what_that_means(tmp_path: Path) -> None:
     """It is the second run, which would else count everything again."""
     shown = _shown(tmp_path, Summary("wordcount", range(0), 0, 0, 0, 0))
-    assert shown.endswith("wordcount: nothing new: so nothing was counted twice.\n")
+    assert shown.endswith("wordcount: nothing new, so nothing was counted twice.\n")
 
 
 @pytest.mark.parametrize("replays", [[False], [False, True]])
@@ -49,3 +50,10 @@ def test_windows_are_shown_and_replays_where_there_are_any(
     assert shown.count("19.4 kB") == len(replays)
     assert shown.count("yes") == sum(replays)
     assert shown.endswith("wordcount: window 4 in 2.5 s.\n")
+
+
+@pytest.mark.parametrize("prefix", ["duckdb:///", "duckdb:", "jdbc:duckdb:", "jdbc:duckdb:///"])
+def test_the_report_accepts_the_same_urls_as_the_sink(tmp_path, prefix):
+    with duckdb.connect(tmp_path / "x.duckdb") as connection:
+        connection.execute("CREATE TABLE word_counts AS SELECT 'be' AS word, 2 AS count")
+    assert top_words(f"{prefix}{tmp_path}/x.duckdb") == [("be", 2)]

@@ -207,6 +207,22 @@ def test_a_missing_java_is_named(
     assert not place.database.exists()
 
 
+@pytest.mark.spark
+def test_follow_counts_new_files_until_a_signal(place, one_session, monkeypatch):
+    class AddFileThenInterrupt(program.Report):
+        def committed(self, window):
+            if window.id == 1:
+                place.write("later.txt", "something new\n")
+            else:
+                signal.raise_signal(signal.SIGINT)
+
+    monkeypatch.setattr(program, "Report", AddFileThenInterrupt)
+    assert program.main(place.arguments("--follow", "--window-bytes", "1000000")) == 0
+    counted = words_in_database(place.database)
+    assert counted == words_in_files(place.texts)
+    assert counted["something"] == 1
+
+
 @contextmanager
 def _child(place: Place, *more: str) -> Iterator[subprocess.Popen[str]]:
     """The program in a process group of its own, as a shell starts it."""
@@ -233,6 +249,7 @@ def _wait_for(place: Place, count: int, child: subprocess.Popen[str]) -> None:
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_follow_counts_what_comes_until_it_is_told_to_stop(place: Place) -> None:
     """SIGTERM ends it well: status 0, no traceback, and everything it took is counted."""
     with _child(place, "--follow", "--window-bytes", "1000000") as child:
@@ -257,6 +274,7 @@ def test_a_signal_for_the_whole_group_lets_the_window_finish(
         said, errors = child.communicate(timeout=120)
     assert child.returncode == 1
     assert "; it was stopped" in said
+    assert "Run the same command to continue" in errors
     assert "stopped by SIGTERM\n" in errors
     assert "Traceback" not in errors
     # The window in flight was held: there is nothing to replay.
@@ -267,6 +285,7 @@ def test_a_signal_for_the_whole_group_lets_the_window_finish(
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_a_run_that_is_stopped_early_has_status_1_and_the_next_goes_on(
     place: Place, one_session: None
 ) -> None:
@@ -276,7 +295,7 @@ def test_a_run_that_is_stopped_early_has_status_1_and_the_next_goes_on(
         child.send_signal(signal.SIGINT)
         _, errors = child.communicate(timeout=120)
     assert child.returncode == 1
-    assert "the next run goes on" in errors
+    assert "Run the same command to continue" in errors
     assert "Traceback" not in errors
     counted = words_in_database(place.database)
     assert 0 < counted.total() < words_in_files(place.texts).total()

@@ -1,0 +1,43 @@
+"""Count the words of the text files in `in/` into a DuckDB table, exactly once.
+
+Copy this file anywhere and run `python job.py`. You can kill it at any point and run it again:
+no line is lost or counted twice. A later run counts only new files and appended lines.
+"""
+
+import os
+import sys
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as f
+
+from connectors import FileInput
+from jdbc_sink import JdbcSink, accumulate
+from windowed import Pipeline, drained
+
+TABLE = "word_counts"
+
+
+def count_words(lines: DataFrame) -> DataFrame:
+    """Count the runs of ASCII letters, digits and underscores in one window, in lower case."""
+    # Split first: lower-casing would turn the Kelvin sign into an ASCII "k".
+    words = lines.select(f.explode(f.split("value", "[^A-Za-z0-9_]+")).alias("word"))
+    return words.where("word <> ''").groupBy(f.lower("word").alias("word")).count()
+
+
+pipeline = Pipeline(
+    "wordcount",
+    inputs={"lines": FileInput("in", format="lines")},
+    transform=count_words,
+    sinks={
+        "counts": JdbcSink(
+            "duckdb:///counts.duckdb", table=TABLE, mode=accumulate(key=["word"], add=["count"])
+        )
+    },
+    log="state",
+)
+
+if __name__ == "__main__":
+    # Spark's workers need the same packages as this script.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    spark = SparkSession.builder.getOrCreate()
+    print(pipeline.run(spark, until=drained()))

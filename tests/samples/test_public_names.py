@@ -1,0 +1,43 @@
+"""People copy the samples, so they import only names that a package lists in `__all__`."""
+
+import ast
+import importlib
+from pathlib import Path
+
+import pytest
+
+SAMPLES = Path(__file__).parents[2] / "samples"
+PACKAGES = {"connectors", "file_sink", "jdbc_sink", "windowed", "windowlog"}
+
+
+def _imports(source):
+    """Yield (module, name) for each import. A plain `import x` gives access to all names."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from ((alias.name, "*") for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            yield from ((node.module, alias.name) for alias in node.names)
+
+
+def _private_imports(source):
+    return [
+        f"{module}.{name}"
+        for module, name in _imports(source)
+        if module.partition(".")[0] in PACKAGES
+        and name not in getattr(importlib.import_module(module), "__all__", ())
+    ]
+
+
+@pytest.mark.parametrize("path", sorted(str(p.relative_to(SAMPLES)) for p in SAMPLES.rglob("*.py")))
+def test_a_sample_imports_only_public_names(path):
+    assert _private_imports((SAMPLES / path).read_text()) == []
+
+
+def test_private_imports_are_detected():
+    source = "from windowed import Pipeline, loop\ndef f():\n    import windowlog.log"
+    assert _private_imports(source) == ["windowed.loop", "windowlog.log.*"]
+
+
+def test_the_job_needs_no_other_sample_file():
+    imports = _imports((SAMPLES / "wordcount" / "job.py").read_text())
+    assert [module for module, _ in imports if module.startswith("samples")] == []
