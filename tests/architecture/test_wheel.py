@@ -21,11 +21,11 @@ from tests.machine import need_java
 ALLOWED = re.compile(r"\b(apache|mit|bsd|isc|psf|python software foundation)\b", re.IGNORECASE)
 
 SCRIPT = """
+import sys
 from pathlib import Path
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink, append
-from pyspark.sql import SparkSession
 from windowed import Pipeline, drained
 
 Path("in").mkdir(exist_ok=True)
@@ -33,11 +33,14 @@ Path("in/a.txt").write_text("one line\\nand another\\n")
 pipeline = Pipeline(
     "elsewhere",
     inputs={"lines": FileInput("in/", format="lines")},
-    transform=lambda lines: lines.select("value"),
+    transform=lambda lines: lines.select(["value"]),
     sinks={"rows": JdbcSink("duckdb:///rows.duckdb", table="rows", mode=append())},
     log="state",
 )
-spark = SparkSession.builder.master("local[1]").config("spark.ui.enabled", "false").getOrCreate()
+spark = None
+if "--spark" in sys.argv:
+    from pyspark.sql import SparkSession
+    spark = SparkSession.builder.master("local[1]").config("spark.ui.enabled", False).getOrCreate()
 print(pipeline.run(spark, until=drained()))
 import windowlog
 print(windowlog.__file__)
@@ -172,7 +175,9 @@ def _use(wheel: Path, home: Path, *options: str) -> None:
         (packages / "here.pth").write_text(f"{Path(here.strip()).parent}\n")
     (home / "elsewhere").mkdir()
     (home / "elsewhere" / "script.py").write_text(SCRIPT)
-    said = _run([str(python), "-I", "script.py"], home / "elsewhere")
+    # The project below starts Spark in any case. Only the full installation starts it twice.
+    arguments = [] if options else ["--spark"]
+    said = _run([str(python), "-I", "script.py", *arguments], home / "elsewhere")
     assert "elsewhere: window 1 in" in said
     assert said.splitlines()[-1].startswith(str(home / "env"))
     _test_a_project(python, home / "project")

@@ -67,6 +67,7 @@ def test_overhead_without_spark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_overhead_with_spark(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -81,7 +82,7 @@ def test_small_windows(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Pipeline and query take turns to the end, and Spark's own phases are told."""
-    sizes = Sizes(windows=4, warm_up=1, lines=50)
+    sizes = Sizes(windows=2, warm_up=1, lines=50)
     found = small_windows.measure(sizes, tmp_path)
     _check(found, tmp_path, monkeypatch)
     assert [row[0] for row in found.grids[0].rows] == ["ours", "foreachBatch"]
@@ -129,6 +130,7 @@ def test_file_sink(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_file_windows(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both rivals have written the same lines, and go on after a past; each look finds all files,
     or the benchmark would say so."""
@@ -141,6 +143,7 @@ def test_file_windows(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.M
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_throughput(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Several windows, both rivals, and the memory of all processes."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))

@@ -1,5 +1,4 @@
-"""A quick folder: a SIGKILL takes nothing from the page cache, so that memory serves as well as a
-disk."""
+"""SIGKILL loses nothing from the page cache, so these tests can keep their files in memory."""
 
 from tests.windowlog.storage.conftest import quick_folder
 

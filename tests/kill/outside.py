@@ -30,8 +30,7 @@ ROOT = Path(__file__).parents[2]
 # After a run's first window; a window takes some 15 ms.
 DELAY_MAX_S = 0.3
 READER_TIMEOUT_S = 120
-# Spark looks three times a second at most: with it the driver waits after each window until it has
-# looked once more, or so long.
+# The longest wait for a reader. Without the wait, a fast driver would finish between two reads.
 LOOK_S_MAX = 5
 # No reader takes as long to list these few folders, and roll-ups come often enough.
 LISTING_S = 2.0
@@ -43,16 +42,17 @@ def run(
 ) -> tuple[int, list[Any]]:
     """How many kills there were until all windows were published, and what each reader saw."""
     over, kills = root / "over", 0
-    looked = outside_reader.looked(over, "spark") if "spark" in readers else None
-    delay_max_s = DELAY_MAX_S if looked is None else DELAY_WITH_SPARK_MAX_S
+    pause = _Pause([outside_reader.looked(over, name) for name in readers])
+    delay_max_s = DELAY_WITH_SPARK_MAX_S if "spark" in readers else DELAY_MAX_S
     with _looking(readers, root / "out", over) as looking:
         sink = partial(
             FileSink, root / "out", max_records_per_file=None if rollup else 3, rollup=rollup
         )
         while _run_and_kill(
-            lambda: _pipeline(root, windows, sink()), rng.uniform(0, delay_max_s), looked
+            lambda: _pipeline(root, windows, sink()), rng.uniform(0, delay_max_s), pause
         ):
             kills += 1
+            pause.wait()
         over.touch()
         return kills, [_told(reader) for reader in looking]
 
@@ -86,21 +86,26 @@ def _told(reader: subprocess.Popen[str]) -> Any:
 
 
 class _Pause(Listener):
-    """Until the slow reader has looked once more."""
+    """Waits after each window until the readers have started another read."""
 
-    def __init__(self, looked: Path) -> None:
-        self._looked = looked
+    def __init__(self, markers: Sequence[Path]) -> None:
+        self._markers = markers
 
     def committed(self, window: Window) -> None:
-        before, limit_s = self._mark(), time.monotonic() + LOOK_S_MAX
-        while self._mark() == before and time.monotonic() < limit_s:
-            time.sleep(0.01)
+        self.wait()
 
-    def _mark(self) -> int:
-        return self._looked.stat().st_mtime_ns if self._looked.exists() else 0
+    def wait(self) -> None:
+        for marker in self._markers:
+            before, limit_s = _touched_ns(marker), time.monotonic() + LOOK_S_MAX
+            while _touched_ns(marker) == before and time.monotonic() < limit_s:
+                time.sleep(0.01)
 
 
-def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, looked: Path | None) -> bool:
+def _touched_ns(marker: Path) -> int:
+    return marker.stat().st_mtime_ns if marker.exists() else 0
+
+
+def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, pause: _Pause) -> bool:
     """True if the driver was killed, False if it had nothing more to do."""
     reader, writer = os.pipe()
     child = os.fork()
@@ -108,8 +113,7 @@ def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, looked: Path
         status = 1
         try:
             rollup_files.LISTING_S = LISTING_S
-            pauses = [] if looked is None else [_Pause(looked)]
-            listeners = [Tell(writer), *pauses]
+            listeners = [Tell(writer), pause]
             pipeline().run(None, progress=False, listeners=listeners)
             status = 0
         finally:

@@ -35,7 +35,7 @@ _KINDS: Mapping[str, type[Variant | FilesVariant]] = {
 def count_words(lines: Any) -> Any:
     """Words and how often they come, as the sample counts them; values of bytes are UTF-8."""
     if not isinstance(lines, pyarrow.Table):
-        from samples.wordcount.words import count_words as on_spark
+        from samples.wordcount.job import count_words as on_spark
 
         return on_spark(lines.withColumn("value", lines["value"].cast("string")))
     counts: Counter[str] = Counter()

@@ -8,6 +8,10 @@ import signal
 import time
 import warnings
 
+# Imported before the forks, so that each driver does not import them again.
+import duckdb_sqlalchemy  # noqa: F401
+import sqlalchemy.dialects.sqlite  # noqa: F401
+
 import connectors.files.input
 import file_sink.rollup_files
 import windowed.loop

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from windowlog.window import Window
 
 
-class _Archive(Listener):
+class ArchivePlans(Listener):
     def __init__(self, root: Path) -> None:
         self._root = root
-        self._told = False
+        self._announced = False
 
     def planned(self, window: Window, *, replay: bool) -> None:
         name = f"{window.id:012d}.json"
@@ -30,8 +30,8 @@ class _Archive(Listener):
         (self._root / "archive" / name).write_bytes(record)
 
     def held(self, window: Window, sink: str) -> None:
-        if not self._told:
-            self._told = True
+        if not self._announced:
+            self._announced = True
             print("held", flush=True)
 
 
@@ -56,7 +56,7 @@ def main() -> None:
         .getOrCreate()
     )
     spark.sparkContext.setLogLevel("OFF")
-    build(root).run(spark, progress=False, listeners=[_Archive(root)])
+    build(root).run(spark, progress=False, listeners=[ArchivePlans(root)])
     spark.stop()
 
 

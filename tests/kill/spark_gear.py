@@ -46,10 +46,10 @@ def deck(world: World) -> list[str]:
     return [f"{moment}: {victim}" for moment in moments for victim in VICTIMS]
 
 
-def one_round(world: World, checker: Checker, tally: Tally) -> None:
-    """Produce, run, kill, check."""
+def one_round(world: World, checker: Checker, tally: Tally, at: str = "") -> None:
+    """Produce, run, kill, check. `at` is an entry of `deck`; by default one is chosen."""
     world.produce(lines=world.rng.randrange(*world.variant.spark_lines))
-    chosen = tally.choose(deck(world), world.rng)
+    chosen = at or tally.choose(deck(world), world.rng)
     moment, _, victim = chosen.rpartition(": ")
     killed = _run_and_kill(world, moment, victim)
     held, newest = checker.check_killed_at(moment) if killed else checker.check()

@@ -11,11 +11,32 @@ from tests.kill import plain_gear, spark_gear
 from tests.kill.check import Checker
 from tests.kill.files_variant import LAYOUTS, FilesVariant
 from tests.kill.moments import MOMENTS
+from tests.kill.pipeline import build
 from tests.kill.source import Violation
+from tests.kill.spark_child import ArchivePlans
+from tests.kill.tally import Tally
 from tests.kill.variants import MODES, Variant, connected
 from tests.kill.world import World
 
+pytestmark = pytest.mark.kill
 
+
+def test_a_driver_is_killed_at_every_named_moment(tmp_path):
+    """After each kill, DuckDB's table equals an independent count of the committed windows."""
+    world = World(tmp_path / "world", plain_gear.new_rng(20))
+    checker, tally = Checker(world), Tally()
+    for moment in MOMENTS:
+        # Folding and purging need several windows, so one run may end before them.
+        for _ in range(5):
+            if not tally.kills[moment]:
+                plain_gear.one_round(world, checker, tally, moment)
+    assert tally.kills == dict.fromkeys(MOMENTS, 1)
+    plain_gear.drain(world)
+    checker.check()
+    checker.finished()
+
+
+@pytest.mark.soak
 def test_a_driver_killed_without_spark_leaves_exactly_the_plans_it_held(tmp_path: Path) -> None:
     """Forty kills at named and random moments; each state equals an independent count."""
     tally = plain_gear.run(World(tmp_path / "world", plain_gear.new_rng(20)), rounds=40)
@@ -24,13 +45,14 @@ def test_a_driver_killed_without_spark_leaves_exactly_the_plans_it_held(tmp_path
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_a_spark_driver_killed_leaves_exactly_the_plans_it_held(tmp_path: Path) -> None:
     """Two kills of a real driver, and a run to the end."""
     tally = spark_gear.run(World(tmp_path / "world", plain_gear.new_rng(3)), rounds=2)
     assert tally.windows > 2
 
 
-@pytest.mark.parametrize("database", ["duckdb", "sqlite"])
+@pytest.mark.parametrize("database", [pytest.param("duckdb", marks=pytest.mark.soak), "sqlite"])
 @pytest.mark.parametrize("mode", sorted(MODES))
 def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> None:
     """On each database: named moments and random ones."""
@@ -40,13 +62,27 @@ def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> 
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("database", ["duckdb", pytest.param("sqlite", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("database", ["duckdb", "sqlite"])
+@pytest.mark.soak
 def test_rows_that_tasks_wrote_survive_kills(tmp_path: Path, database: str) -> None:
     """The load through executors, on each database: a kill, and a run to the end."""
     variant = Variant(database, "accumulate", "executors")
     world = World(tmp_path / "world", plain_gear.new_rng(5), variant)
     tally = spark_gear.run(world, rounds=1)
     assert tally.windows > 1
+
+
+@pytest.mark.spark
+def test_a_spark_driver_is_killed_and_another_session_finishes(tmp_path, spark):
+    """Tasks stage the rows. The driver and its JVM die inside the database transaction."""
+    variant = Variant("duckdb", "accumulate", "executors")
+    world = World(tmp_path / "world", plain_gear.new_rng(5), variant)
+    checker, tally = Checker(world), Tally()
+    spark_gear.one_round(world, checker, tally, "before commit: the whole group")
+    assert tally.interrupted == 1
+    build(world.root).run(spark, progress=False, listeners=[ArchivePlans(world.root)])
+    assert checker.check()[0] > tally.windows
+    checker.finished()
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
@@ -60,7 +96,8 @@ def test_files_survive_kills(quick_folder: Path, layout: str) -> None:
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("layout", ["windows", pytest.param("files", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("layout", ["windows", "files"])
+@pytest.mark.soak
 def test_files_that_spark_wrote_survive_kills(quick_folder: Path, layout: str) -> None:
     """A kill of a real driver, and a run to the end."""
     world = World(quick_folder / "world", plain_gear.new_rng(2), FilesVariant(layout))

@@ -24,10 +24,14 @@ def test_outside_readers_see_whole_windows_while_the_driver_is_killed(quick_fold
 
 
 @pytest.mark.kill
-@pytest.mark.spark
-def test_outside_readers_see_whole_windows_while_files_are_joined(quick_folder: Path) -> None:
-    """Spark too; and while the driver is killed that joins them."""
-    readers = (*outside.READERS, "spark")
+@pytest.mark.parametrize(
+    "more",
+    [(), pytest.param(("spark",), marks=[pytest.mark.spark, pytest.mark.soak])],
+    ids=["plain", "spark"],
+)
+def test_outside_readers_see_whole_windows_while_files_are_joined(quick_folder, more) -> None:
+    """The driver that rolls the files up is killed too."""
+    readers = (*outside.READERS, *more)
     _, told = outside.run(quick_folder, 8, readers, random.Random(2), rollup=2)
     for reader in told:
         print(reader)

@@ -50,6 +50,7 @@ def test_totals_on_hdfs_survive_kills(quick_folder: Path, on_hdfs: str) -> None:
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_totals_of_spark_on_hdfs_survive_a_kill(
     quick_folder: Path, hdfs: HdfsService, on_hdfs: str
 ) -> None:
