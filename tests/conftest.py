@@ -76,7 +76,8 @@ def _group(item: pytest.Item) -> str:
     if item.path.parent.name == "secured":
         return "secured"
     fixtures = getattr(item, "fixturenames", [])
-    shared = (name for name in ("hdfs", "spark", "kafka") if name in fixtures)
+    # Each server starts once. Its group has its own Spark session, which spreads the Spark tests.
+    shared = (name for name in ("hdfs", "kafka", "spark") if name in fixtures)
     return next(shared, item.nodeid.partition("::")[0])
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import shlex
 import shutil
@@ -21,13 +20,10 @@ _SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 
 def tune_python() -> None:
-    """Avoid repeated imports and compilation, here and in child processes."""
+    """Cache bytecode, here and in child processes."""
     # Many container images turn bytecode off. Each child process would compile the project again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     sys.dont_write_bytecode = False
-    # Without pandas, DuckDB searches the whole path for it again for every bound parameter.
-    if importlib.util.find_spec("pandas") is None:
-        sys.modules["pandas"] = None
 
 
 def tune_spark() -> None:
