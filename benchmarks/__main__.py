@@ -36,7 +36,7 @@ GROUPS = {"kafka": tuple(name for name in NAMES if name.startswith("kafka_"))}
 
 
 def main(words: list[str] | None = None) -> int:
-    """0 when each has run, whether or not its promises are met; 1 when one could not."""
+    """Return 0 if every benchmark ran, whether or not it met its targets, otherwise 1."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument(
         "names", metavar="NAME", nargs="*", help=f"any of: {', '.join((*NAMES, *GROUPS))}"

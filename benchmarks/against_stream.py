@@ -26,7 +26,7 @@ _UNIT = "x baseline"
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """`windows` are measured, after `warm_up` others: a JVM needs its time."""
+    """`windows` are measured after `warm_up` windows have warmed up the JVM."""
 
     windows: int
     warm_up: int
@@ -35,9 +35,10 @@ class Sizes:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """What both read, ours planned by an input, theirs as a stream of the same windows; `limit` is
-    what is promised of ours. With `totals` theirs is a stream of new totals, which a state of
-    Spark's keeps, and ours makes them from a state of its own."""
+    """The same data as a pipeline input and as a stream, with the pipeline's target `limit`.
+
+    With `totals`, each side computes running totals from its own state.
+    """
 
     name: str
     ours: Input
@@ -57,7 +58,7 @@ class Totals:
 
 
 def against_stream(spark: SparkSession, match: Match, sizes: Sizes, folder: Path) -> Result:
-    """Both in one session, one window after the other. RuntimeError if they count otherwise."""
+    """Alternate both, window by window, in one session. Raise RuntimeError if results differ."""
     by_hand = ByHand(folder / "stream.duckdb", totals=match.totals is not None)
     stream = Stream(by_hand, match.count)
     stream.start(match.theirs, folder / "checkpoint", "update" if match.totals else "append")

@@ -24,8 +24,7 @@ _TOTALS = (
 
 
 class ByHand:
-    """A DuckDB file with the table of word counts, kept open. `totals`: what comes are new totals,
-    and not counts to be added."""
+    """An open DuckDB file of word counts. With `totals`, rows replace counts instead of adding."""
 
     def __init__(self, path: Path, *, totals: bool = False) -> None:
         self._statement = _TOTALS if totals else _INSERT
@@ -35,13 +34,13 @@ class ByHand:
         self._connection.execute("INSERT INTO done VALUES (-1)")
 
     def add(self, rows: pyarrow.Table) -> None:
-        """One transaction with the rows."""
+        """Write the rows in one transaction."""
         self._connection.begin()
         self._insert(rows)
         self._connection.commit()
 
     def add_once(self, number: int, rows: pyarrow.Table) -> None:
-        """One transaction with the rows and the number, unless it was done."""
+        """Write the rows and the batch number in one transaction, unless already written."""
         self._connection.begin()
         moved = self._connection.execute(
             f"UPDATE done SET number = {number:d} WHERE number < {number:d}"
@@ -58,7 +57,7 @@ class ByHand:
             self._connection.unregister("new_rows")
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the file."""
         self._connection.close()
 
 
@@ -69,7 +68,7 @@ def contents(path: Path) -> list[tuple[str, int]]:
 
 
 def check_equal(ours: Path, theirs: Path) -> None:
-    """A benchmark of wrong results is none: RuntimeError unless both tables hold the same."""
+    """Raise RuntimeError unless both tables have the same rows."""
     found, expected = contents(ours), contents(theirs)
     if found != expected or not found:
         counts = f"{sum(n for _, n in found)} and {sum(n for _, n in expected)}"

@@ -22,11 +22,11 @@ class Cpu:
 
     @property
     def all_s(self) -> float:
-        """Together."""
+        """The total of all processes."""
         return self.python_s + self.jvm_s + self.workers_s
 
     def since(self, before: Cpu) -> Cpu:
-        """What came since."""
+        """Return the CPU time used since an earlier reading."""
         return Cpu(
             self.python_s - before.python_s,
             self.jvm_s - before.jvm_s,
@@ -35,7 +35,7 @@ class Cpu:
 
 
 def spent() -> Cpu:
-    """As the system counts them, in ticks of some 10 ms. 0 where it does not say."""
+    """Return the CPU time so far, in steps of about 10 ms, or 0 without /proc."""
     jvm = workers = 0.0
     for pid, name in descendants(os.getpid()).items():
         if name.startswith("java"):

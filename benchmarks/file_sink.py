@@ -27,7 +27,7 @@ _SCHEMA = "number bigint, word string, amount double"
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """So many rows in one window; each rival writes them `rounds` times."""
+    """The rows in one window, and how many times each side writes them."""
 
     rows: int
     rounds: int
@@ -38,7 +38,7 @@ QUICK = Sizes(rows=1_000_000, rounds=3)
 
 
 class FrameInput(RowsInput):
-    """One window: the frame, which Spark computes anew for each rival."""
+    """An input of one window, whose frame Spark recomputes for each side."""
 
     def __init__(self, frame: DataFrame, rows: int) -> None:
         super().__init__([range(rows)], schema=_SCHEMA)
@@ -51,8 +51,7 @@ class FrameInput(RowsInput):
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """Rounds of both, in turns; who begins changes from round to round. The first, which warms the
-    JVM up, does not count."""
+    """Run both in alternating order. The first round warms up the JVM and is discarded."""
     spark = local_session("file_sink")
     frame = _frame(spark, sizes.rows)
     seconds: dict[str, list[float]] = {"ours": [], "plain": []}

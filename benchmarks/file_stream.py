@@ -26,7 +26,7 @@ COMPACTED_EVERY = 10
 
 @dataclass(frozen=True, slots=True)
 class Folders:
-    """Of one query: what it reads, what it writes, and what it remembers."""
+    """The input, output and checkpoint folders of one query."""
 
     source: Path
     out: Path
@@ -50,7 +50,7 @@ class FileStream:
         self._query: StreamingQuery = writer.start(str(folders.out))
 
     def turn(self, path: Path) -> float:
-        """One whole cycle for this file: seconds by Spark's own account, waiting left out."""
+        """Process one file and return the seconds that Spark reports, which exclude waiting."""
         # Written elsewhere and renamed, as a reader of folders has to be given files.
         target = self._folders.source / path.name
         aside = target.with_name(f".{path.name}")
@@ -68,8 +68,7 @@ class FileStream:
 
 
 def lengthen(folders: Folders, batches: int) -> None:
-    """Of a query that has done one batch and was stopped: as if it had done so many, each with the
-    same file."""
+    """Extend the history of a query stopped after one batch, as if it had repeated that batch."""
     if batches % COMPACTED_EVERY:
         raise ValueError(f"{batches} batches do not end with a compacted one")
     last = batches - 1

@@ -48,13 +48,13 @@ QUICK = Sizes(windows=10, warm_up=5, lines=1000, past=100, late=10)
 
 @dataclass
 class Measured:
-    """Seconds of ours and of the rival's, pair by pair."""
+    """Paired times of the pipeline and the baseline, in seconds."""
 
     ours_s: list[float] = field(default_factory=list)
     rival_s: list[float] = field(default_factory=list)
 
     def ratio(self) -> float:
-        """Ours over the rival's, the median of all pairs."""
+        """The median ratio of pipeline time to baseline time."""
         return median([a / b for a, b in zip(self.ours_s, self.rival_s, strict=True)])
 
     def row(self, name: str) -> tuple[str, float, float, float, float]:
@@ -81,13 +81,13 @@ class Ours:
         )
 
     def past(self, windows: int) -> None:
-        """So many windows, really run, without Spark."""
+        """Build up a history by running windows without Spark."""
         for number in range(windows):
             (self.source / f"past-{number:06d}.txt").write_text("one line\n")
         self._pipeline.run(None, until=drained(), progress=False)
 
     def roll_up(self) -> float:
-        """Join all small files; how many seconds that took."""
+        """Roll up all small files and return the seconds it took."""
         with self._pipeline.open(None):
             start_s = time.perf_counter()
             said, deed = self._sink.roll_up()
@@ -98,7 +98,7 @@ class Ours:
 
     @contextmanager
     def started(self, spark: SparkSession) -> Iterator[Callable[[Path], float]]:
-        """A run: what it gives does one file's window and says how many seconds that took."""
+        """Start a run and yield a function that times the window of one file."""
         with self._pipeline.open(spark) as run:
 
             def turn(path: Path) -> float:

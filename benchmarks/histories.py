@@ -29,7 +29,7 @@ class Subject:
 
 
 def grown(folder: Path, name: str, windows: int, *, first: int = 1, keep: int = 0) -> Subject:
-    """A log on which so many windows ran, one after the other, from window `first` on."""
+    """Build a log by running consecutive windows, starting at window `first`."""
     rows = tables(1, 1) * windows
     pipeline = _pipeline(folder / name, TablesInput(rows), keep)
     if first != 1:
@@ -42,7 +42,7 @@ def grown(folder: Path, name: str, windows: int, *, first: int = 1, keep: int = 
 
 
 def killed(folder: Path, name: str, windows: int) -> Subject:
-    """A log whose driver was killed before its file input folded any of so many plans."""
+    """Build a log whose driver was killed before its file input folded any plan."""
     source = folder / "in"
     source.mkdir()
     write_lines(source / "lines.txt", windows)
@@ -55,7 +55,7 @@ class _Unfolded(FileInput):
     """FileInput in a driver that was killed: it closes nothing, and so never folds."""
 
     def close(self) -> None:
-        """Nothing."""
+        """Do nothing, like a killed driver."""
 
 
 def _pipeline(folder: Path, source: Input, keep: int) -> Pipeline:

@@ -37,7 +37,7 @@ class TablesInput(RowsInput):
 
 
 def tables(count: int, rows: int, seed: int = 1) -> list[pyarrow.Table]:
-    """So many tables of `rows` words with counts."""
+    """Generate tables of `rows` words with counts."""
     words = _words(seed)
     return [
         pyarrow.table({"word": [next(words) for _ in range(rows)], "count": [1] * rows}, _SCHEMA)
@@ -53,7 +53,7 @@ def write_lines(path: Path, count: int, seed: int = 1) -> None:
 
 
 def made_lines(length: int, seed: int) -> Iterator[str]:
-    """Lines of words without end, each so long."""
+    """Yield an endless sequence of lines of equal length."""
     words = _words(seed)
     while True:
         line = ""

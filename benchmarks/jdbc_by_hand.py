@@ -27,7 +27,7 @@ _SQLITE_TABLE = "CREATE TABLE loaded (id INTEGER, word TEXT, number REAL, moment
 
 
 def duckdb_rows(path: Path, rows: pyarrow.Table) -> float:
-    """Arrow, inserted as it is."""
+    """Time a direct insert of an Arrow table."""
     connection = duckdb.connect(str(path))
     connection.execute(_ROWS_TABLE)
     return _timed(connection, lambda: insert(connection, INSERT, rows))
@@ -49,7 +49,7 @@ def duckdb_spool(path: Path, spool: Spool) -> float:
 
 
 def duckdb_words(path: Path, statement: str, rows: pyarrow.Table, after: pyarrow.Table) -> float:
-    """A statement by key, after one that does not count."""
+    """Time a keyed statement after one warm-up statement."""
     connection = words_database(path)
     insert(connection, statement, after)
     return _timed(connection, lambda: insert(connection, statement, rows))

@@ -58,7 +58,7 @@ class Race:
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """Race after race; in each, rounds in turns, of which the first does not count."""
+    """Run each comparison in alternating rounds, discarding the first round."""
     figures, rows = [], []
     for race in _races(sizes, folder):
         ours, theirs = _run(race, folder)

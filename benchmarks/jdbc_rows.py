@@ -40,7 +40,7 @@ def table(count: int, start: int = 0) -> pyarrow.Table:
 
 
 def words(count: int, seed: int) -> pyarrow.Table:
-    """So many different words, each with a number; half of them are those of the next seed too."""
+    """Generate distinct words with counts. Half of them also occur with the next seed."""
     first = seed * count // 2
     names = [f"word{(first + number) * 7919 % _KEYS}" for number in range(count)]
     return pyarrow.table({"word": names, "n": pyarrow.array(range(count), pyarrow.int64())})
@@ -64,7 +64,7 @@ def spooled(count: int, folder: Path) -> Spool:
 
 @contextmanager
 def _as_it_is() -> Iterator[None]:
-    """A spool is taken as it is: that Spark writes one is another matter."""
+    """Use a ready-made spool, so that the time Spark needs to write it is not measured."""
     original = staging.save_frame
     staging.save_frame = lambda frame, *_: cast(Spool, frame)
     try:
@@ -81,8 +81,7 @@ class Loader:
     mode: Mode
 
     def loads(self, rows: Rows, after: pyarrow.Table | None = None) -> Callable[[Path], float]:
-        """Hold one window of `rows`, after one of others that does not count; seconds with
-        closing."""
+        """Time the commit of one window of `rows` and the close, after a warm-up window."""
 
         def work(path: Path) -> float:
             url = f"{self.kind}:///{path}"

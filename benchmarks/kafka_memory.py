@@ -28,7 +28,7 @@ QUICK = Sizes(100_000)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """On a broker of its own."""
+    """Run the benchmark on a temporary broker."""
     with broker() as bootstrap:
         topic = filled(kafka_session("kafka_memory"), bootstrap, sizes.records)
         return compare(topic, folder)

@@ -42,7 +42,7 @@ QUICK = Sizes(200_000, 1, (1_000, 20_000, 50_000), 3)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """On a broker of its own."""
+    """Run the benchmark on a temporary broker."""
     with broker() as bootstrap:
         return compare(bootstrap, sizes)
 
@@ -66,7 +66,7 @@ def compare(bootstrap: str, sizes: Sizes) -> Result:
 def _frames(
     spark: SparkSession, topic: Topic, reader: str, records: int
 ) -> Iterator[Callable[[], DataFrame]]:
-    """What reads one plan of so many records, again and again."""
+    """Return a function that reads the same plan each time it is called."""
     source = KafkaInput(topic.bootstrap, topic.name, reader=reader, max_records_per_window=records)
     source.open(
         InputContext(spark, "lines", WindowLog.in_memory().memory("lines"), lambda _: iter(()))
@@ -77,7 +77,7 @@ def _frames(
 
 
 def _add_up(frame: Callable[[], DataFrame]) -> None:
-    """Every value is looked at, and hardly anything done with it."""
+    """Touch every value with as little work as possible."""
     frame().selectExpr("sum(length(value))", "count(offset)").collect()
 
 

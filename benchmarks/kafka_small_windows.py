@@ -15,7 +15,7 @@ QUICK = Sizes(windows=20, warm_up=10, lines=1000)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """On a broker of its own."""
+    """Run the benchmark on a temporary broker."""
     with broker() as bootstrap:
         return compare(bootstrap, sizes, folder)
 

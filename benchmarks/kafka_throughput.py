@@ -48,7 +48,7 @@ _Job = tuple[Topic, int]
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """On a broker of its own."""
+    """Run the benchmark on a temporary broker."""
     with broker() as bootstrap:
         return compare(bootstrap, sizes, folder)
 

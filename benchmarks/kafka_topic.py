@@ -30,7 +30,7 @@ _DIFFERENT = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """A topic's place and size: as many records in each of PARTITIONS."""
+    """A topic's address and size. Its records are spread evenly over the partitions."""
 
     bootstrap: str
     name: str
@@ -39,7 +39,7 @@ class Topic:
 
 @contextmanager
 def broker() -> Iterator[str]:
-    """One that nobody else uses, for as long as it takes."""
+    """Run a temporary broker for the duration of the block."""
     with KafkaService() as service:
         yield service.bootstrap
 
@@ -78,13 +78,13 @@ def count_values(records: DataFrame) -> DataFrame:
 
 
 def plainly(spark: SparkSession, topic: Topic) -> DataFrame:
-    """All of a topic, by Spark's own source."""
+    """Read a whole topic with Spark's Kafka source."""
     reader = spark.read.format("kafka").option("kafka.bootstrap.servers", topic.bootstrap)
     return reader.option("subscribe", topic.name).load()
 
 
 def streamed(spark: SparkSession, topic: Topic, window_records: int) -> DataFrame:
-    """A topic as a stream, from its beginning, so many records a batch."""
+    """Stream a topic from its beginning, in batches of a fixed size."""
     reader: DataStreamReader = spark.readStream.format("kafka")
     reader = reader.option("kafka.bootstrap.servers", topic.bootstrap)
     reader = reader.option("subscribe", topic.name).option("startingOffsets", "earliest")

@@ -22,7 +22,7 @@ from windowlog.wiring import InputIdentity, SinkIdentity
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """So many appends are measured, after `warm_up` more."""
+    """The number of measured appends, and of warm-up appends before them."""
 
     appends: int
     warm_up: int
@@ -33,7 +33,7 @@ QUICK = Sizes(appends=60, warm_up=15)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
-    """On a real HDFS of this machine, started for it."""
+    """Run the benchmark on a temporary local HDFS."""
     with HdfsService(folder / "hdfs") as hdfs:
         return compare(sizes, hdfs.webhdfs_url)
 
@@ -59,7 +59,7 @@ def compare(sizes: Sizes, webhdfs_url: str) -> Result:
 
 
 def _write(client: object, folder: str, number: int, data: bytes) -> None:
-    """The least that makes a record that is whole or not there, and never overwrites."""
+    """Write a record atomically and without overwriting, with as few requests as possible."""
     import hdfs
 
     assert isinstance(client, hdfs.Client)

@@ -33,7 +33,7 @@ class Machine:
     versions: dict[str, str]
 
     def lines(self) -> list[str]:
-        """For a person."""
+        """Return the description as lines of text."""
         return [
             f"{self.cpu}, {self.cores} cores, {self.ram_gb:.0f} GB RAM, load {self.load:.1f}",
             f"{self.disk}, write and fsync of 4 KiB {self.sync_ms:.2f} ms, {self.system}",
@@ -42,7 +42,7 @@ class Machine:
 
 
 def look(folder: Path) -> Machine:
-    """What can be seen from `folder`. Writes and syncs a small file there for a moment."""
+    """Describe this machine. Briefly writes and syncs a small file in `folder`."""
     return Machine(
         cpu=_cpu(),
         cores=os.cpu_count() or 1,

@@ -24,7 +24,7 @@ class Peaks:
     workers_mb: float = 0.0
 
     def take(self) -> None:
-        """Look once."""
+        """Take one sample."""
         self.python_mb = max(self.python_mb, _resident_mb(os.getpid()))
         jvm = workers = 0.0
         for pid, name in descendants(os.getpid()).items():
@@ -37,7 +37,7 @@ class Peaks:
 
 @contextmanager
 def watched() -> Iterator[Peaks]:
-    """Peaks of what happens inside, looked for ten times a second."""
+    """Track peak memory during the block, sampling ten times a second."""
     peaks, over = Peaks(), threading.Event()
 
     def watch() -> None:
@@ -55,7 +55,7 @@ def watched() -> Iterator[Peaks]:
 
 
 def descendants(root: int) -> dict[int, str]:
-    """Process id -> name, for all below `root` that are no brokers."""
+    """Map process id to name for all descendants of `root` except brokers."""
     parents: dict[int, tuple[int, str]] = {}
     for entry in Path("/proc").glob("[0-9]*"):
         try:

@@ -108,7 +108,7 @@ def run(race: Race, count: int, folder: Path) -> Turns:
 
 
 def by_hand_twice(count: int, folder: Path) -> list[float]:
-    """The rival in turns with another one of its kind: how far two equals are apart, in seconds."""
+    """Measure the noise: the differences, in seconds, between two identical baselines."""
     rows = tables(count + WARM_UP, ROWS)
     first, second = ByHand(folder / "once.duckdb"), ByHand(folder / "twice.duckdb")
     found = []

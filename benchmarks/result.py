@@ -15,8 +15,7 @@ RESULTS = Path(__file__).parent / "results"
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One number. `limit` is what was promised: at most that, or with `at_least` at least that;
-    None where it only informs."""
+    """One measurement. `limit` is its optional target: a maximum, or with `at_least` a minimum."""
 
     name: str
     value: float
@@ -26,7 +25,7 @@ class Figure:
 
     @property
     def met(self) -> bool | None:
-        """Whether the promise is kept; None without one."""
+        """Whether the target is met, or None if there is no target."""
         if self.limit is None:
             return None
         return self.value >= self.limit if self.at_least else self.value <= self.limit
@@ -54,12 +53,12 @@ class Result:
 
     @property
     def met(self) -> bool:
-        """Every promise is kept."""
+        """Whether all targets are met."""
         return all(figure.met is not False for figure in self.figures)
 
 
 def save(result: Result, machine: Machine, *, quick: bool) -> Path:
-    """Write the result as JSON for programs; where it is. The newest replaces the one before."""
+    """Write the result as JSON, replacing the previous one, and return the path."""
     RESULTS.mkdir(exist_ok=True)
     body = {
         "benchmark": result.name,

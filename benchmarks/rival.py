@@ -17,7 +17,7 @@ _Job = TypeVar("_Job")
 
 @dataclass
 class Rival(Generic[_Job]):
-    """`work` does a job in a folder that is new, and gives its run's summary if it is ours."""
+    """One side of a comparison. `work` runs in a new folder; a pipeline returns its summary."""
 
     work: Callable[[_Job, Path], Summary | None]
     seconds: list[float] = field(default_factory=list)
@@ -25,7 +25,7 @@ class Rival(Generic[_Job]):
     summary: Summary | None = None
 
     def run(self, job: _Job, folder: Path) -> None:
-        """Once."""
+        """Run and measure the job once."""
         folder.mkdir()
         with watched() as peaks:
             start_s = time.perf_counter()
@@ -37,5 +37,5 @@ class Rival(Generic[_Job]):
         self.peaks = self.peaks if len(self.seconds) > 1 else peaks
 
     def forget(self) -> None:
-        """What was a warm-up does not count."""
+        """Discard the warm-up measurements."""
         self.seconds.clear()

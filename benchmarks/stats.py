@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 
 
 def median(values: Sequence[float]) -> float:
-    """The middle one."""
+    """Return the median."""
     return statistics.median(values)
 
 
 def mean(values: Sequence[float]) -> float:
-    """Where the sum matters: parts that add up to a whole."""
+    """Return the mean, for parts that must add up to a total."""
     return statistics.fmean(values)
 
 
@@ -25,12 +25,12 @@ def percentile(values: Sequence[float], percent: float) -> float:
 
 
 def differences(values: Sequence[float], others: Sequence[float]) -> list[float]:
-    """Pair by pair: what disturbed one of a pair most likely disturbed both."""
+    """Subtract pair by pair, which cancels noise that affected both sides."""
     return [value - other for value, other in zip(values, others, strict=True)]
 
 
 def steps(snapshots: Sequence[Mapping[str, float]]) -> dict[str, list[float]]:
-    """Sums by step, as they stood after each window -> what each window but the first added."""
+    """Convert cumulative times by step into times per window, omitting the first window."""
     names = list(dict.fromkeys(name for snapshot in snapshots for name in snapshot))
     return {
         name: [

@@ -14,7 +14,7 @@ _VERDICTS = {True: "[green]met[/]", False: "[red]not met[/]", None: ""}
 
 
 def show(result: Result, machine: Machine, console: Console) -> None:
-    """The question, where the numbers come from, and then each promise with its verdict."""
+    """Print the question, the machine, the measurements and whether each target is met."""
     console.print(f"\n[bold]{result.name}[/]: {result.question}")
     for line in machine.lines():
         console.print(f"  {line}", style="dim")
@@ -26,7 +26,7 @@ def show(result: Result, machine: Machine, console: Console) -> None:
 
 
 def figures(title: str, shown: Iterable[Figure]) -> Table:
-    """Each figure with its promise and whether it is met."""
+    """Build a table of the figures and their targets."""
     table = Table("figure", "measured", "target", "", title=title)
     table.columns[1].justify = table.columns[2].justify = "right"
     for figure in shown:
@@ -51,7 +51,7 @@ def _grid(grid: Grid) -> Table:
 
 
 def number(value: float) -> str:
-    """Three digits that count: 0.0123, 1.23, 12.3, 1,234."""
+    """Format a number with about three significant digits: 0.012, 1.23, 12.3, 1,234."""
     if isinstance(value, int) or abs(value) >= 100:
         return f"{value:,.0f}"
     digits = 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3

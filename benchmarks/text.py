@@ -64,6 +64,6 @@ def _sources() -> list[Path]:
 
 
 def lines() -> Iterator[bytes]:
-    """Real lines without end, each with its own."""
+    """Yield real lines endlessly, including their line endings."""
     for piece in _pieces():
         yield from BytesIO(piece)
