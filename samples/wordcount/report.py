@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import sqlalchemy
 from rich import filesize
@@ -15,9 +15,6 @@ from samples.wordcount.job import TABLE
 from samples.wordcount.topics import REJECTS
 from windowed import Listener, Summary
 
-if TYPE_CHECKING:
-    from windowlog.window import Window
-
 WINDOWS_SHOWN = 12
 WORDS_SHOWN = 10
 
@@ -27,9 +24,9 @@ class Report(Listener):
     """A listener that collects the windows of a run, to print them at the end."""
 
     console: Console = field(default_factory=lambda: Console(highlight=False))
-    windows: list[tuple[Window, bool]] = field(default_factory=list)
+    windows: list[tuple[Any, bool]] = field(default_factory=list)
 
-    def planned(self, window: Window, *, replay: bool) -> None:
+    def planned(self, window: Any, *, replay: bool) -> None:
         """Record the window."""
         self.windows.append((window, replay))
 
