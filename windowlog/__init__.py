@@ -4,7 +4,8 @@ import logging
 
 from windowlog.errors import KitError
 from windowlog.log import WindowLog
+from windowlog.window import Window
 
-__all__ = ["KitError", "WindowLog"]
+__all__ = ["KitError", "Window", "WindowLog"]
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
