@@ -17,7 +17,7 @@ from windowlog.access.hdfs_path import name_nodes
 from windowlog.storage import HdfsStorage
 
 # What a run is given each time: a window holds as many bytes as a line of this length has.
-LINES = [f"line {number}" for number in range(4)]
+LINES = [f"line {number}" for number in range(3)]
 
 
 def job(url: str, folder: str, login: dict[str, Any], at_window: Callable[[], None]) -> Pipeline:

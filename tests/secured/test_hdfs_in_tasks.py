@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_tasks_read_with_a_token_until_it_ends(
     spark: SparkSession, secured: SecuredHdfs, folder: str, capfd: pytest.CaptureFixture[str]
 ) -> None:

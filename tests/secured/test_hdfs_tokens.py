@@ -60,6 +60,7 @@ def test_a_token_is_enough(
     assert secured.token not in written + records.text + repr(vars(pipeline))
 
 
+@pytest.mark.soak
 def test_a_token_that_ends_in_a_run_is_said_and_a_new_one_goes_on(
     secured: SecuredHdfs, folder: str, records: pytest.LogCaptureFixture
 ) -> None:

@@ -72,7 +72,7 @@ def test_skips_stay_until_the_last_plan_is_gone(storage: MemoryStorage) -> None:
 def test_a_failed_log_sweeps_nothing(
     storage: MemoryStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a failure it must be opened anew (I7)."""
+    """After a failure it must be opened again (I7)."""
     log = begun(storage, 5)
     log.purge(4, 1)
     with monkeypatch.context() as patch:

@@ -16,14 +16,14 @@ ONE, TWO, ONE_TWICE, TWO_TWICE = ("one", 1), ("two", 1), ("one", 2), ("two", 2)
 SETTINGS = [
     Setting((ONE, TWO), windows=2),
     Setting((ONE_TWICE, TWO)),
-    Setting((ONE_TWICE, TWO), may_lose="one"),
     Setting((ONE, ONE), weather=True, begun=True, windows=2),
     Setting((ONE_TWICE, TWO), required=False, may_lose="one", begun=True, windows=2),
     Setting((ONE_TWICE,), required=False, weather=True, begun=True, windows=2, due=True),
-    Setting((ONE, ONE), required=False, weather=True, begun=True, windows=2),
     Setting((ONE, TWO), required=False, adopts=(1,), weather=True, begun=True, windows=2),
 ]
 LARGE = [
+    Setting((ONE_TWICE, TWO), may_lose="one"),
+    Setting((ONE, ONE), required=False, weather=True, begun=True, windows=2),
     Setting((ONE, ONE), required=False),
     Setting((ONE_TWICE, TWO), required=False, adopts=(1,), weather=True, begun=True, windows=2),
     Setting((ONE, ONE)),

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import http.client
+import io
 import itertools
+import json
 import shutil
 import socket
 import ssl
 import subprocess
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -21,6 +25,7 @@ import requests
 
 from tests.machine import absent
 from tests.windowlog.storage.fake_name_node import FakeNameNode
+from tests.windowlog.storage.served import Served
 from windowlog.access.hdfs_path import parse_place
 from windowlog.access.webhdfs import (
     PAUSE_S_MAX,
@@ -30,8 +35,9 @@ from windowlog.access.webhdfs import (
     WebHdfs,
     _addresses,
     outcome_of_response,
+    tls_reason,
 )
-from windowlog.errors import StorageFailed, StorageUnsuitable
+from windowlog.errors import StorageFailed, StorageUnsuitable, tell
 from windowlog.retry import RetryPolicy
 from windowlog.storage import HdfsStorage
 
@@ -306,3 +312,135 @@ def test_retries_follow_the_retry_policy_and_are_logged_without_the_token(caplog
     assert [record.levelname for record in caplog.records] == ["WARNING"] + ["DEBUG"] * 5
     assert caplog.messages[0].startswith(f"Retrying HDFS for up to 1 s: {fake.authority}")
     assert HIDDEN not in caplog.text
+
+
+def test_the_port_for_spark_is_told_at_once() -> None:
+    """Trying again could not help: it stands in hdfs:// URLs, and is no web port."""
+    with FakeNameNode("rpc") as fake:
+        storage = HdfsStorage(f"webhdfs://{fake.authority}/x")
+        with pytest.raises(StorageUnsuitable) as raised:
+            storage.list()
+        assert fake.asked == 1
+    said = str(raised.value)
+    assert f"{fake.authority} is the port for Spark's hdfs://, not the web port" in said
+    assert "9870" in said
+
+
+def test_a_long_wait_is_told_once_and_a_short_one_never(unknown_host) -> None:
+    """With what is waited for, and how long at most."""
+    for patience_s, told in ((30, 1), (2, 0)):
+        clock = [0.0]
+        said = list[str]()
+
+        def pause(seconds: float, clock: list[float] = clock) -> None:
+            clock[0] += seconds
+
+        place = parse_place(f"webhdfs://{unknown_host}/x?patience_s={patience_s}", {})
+        web = WebHdfs(place, lambda clock=clock: clock[0], pause, said.append)  # type: ignore[misc]
+        with pytest.raises(Unavailable):
+            web.ask("LISTSTATUS", "/x")
+        assert len(said) == told
+        assert all(f"up to 30 s for HDFS: {unknown_host}:9870 cannot" in each for each in said)
+
+
+def test_a_wait_is_told_on_standard_error_whatever_that_is(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a terminal and in a log; where there is none, to nobody."""
+    for terminal in (True, False):
+        stream = io.StringIO()
+        monkeypatch.setattr(stream, "isatty", lambda terminal=terminal: terminal)
+        monkeypatch.setattr(sys, "stderr", stream)
+        tell("waiting")
+        assert stream.getvalue() == "waiting\n"
+    monkeypatch.setattr(sys, "stderr", None)
+    tell("waiting")
+
+
+@pytest.mark.parametrize(
+    ("code", "kind"), [(9, "time"), (10, "time"), (18, ""), (20, ""), (62, "name"), (64, "name")]
+)
+def test_a_certificate_is_refused_for_one_of_three_reasons(code: int, kind: str) -> None:
+    """Its time, its name, or nobody vouches for it: OpenSSL's numbers (x509_vfy.h)."""
+    failure = ssl.SSLCertVerificationError()
+    failure.verify_code, failure.verify_message = code, "why."
+    expected = (f"SSL {kind}".strip(), "the certificate of nn is refused (why)")
+    assert tls_reason(failure, "nn") == expected
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [
+        ssl.SSLEOFError("EOF occurred"),
+        http.client.BadStatusLine("HTP/1.1"),
+        ConnectionResetError(),
+    ],
+)
+def test_a_connection_that_broke_is_no_refusal(failure: Exception) -> None:
+    """It may be whole the next time."""
+    assert tls_reason(failure, "nn") is None
+
+
+@pytest.mark.parametrize("kind", ["IndexOutOfBoundsException", "NegativeArraySizeException"])
+def test_a_server_that_falls_over_a_token_refuses_it(kind: str) -> None:
+    """Without a token it is a defect, and nobody knows what has been done."""
+    response = requests.Response()
+    response.status_code = 500
+    response._content = (
+        f'{{"RemoteException": {{"exception": "{kind}", "message": null}}}}'.encode()
+    )
+    response.url = "https://nn/webhdfs/v1/?op=LISTSTATUS"
+    defect = outcome_of_response(response, "nn")
+    assert isinstance(defect, Unanswered)
+    assert str(defect) == f"nn: {kind}, no reason given"
+    response.url += "&delegation=hunter2"
+    refusal = outcome_of_response(response, "nn")
+    assert isinstance(refusal, Refusal)
+    assert (refusal.kind, "hunter2" in str(refusal)) == ("InvalidToken", False)
+
+
+FILE = {"FileStatus": {"type": "FILE", "length": 3, "fileId": 16389, "pathSuffix": ""}}
+
+
+class _HttpFs(BaseHTTPRequestHandler):
+    def answer(self) -> None:
+        """Of each verb; a rename finds its new name taken."""
+        verb = parse_qs(urlsplit(self.path).query)["op"][0]
+        leads = verb == "CREATE"
+        bodies = {"RENAME": {"boolean": False}, "GETFILESTATUS": FILE, "OPEN": "one"}
+        body = b"" if leads else json.dumps(bodies[verb]).encode()
+        self.send_response(307 if leads else 200)
+        if leads:
+            self.send_header("Location", f"http://{self.headers['Host']}{self.path}&data=true")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_GET = do_PUT = answer  # noqa: N815 (their names are http.server's)
+
+    def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
+        """Say nothing."""
+
+
+@pytest.fixture
+def url() -> Iterator[str]:
+    """Where it is."""
+    with Served(_HttpFs) as server:
+        yield f"webhdfs://{server.authority}"
+
+
+def test_a_rename_that_was_not_done_is_not_believed(url: str) -> None:
+    """It ignores `renameoptions`, and says 200: a name that is taken looked free."""
+    with pytest.raises(Refusal, match="HttpFS"):
+        WebHdfs(parse_place(url, {})).move("/x/.a.tmp", "/x/a")
+
+
+@pytest.mark.parametrize(
+    "work",
+    [
+        lambda storage: storage.create("a", b"one"),
+        lambda storage: storage.read("a"),
+    ],
+)
+def test_httpfs_is_refused_at_once(url: str, work: Callable[[HdfsStorage], object]) -> None:
+    """Before anything is written; not taken for a cluster without data nodes."""
+    with pytest.raises(StorageUnsuitable, match=r"HttpFS.*Connect to the name nodes directly"):
+        work(HdfsStorage(f"{url}/x"))

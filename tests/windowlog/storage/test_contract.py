@@ -9,7 +9,7 @@ import pytest
 from windowed.testing.faults import Fault, FaultyStorage, ForgetfulStorage
 from windowed.testing.storage_contract import StorageContract
 from windowlog.contracts import Storage
-from windowlog.storage import LocalStorage, MemoryStorage
+from windowlog.storage import LocalStorage, MemoryStorage, MirroredStorage
 
 
 class TestLocalStorage(StorageContract):
@@ -21,7 +21,7 @@ class TestLocalStorage(StorageContract):
         return LocalStorage(tmp_path / "state" / "log")
 
     def another(self, storage: Storage) -> Storage:
-        """The same folder, opened anew."""
+        """The same folder, opened again."""
         return LocalStorage(storage.describe())
 
 
@@ -34,7 +34,7 @@ class TestMemoryStorage(StorageContract):
         return MemoryStorage()
 
     def another(self, storage: Storage) -> Storage:
-        """Memory has no second door."""
+        """Memory cannot be opened a second time."""
         return storage
 
 
@@ -47,7 +47,7 @@ class TestForgetfulStorage(StorageContract):
         return ForgetfulStorage()
 
     def another(self, storage: Storage) -> Storage:
-        """Memory has no second door."""
+        """Memory cannot be opened a second time."""
         return storage
 
 
@@ -60,5 +60,39 @@ class TestFaultyStorageWithoutFault(StorageContract):
         return FaultyStorage(MemoryStorage(), Fault(1_000_000))
 
     def another(self, storage: Storage) -> Storage:
-        """Memory has no second door."""
+        """Memory cannot be opened a second time."""
         return storage
+
+
+@pytest.mark.parametrize("required", [True, False], ids=["required", "not required"])
+class TestTwoFolders(StorageContract):
+    """A folder, and another one as its mirror."""
+
+    @pytest.fixture
+    def storage(self, tmp_path: Path, required: bool) -> Storage:
+        """Folders that do not exist yet."""
+        near, far = LocalStorage(tmp_path / "state" / "log"), LocalStorage(tmp_path / "far")
+        return MirroredStorage(near, far, required=required)
+
+    def another(self, storage: Storage) -> Storage:
+        """The same folders, opened again."""
+        assert isinstance(storage, MirroredStorage)
+        near, far = LocalStorage(storage.local.describe()), LocalStorage(storage.mirror.describe())
+        return MirroredStorage(near, far, required=storage.required)
+
+
+@pytest.mark.parametrize("required", [True, False], ids=["required", "not required"])
+class TestTwoMemories(StorageContract):
+    """The model, twice."""
+
+    @pytest.fixture
+    def storage(self, required: bool) -> Storage:
+        """Nothing yet."""
+        memory = MemoryStorage()
+        near, far = memory.within("near"), memory.within("far")
+        return MirroredStorage(near, far, required=required)
+
+    def another(self, storage: Storage) -> Storage:
+        """The same memories, opened again."""
+        assert isinstance(storage, MirroredStorage)
+        return MirroredStorage(storage.local, storage.mirror, required=storage.required)

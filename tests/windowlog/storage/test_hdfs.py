@@ -26,7 +26,7 @@ HOUR_MS = 3600 * 1000
 class TestHdfsStorage(StorageContract):
     """Files of a real HDFS, each verb a few requests."""
 
-    walk_steps = 40
+    walk_steps = 12
 
     @pytest.fixture
     def storage(self, on_hdfs: str) -> Storage:
@@ -34,8 +34,15 @@ class TestHdfsStorage(StorageContract):
         return HdfsStorage(f"{on_hdfs}/state/log")
 
     def another(self, storage: Storage) -> Storage:
-        """The same folder, opened anew."""
+        """The same folder, opened again."""
         return HdfsStorage(storage.describe())
+
+
+@pytest.mark.soak
+class TestHdfsStorageWithLongWalks(TestHdfsStorage):
+    """The same contract with longer random walks."""
+
+    walk_steps = 40
 
 
 def test_a_url_is_a_storage(on_hdfs: str) -> None:

@@ -18,8 +18,9 @@ from windowlog.log import WindowLog
 from windowlog.storage import HdfsStorage, LocalStorage, MirroredStorage
 
 
+@pytest.mark.soak
 class TestAFolderAndHdfs(StorageContract):
-    """Both sides real."""
+    """Both sides real. The quick suite runs the contract on HDFS and on two folders."""
 
     walk_steps = 30
 
@@ -29,7 +30,7 @@ class TestAFolderAndHdfs(StorageContract):
         return MirroredStorage(LocalStorage(tmp_path / "log"), HdfsStorage(f"{on_hdfs}/log"))
 
     def another(self, storage: Storage) -> Storage:
-        """The same two, opened anew."""
+        """The same two, opened again."""
         assert isinstance(storage, MirroredStorage)
         near, far = storage.local.describe(), storage.mirror.describe()
         return MirroredStorage(LocalStorage(near), HdfsStorage(far))
@@ -105,7 +106,7 @@ def test_a_machine_is_lost(tmp_path: Path, proxy: LossyProxy, folder: str) -> No
 
 def test_a_required_hdfs_does_not_answer(tmp_path: Path, proxy: LossyProxy, folder: str) -> None:
     """The run stops; nothing is done by half."""
-    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.5), required=True)
+    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.1), required=True)
     job.run(1)
     proxy.lose = lambda request: "before"
     with pytest.raises(StorageFailed, match=r"connection to .* broke"):
@@ -120,7 +121,7 @@ def test_an_hdfs_that_is_not_required_does_not_answer(
     tmp_path: Path, proxy: LossyProxy, folder: str
 ) -> None:
     """The run goes on; the next one that sees it brings it level."""
-    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.5), required=False)
+    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.1), required=False)
     job.run(1)
     proxy.lose = lambda request: "before"
     with pytest.warns(MirrorAway):
@@ -135,7 +136,7 @@ def test_an_hdfs_that_is_not_required_does_not_answer(
 
 def test_it_comes_back_within_a_run(tmp_path: Path, proxy: LossyProxy, folder: str) -> None:
     """The same driver sees it again, a while later."""
-    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.5), required=False)
+    job = Job(tmp_path / "log", reached_by(proxy, folder, patience_s=0.1), required=False)
     job.run(1)
     job.rows += [[(2,)], [(3,)]]
     with job.pipeline().open(None) as run:
@@ -159,9 +160,14 @@ def test_it_comes_back_within_a_run(tmp_path: Path, proxy: LossyProxy, folder: s
     assert here == sorted(job.mirror.within("windows").list())
 
 
-@pytest.mark.parametrize("required", [True, False])
+@pytest.mark.parametrize("required", [True, pytest.param(False, marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
-    "verb", ["CREATE at the data node", "RENAME at the name node", "LISTSTATUS at the name node"]
+    "verb",
+    [
+        pytest.param("CREATE at the data node", marks=pytest.mark.soak),
+        "RENAME at the name node",
+        pytest.param("LISTSTATUS at the name node", marks=pytest.mark.soak),
+    ],
 )
 def test_an_answer_is_lost(
     tmp_path: Path, proxy: LossyProxy, folder: str, verb: str, required: bool

@@ -59,6 +59,7 @@ def changes(storage: HdfsStorage) -> list[Callable[[], object]]:
     ]
 
 
+@pytest.mark.soak
 def test_a_name_node_may_be_killed_and_come_back_during_a_run(
     hdfs: HdfsService, on_hdfs: str
 ) -> None:

@@ -28,6 +28,10 @@ CHOICES: dict[str, Callable[[], Choose]] = {
     "chance, seed 3": lambda: random.Random(3).choice,
 }
 """What the disk had of each thing that was not durable."""
+CASES = [
+    pytest.param(name, marks=pytest.mark.soak) if name.endswith(("seed 2", "seed 3")) else name
+    for name in CHOICES
+]
 
 
 def cut_at(last: int) -> Callable[[int, str, str], None]:
@@ -52,7 +56,7 @@ def interrupted(fake: WatchedOs, base: Path, last: int) -> tuple[Promises, int] 
     return None
 
 
-@pytest.mark.parametrize("choice", CHOICES)
+@pytest.mark.parametrize("choice", CASES)
 def test_a_power_cut_before_any_system_call_breaks_no_promise(
     quick_folder: Path, choice: str
 ) -> None:
@@ -70,11 +74,11 @@ def test_a_power_cut_before_any_system_call_breaks_no_promise(
         go_on(root(left), promises, returned)
         promises.check(root(left))
         cuts += 1
-    # The story makes some hundred calls: with fewer, the storage goes by another door than `os`.
+    # The story makes some hundred calls: with fewer, the storage bypasses `os`.
     assert cuts > 80
 
 
-@pytest.mark.parametrize("choice", CHOICES)
+@pytest.mark.parametrize("choice", CASES)
 def test_a_kill_and_later_a_power_cut_break_no_promise(quick_folder: Path, choice: str) -> None:
     """What a killed driver did shows, and is not durable: the next one must not build on it. ‡"""
     kills = 0

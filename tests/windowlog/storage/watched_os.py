@@ -134,10 +134,11 @@ class WatchedOs:
 
     def _node(self, path: str) -> _File | _Folder | None:
         """None outside `base`: there nothing is lost."""
-        if not Path(path).is_relative_to(self.base):
+        base = f"{self.base}/"
+        if not f"{path}/".startswith(base):
             return None
         node: _File | _Folder = self._root
-        for part in Path(path).relative_to(self.base).parts:
+        for part in filter(None, str(path)[len(base) :].split("/")):
             assert isinstance(node, _Folder)
             inner = node.entries[part][-1]
             assert inner is not None
@@ -145,9 +146,10 @@ class WatchedOs:
         return node
 
     def _enter(self, path: str, node: _File | _Folder | None) -> None:
-        folder = self._node(str(Path(path).parent))
+        parent, name = os.path.split(path)
+        folder = self._node(parent)
         assert isinstance(folder, _Folder)
-        folder.entries.setdefault(Path(path).name, [None]).append(node)
+        folder.entries.setdefault(name, [None]).append(node)
 
 
 @contextmanager
@@ -156,7 +158,6 @@ def watched(base: Path) -> Iterator[WatchedOs]:
     base.mkdir()
     with pytest.MonkeyPatch.context() as patch:
         fake = WatchedOs(base)
-        patch.setattr(local, "os", fake)
         patch.setattr(local, "os", fake)
         yield fake
 
