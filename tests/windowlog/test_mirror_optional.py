@@ -18,6 +18,7 @@ from windowlog.errors import (
     StorageFailed,
 )
 from windowlog.log import WindowLog
+from windowlog.retry import RetryPolicy
 from windowlog.storage import MirroredStorage
 
 # The documented default pause before an unavailable mirror is tried again.
@@ -213,3 +214,19 @@ def test_an_empty_mirror_is_never_taken_for_one_that_is_away(world: World) -> No
     world.lose_mirror()
     with pytest.raises(MirrorMismatch, match="not mounted"):
         world.driver()
+
+
+def test_the_retry_policy_sets_the_pause_before_the_mirror_is_tried_again():
+    """Its `max_pause_s` replaces the default minute."""
+    world = World(required=False)
+    log = world.run(1)
+    world.switch[0] = True
+    with RetryPolicy(max_pause_s=5).applied(), pytest.warns(MirrorAway):
+        log.append(draft(2))
+    world.switch[0], world.now_s = False, 4
+    log.append(draft(3))
+    assert windows(world.far) == [1]
+    world.now_s = 5
+    with pytest.warns(MirrorBack):
+        log.append(draft(4))
+    assert windows(world.far) == [1, 2, 3, 4]
