@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import importlib.util
+import logging
 import shlex
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -41,6 +42,8 @@ if TYPE_CHECKING:
     from windowlog.window import Window
     from windowlog.wiring import InputIdentity
 
+
+logger = logging.getLogger(__name__)
 
 Locator = Annotated[
     str,
@@ -93,6 +96,9 @@ def carry_out(proposal: Proposal, words: Sequence[str], *, apply: bool) -> None:
         )
         command = shlex.join(["python", "-m", "windowed", *words, "--apply"])
         typer.echo(f"To apply this, run:\n  {command}")
+    if apply and proposal.apply is not None:
+        # Not the command line: the locator's arguments may contain a password.
+        logger.info("Applied %s: %s", words[0], "; ".join(proposal.lines))
 
 
 def _print_list(title: str, lines: Sequence[str]) -> None:

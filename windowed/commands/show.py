@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any
 from uuid import uuid4
 
 import typer
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from windowed.facts import InputFacts, SinkFacts
     from windowed.lifecycle import Parts
     from windowlog.contracts import Storage
-    from windowlog.storage.mirrored import MirroredStorage
     from windowlog.values import Json
 
 
@@ -78,7 +77,7 @@ def _mirror(storage: Storage) -> dict[str, str]:
     pair = pair_of(storage)
     if pair is None:
         return {}
-    choice = "required" if cast("MirroredStorage", storage).required else "not required"
+    choice = "required" if pair.required else "not required"
     return {"mirror": f"{choice}, {pair.standing()}"}
 
 

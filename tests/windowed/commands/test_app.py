@@ -1,4 +1,4 @@
-"""How commands are found, and their help."""
+"""How commands are found, their help, and what they log."""
 
 import os
 import shutil
@@ -10,7 +10,7 @@ import pytest
 import typer
 
 import windowed
-from tests.windowed.worlds import command
+from tests.windowed.worlds import RowsWorld, command
 from windowed.commands.app import app
 
 PACKAGE = Path(windowed.__file__).parent
@@ -52,3 +52,13 @@ def test_the_help_explains_every_argument_and_option(name, capsys):
     for parameter in typer.main.get_command(app).commands[name].params:
         assert parameter.help, parameter.name
         assert "".join(parameter.help.split()) in printed
+
+
+def test_a_change_is_logged_but_a_dry_run_is_not(caplog):
+    world = RowsWorld("logged", 1)
+    world.run()
+    caplog.set_level("INFO", "windowed.commands")
+    assert world.command("reset", "rows", "--to", "end") == 0
+    assert "Applied" not in caplog.text
+    assert world.command("reset", "rows", "--to", "end", "--apply") == 0
+    assert "Applied reset: input rows continues at 'end'" in caplog.text
