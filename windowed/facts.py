@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from windowlog import codec
-from windowlog.contracts import STATE, Checkpoint, Input, Sink, StateStore
+from windowlog.contracts import STATE, Checkpoint, Input, Memory, Sink, StateStore
 from windowlog.errors import RecordNotFound, RecordTorn
 from windowlog.log import LogState, WindowLog
 from windowlog.values import Json
 from windowlog.window import Window
 from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity, TargetState
-
-if TYPE_CHECKING:
-    from windowlog.contracts import Memory
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,7 +270,7 @@ def retired_digest(digest: str, name: str) -> str:
 # Input memories
 
 
-class JudgedMemory:
+class JudgedMemory(Memory):
     """An input's memory after recovery has checked it.
 
     A damaged record counts as absent: `MemoryLost` was raised unless a reset replaces it.

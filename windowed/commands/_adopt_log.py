@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 from uuid import uuid4
 
 from windowed import lifecycle
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from windowed.lifecycle import Parts
     from windowlog.contracts import Storage
     from windowlog.storage.mirror_sides import Side
+    from windowlog.storage.mirrored import MirroredStorage
     from windowlog.values import Json, Seek
 
 
@@ -350,7 +351,7 @@ def adopt_folder(parts: Parts, words: list[str]) -> Proposal:
         )
     if local.header is not None or local.pairing is not None:
         raise refuse(words, f"there is already a log in {local.where}", "Move it away first.")
-    end = _end(parts.log.storage.mirror)  # type: ignore[attr-defined]
+    end = _end(cast("MirroredStorage", parts.log.storage).mirror)
     _register_inputs(parts)
     lines = [
         f"{local.where} replaces {theirs.place} as the log's folder",
@@ -375,7 +376,8 @@ def adopt_mirror(parts: Parts, words: list[str]) -> Proposal:
             "Run this command on the machine that last ran the pipeline.",
         )
     _check_fillable(local, mirror, words)
-    near, far = parts.log.storage.local, parts.log.storage.mirror  # type: ignore[attr-defined]
+    storage = cast("MirroredStorage", parts.log.storage)
+    near, far = storage.local, storage.mirror
     if local.pairing == mirror.pairing and not _lacking(near, far):
         return Proposal([f"the mirror {mirror.where} is already up to date"], None)
     _register_inputs(parts)

@@ -338,6 +338,7 @@ _FROM_HELP = (
 _Name = Annotated[
     str | None, typer.Argument(metavar="SINK|INPUT", help="The sink or input to adopt.")
 ]
+_From = Annotated[list[str] | None, typer.Option("--from", metavar="WHERE", help=_FROM_HELP)]
 _Gone = Annotated[bool, typer.Option("--gone", help="Confirm that this input was removed.")]
 _Log = Annotated[bool, typer.Option("--log", help="Replace a lost log with a new one.")]
 _AcceptLoss = Annotated[
@@ -361,7 +362,7 @@ _Mirror = Annotated[
 def adopt(
     pipeline: Locator,
     name: _Name = None,
-    where: Annotated[list[str] | None, typer.Option("--from", help=_FROM_HELP)] = None,
+    where: _From = None,
     renamed_from: Annotated[str | None, typer.Option(help="The sink's previous name.")] = None,
     gone: _Gone = False,
     log: _Log = False,

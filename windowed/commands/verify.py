@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import typer
 
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from windowed.commands._common import Opened
     from windowed.facts import SinkFacts
     from windowlog.contracts import Storage
+    from windowlog.storage.mirrored import MirroredStorage
     from windowlog.window import Window
 
 
@@ -37,9 +38,10 @@ def differences(opened: Opened) -> Iterator[str]:
     if pair.away is not None:
         yield f"the mirror is unreachable and was not checked: {pair.away}"
         return
+    mirrored = cast("MirroredStorage", storage)
     for path in _folders(opened):
-        local: Storage = storage.local  # type: ignore[attr-defined]
-        mirror: Storage = storage.mirror  # type: ignore[attr-defined]
+        local: Storage = mirrored.local
+        mirror: Storage = mirrored.mirror
         for part in path.split("/"):
             local, mirror = local.within(part), mirror.within(part)
         yield from _folder(local, mirror, _floor(opened, path, mirror))
