@@ -192,8 +192,7 @@ def rename_sink(opened: Opened, name: str, old: str, words: list[str]) -> Propos
     _check_new_name(opened, name, old, sink.held, words)
 
     def apply() -> None:
-        # Retire the old row first. That fences a driver that still uses the old name, before two
-        # names can write to one target.
+        """Retire the old row first, to fence its driver before two names write to one target."""
         _open_as(opened, name, old)
         opened.parts.sinks[name].adopt(found, moved)
         _open_as(opened, name, name)
