@@ -65,7 +65,7 @@ def _unsupported(where: object) -> BadArgument:
     return BadArgument(argument="where", value=shown_place(where), allowed=allowed)
 
 
-def open_sides(where: Place, mirror: Place | None, *, required: bool) -> Storage:
+def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
     """Return the storage of a log, mirrored if `mirror` is given. Does no I/O."""
     if not isinstance(required, bool):
         allowed = "Pass True or False"
