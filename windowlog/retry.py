@@ -58,6 +58,11 @@ class RetryPolicy:
         if self.request_timeout_s is not None:
             _check_seconds("request_timeout_s", self.request_timeout_s)
 
+    @classmethod
+    def current(cls) -> RetryPolicy:
+        """Return the policy of the pipeline that runs in this thread, or the default one."""
+        return _applied.get() or cls()
+
     def pause_s(self, failures: int) -> float:
         """Return the seconds to wait after a window or a run has failed this often in a row."""
         return _doubled(self.first_pause_s, failures, self.max_pause_s)
@@ -101,7 +106,7 @@ class Backoff:
         max_pause_s: float = _MAX_REQUEST_PAUSE_S,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        policy = _applied.get() or RetryPolicy()
+        policy = RetryPolicy.current()
         self.timeout_s = timeout_s if policy.request_timeout_s is None else policy.request_timeout_s
         self.failures = 0
         self._max_pause_s = min(max_pause_s, policy.max_pause_s)

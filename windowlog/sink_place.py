@@ -1,4 +1,4 @@
-"""Where a sink is, as a person is told. A frozen value."""
+"""The location of a sink, for messages."""
 
 from __future__ import annotations
 
@@ -7,8 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class SinkPlace:
-    """Where a person finds a sink's `target` and its `memory`: in words, in full, without secrets
-    ("folder /data/out", "the ledger table window_ledger in counts.duckdb")."""
+    """Where a user finds a sink's data, in full and without secrets.
+
+    Attributes:
+        target: Where the rows are, such as "folder /data/out".
+        memory: Where the ledger is, such as "the ledger table window_ledger in counts.duckdb".
+    """
 
     target: str
     memory: str
