@@ -15,7 +15,7 @@ from connectors import FileInput, KafkaInput
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
 from tests.docs.blocks import DOCS
-from windowed import Pipeline
+from windowed import Pipeline, RetryPolicy
 from windowed.commands.app import app
 from windowlog import WindowLog
 from windowlog.storage import HdfsStorage
@@ -26,6 +26,7 @@ REQUIRED = "required"
 FUNCTION = "its own"
 CALLED: dict[str, Callable[..., Any]] = {
     "Pipeline": Pipeline,
+    "RetryPolicy": RetryPolicy,
     "Pipeline.run": Pipeline.run,
     "Pipeline.start": Pipeline.start,
     "Pipeline.open": Pipeline.open,
