@@ -4,6 +4,7 @@ retries.
 
 from __future__ import annotations
 
+import logging
 import ssl
 import threading
 import time
@@ -26,9 +27,12 @@ from connectors.kafka.offsets import Look, Offsets, OpenTransaction, PartitionLo
 from connectors.kafka.security import TlsFailure, preflight
 from connectors.kafka.settings import Settings
 from windowlog.errors import TOLD_S, BadArgument, KitError, tell
+from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
     from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -101,38 +105,44 @@ def _hidden(name: str, value: Any) -> Any:
 
 
 class Outage:
-    """Of one open input: told once when it begins and once when it is over, however many calls
-    fail meanwhile. `who` waits for `whom`, each time for `limit_s` at most."""
+    """Reports the start and the end of a broker outage once, however many calls fail during it."""
 
-    def __init__(self, who: str, whom: str, limit_s: float) -> None:
-        self._who, self._whom, self._limit_s = who, whom, limit_s
+    def __init__(self, name: str, servers: str) -> None:
+        self._input, self._kafka = f"input {name}", f"Kafka at {servers}"
         self._since_s: float | None = None
-        self._one_at_a_time = threading.Lock()
+        self._lock = threading.Lock()
 
-    def begins(self, since_s: float, why: str) -> None:
-        """No answer since `since_s`, of `time.monotonic`."""
-        with self._one_at_a_time:
-            told, self._since_s = self._since_s is not None, self._since_s or since_s
-        if not told:
-            tell(f"{self._who}: waiting up to {self._limit_s:g} s for {self._whom}: {why}")
+    def begins(self, since_s: float, timeout_s: float, why: str) -> None:
+        """Report that there has been no answer since `since_s`, a `time.monotonic` value."""
+        with self._lock:
+            reported, self._since_s = self._since_s is not None, self._since_s or since_s
+        if not reported:
+            line = f"{self._input}: waiting up to {timeout_s:g} s for {self._kafka}: {why}"
+            tell(line)
+            logger.warning(line)
 
     def ends(self) -> None:
-        """There is an answer, and a quick one."""
+        """Report that the brokers answer again, if an outage was reported."""
         if self._since_s is not None:
             seconds, self._since_s = time.monotonic() - self._since_s, None
-            tell(f"{self._who}: {self._whom} answers again, after {seconds:.0f} s")
+            line = f"{self._input}: {self._kafka} is available again after {seconds:.0f} s"
+            tell(line)
+            logger.info(line)
 
 
 class Waiting:
-    """For one call, as a context. It has a clock of its own, as one try alone may take half a
-    minute. `slow` is for calls that take long by themselves: they wait for brokers only once a try
-    has failed."""
+    """A context that reports an outage if one call takes long.
 
-    def __init__(self, outage: Outage, *, slow: bool) -> None:
+    It needs a timer, because a single attempt may block for half a minute. A `slow` call, such as a
+    large read, counts as waiting only after an attempt has failed.
+    """
+
+    def __init__(self, outage: Outage, timeout_s: float, *, slow: bool) -> None:
         self._outage = outage
+        self._timeout_s = timeout_s
         self._why = "" if slow else "no answer yet"
         self._started_s = self._tried_s = time.monotonic()
-        self._timer = threading.Timer(TOLD_S, self._look)
+        self._timer = threading.Timer(TOLD_S, self._report)
         self._timer.daemon = True
 
     def __enter__(self) -> Self:
@@ -155,11 +165,11 @@ class Waiting:
         self._why = f"{type(error).__name__}: {error}"
         self._tried_s = time.monotonic()
         if self._tried_s - self._started_s >= TOLD_S:
-            self._look()
+            self._report()
 
-    def _look(self) -> None:
+    def _report(self) -> None:
         if self._why:
-            self._outage.begins(self._started_s, self._why)
+            self._outage.begins(self._started_s, self._timeout_s, self._why)
 
 
 # ----------------------------------------------------------------------------
@@ -167,7 +177,6 @@ class Waiting:
 # after a failure, and waited for no longer than `stall_timeout_s`.
 
 _T = TypeVar("_T")
-_PAUSE_S, _PAUSE_S_MAX = 0.1, 1.0
 # What `call` is told that reads records; all else are questions.
 A_READ = "a read"
 
@@ -180,8 +189,7 @@ class Connection:
         self.name = name
         self._admin: KafkaAdminClient | None = None
         self._consumer: KafkaConsumer | None = None
-        whom = f"Kafka at {settings.where}"
-        self._outage = Outage(f"input {name}", whom, settings.stall_timeout_s)
+        self._outage = Outage(name, settings.where)
         self._let_in = False
         # Who has let us in last, and brokers that were not reached where they want to be.
         self._door: str | None = None
@@ -220,6 +228,7 @@ class Connection:
                 servers, prepared, timeout_s, shows_one=shows_one
             )
             self._let_in = True
+            logger.debug("input %s: connecting through %s", self.name, self._door or "a proxy")
         if self._door is not None:
             prepared["bootstrap_servers"] = [self._door]
         return _begun(kind, prepared)
@@ -243,34 +252,31 @@ class Connection:
             raise BadArgument(argument="client", value=sorted(wrong), allowed=allowed)
 
     def call(self, what: str, work: Callable[[], _T]) -> _T:
-        """What `work` gives, tried again on new connections while brokers are away, begun anew only
-        within `stall_timeout_s`: a read that fails after longer has had its one try. AccessDenied,
-        BrokerNotTrusted, BrokerUnavailable, ClientMissing; BadArgument for files that do not serve;
-        other errors than those of connections pass through."""
-        self._need_package()
-        with Waiting(self._outage, slow=what == A_READ) as waiting:
-            return self._tried(what, work, waiting)
+        """Return the result of `work`, retrying transient failures on new connections.
 
-    def _tried(self, what: str, work: Callable[[], _T], waiting: Waiting) -> _T:
-        started_s = time.monotonic()
-        limit_s = started_s + self.settings.stall_timeout_s
-        pause_s = _PAUSE_S
-        tries = 0
-        while True:
-            tries += 1
-            try:
-                return work()
-            except KitError:
-                raise
-            except Exception as error:  # noqa: BLE001 (judged, and raised as what it is)
-                self.drop()
-                now_s = time.monotonic()
-                if now_s + pause_s > limit_s or not _passes(error):
-                    tried = _how_often(error, tries, now_s - started_s)
-                    raise self._judged(what, error, tried) from None
-                waiting.failed(error)
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+        The time limit counts from the first attempt, so a read that fails after running for longer
+        than that is not retried. `what` names the call in messages. Client errors are translated to
+        AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing or BadArgument; other
+        errors pass through.
+        """
+        self._need_package()
+        backoff = Backoff(self.settings.stall_timeout_s, clock=time.monotonic)
+        with Waiting(self._outage, backoff.timeout_s, slow=what == A_READ) as waiting:
+            while True:
+                try:
+                    return work()
+                except KitError:
+                    raise
+                except Exception as error:  # noqa: BLE001 (translated and raised again)
+                    self.drop()
+                    pause_s = backoff.next_pause_s()
+                    if pause_s is None or not _passes(error):
+                        tried = _how_often(error, backoff.failures, backoff.elapsed_s)
+                        raise self._judged(what, error, tried) from None
+                    waiting.failed(error)
+                    message = "input %s: %s failed, retrying in %.2f s: %r"
+                    logger.warning(message, self.name, what, pause_s, error)
+                time.sleep(pause_s)
 
     def _judged(self, what: str, error: Exception, tried: str) -> Exception:
         """What an error is for a person; itself if it is none of a connection's."""
@@ -449,6 +455,7 @@ class Client:
                     raise self._refused(group, kind(f"{place.topic}:{place.partition}"))
 
         self._connection.call(f"an offset commit for group {group}", ask)
+        logger.debug("input %s: committed %s for group %s", self._connection.name, offsets, group)
 
     def _refused(self, group: str, error: Any) -> Exception:
         from kafka.errors import AuthorizationError

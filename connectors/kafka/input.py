@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -40,6 +41,7 @@ from connectors.kafka.settings import (
     first_position,
     milliseconds,
 )
+from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -49,6 +51,8 @@ if TYPE_CHECKING:
 
     from connectors.kafka.offsets import OffsetRange
     from windowlog.contracts import Frame, InputContext
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -71,7 +75,9 @@ class Remarks:
             age_s = time.time() - one.last_ms / 1000
             if age_s >= self._settings.stall_timeout_s and key not in self._reported:
                 self._reported.add(key)
-                warn(TransactionOpen(one.told(self._name)))
+                text = one.told(self._name)
+                logger.warning(text)
+                warn(TransactionOpen(text))
 
     def nothing_matches(self, position: Position, look: Look) -> None:
         """A pattern that was mistyped looks like topics in which nothing is new."""
@@ -84,6 +90,7 @@ class Remarks:
             f" pattern={pattern.pattern!r} yet. If one should, correct the pattern:"
             " it must match the whole topic name."
         )
+        logger.warning(text)
         warn(NothingMatches(text))
 
 
@@ -94,30 +101,52 @@ class Remarks:
 SECOND_LOOK_S = 0.2
 
 
-class KafkaInput:
-    """Records of Kafka topics, each read once. docs/kafka.md has all cases.
+class KafkaInput(Input):
+    """Read Kafka topics, each record exactly once.
 
-    Guarantee: replays exactly: the same offsets of the same topic, committed records only. What is
-    gone before it was read is an error that says how much, and never silence. (A compacted topic
-    may give fewer rows in a replay.) Columns as in Spark's own Kafka source, with `headers`.
+    A window is a set of offset ranges that are logged before they are read. A replay reads the same
+    offsets of the same topics, and only committed records. If records are deleted before they are
+    read, the run stops with an error that says how many. Only a compacted topic may return fewer
+    rows in a replay. The columns are those of Spark's Kafka source, including `headers`.
+    See docs/kafka.md.
 
-    `topics` are names, or `pattern` a regular expression for whole names: topics that match later
-    join at their beginning. The first window starts at `start`: "earliest", "latest", a datetime,
-    {topic: {partition: offset}}, or "group": what `group_id` has committed. Partitions of which it
-    says nothing start at `fallback`. A window has at most `max_records_per_window`, shared by what
-    each partition is behind. `stop_at`, a datetime or offsets, is where reading ends. The position
-    is committed for `group_id`, if there is one, for others to see; it is never read but at the
-    start. `client` are kafka-python's own options (security_protocol, sasl_…, ssl_…). No progress
-    for `stall_timeout_s` is an error. `reader`: in the `driver`, in `executors` (kafka-python in
-    tasks), by `spark`'s own source (its package on the class path), or what fits the plan (`auto`).
-    `value` stays `bytes`, is a string with `utf8`, or with `json` a struct of `schema` (StructType
-    or DDL), as from_json would give it, but strictly: nothing is guessed, rounded or left null that
-    is there. `key` may be `utf8`. A record that is not so is an error ("fail"), or a row of a
-    second frame ("set_aside"), which the transform takes as NAME_rejects: at most `max_rejects` of
-    one window, more of them are an error. BadArgument for anything else.
+    Args:
+        bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
+        topics: A topic name or a list of names. Pass either this or `pattern`.
+        pattern: A regular expression that matches whole topic names. Topics that appear later are
+            read from their earliest offset.
+        start: Where the first window starts: "earliest" (default), "latest", a datetime with a time
+            zone, {topic: {partition: offset}}, or "group" for the offsets of `group_id`.
+        fallback: Where a partition starts if `start` has no offset for it: "earliest" (default) or
+            "latest".
+        stop_at: A datetime or {topic: {partition: offset}} before which reading stops.
+            Default: no end.
+        max_records_per_window: The most offsets in a window, shared among the partitions in
+            proportion to their lag. Default: 1,000,000.
+        group_id: A consumer group to which the position is committed, for lag monitoring. Recovery
+            never reads it. Default: no group.
+        reader: "driver" or "executors" (where kafka-python runs), "spark" (Spark's Kafka source,
+            which must be on the class path), or "auto" (default) to choose by window size.
+        stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
+        client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
+        key: "bytes" (default) or "utf8".
+        value: "bytes" (default), "utf8", or "json" for a struct of `schema`. JSON is decoded
+            strictly: a value that does not fit is never coerced or replaced by null.
+        schema: A StructType or DDL string. Required with value="json".
+        on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
+            window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
+        max_rejects: The most records that one window may set aside. Default: 100.
+
+    Raises:
+        BadArgument: An argument is invalid. The constructor does not contact the brokers.
+
+    Example:
+        >>> orders = KafkaInput(
+        ...     "broker:9092", ["orders"], value="json", schema="id bigint, price decimal(10,2)"
+        ... )
+        >>> orders.identity().place
+        'topic orders'
     """
-
-    remembers = False
 
     def __init__(
         self,
@@ -154,6 +183,7 @@ class KafkaInput:
             decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects),
         )
         check_options(self._settings)
+        self.sets_aside = self._settings.decoding.sets_aside
         self._context: InputContext | None = None
         self._forget()
 
@@ -243,6 +273,7 @@ class KafkaInput:
                 break
             if last:
                 raise error
+            logger.debug("input %s: checking again before raising %s", self._name, error.code)
             time.sleep(SECOND_LOOK_S)
             look = self._client.look()
         return position
@@ -258,11 +289,6 @@ class KafkaInput:
         """The records. SourceChanged if some are gone, ReadStalled if they do not come, BadRecord
         if one cannot be decoded and is not set aside; of what tasks read, once it is used."""
         return self.read_aside(plan, skips)[0]
-
-    @property
-    def sets_aside(self) -> bool:
-        """Does `read_aside` come in place of `read`?"""
-        return self._settings.decoding.sets_aside
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """The records, and those that cannot be decoded: as they are in the topic, with a reason.
@@ -283,6 +309,9 @@ class KafkaInput:
         TooManySetAside, where tasks have read: what they set aside is counted here."""
         self._reading(plan, skips).verify()
         self._aside = self._decoded.counted(self._name, self._window_in_flight())
+        if self._aside:
+            message = "input %s: records set aside in window %s: %d"
+            logger.warning(message, self._name, self._window_in_flight(), self._aside)
 
     def set_aside_count(self) -> int:
         """How many records of the window that was verified last are set aside."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
 
     from windowlog.contracts import Frame
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -404,6 +407,9 @@ class Reading:
         """All rows, by the reader that was chosen. What tasks read is read when it is needed; what
         is known to be gone already is refused here."""
         reader = "driver" if spark is None else self._reader(spark)
+        if self._pieces:
+            count = offsets.records_text(sum(piece.length for piece in self._pieces))
+            logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
         if spark is None or reader == "driver" or not self._pieces:
             return self.table()
         self._explain(self._connection)

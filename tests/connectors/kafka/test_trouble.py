@@ -12,9 +12,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -28,7 +26,6 @@ from kafka.admin import (
 )
 
 from connectors import KafkaInput
-from connectors.kafka.client import Connection
 from connectors.kafka.errors import (
     AccessDenied,
     BrokerUnavailable,
@@ -41,7 +38,6 @@ from connectors.kafka.offsets import Look
 from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.reading import noise, running, values
 from tests.connectors.kafka.test_losses import caught
-from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.test_starts import commit
 from tests.connectors.kafka.world import Broker, numbered
 from tests.machine import need_java
@@ -77,22 +73,6 @@ def test_a_broker_that_is_down_at_the_start_is_an_error() -> None:
     assert time.monotonic() - started < 5
     assert told.value.passing
     source.close()
-
-
-def test_it_is_said_how_often_and_how_long_was_tried(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A read that fails after more than `stall_timeout_s` has had one try, and no 60 s of them."""
-    now_s = [0.0]
-    clock = SimpleNamespace(monotonic=lambda: now_s[0], sleep=lambda _: None)
-    monkeypatch.setattr("connectors.kafka.client.time", clock)
-    connection = Connection(settings_of(stall_timeout_s=60), "topic")
-
-    def failing_after(seconds: float) -> None:
-        now_s[0] += seconds
-        raise ConnectionResetError
-
-    for seconds, told in ((100, "tried once, which took 100.0 s"), (25, "tried 3 times in 75.0 s")):
-        with pytest.raises(BrokerUnavailable, match=told):
-            connection.call("a read", partial(failing_after, seconds))
 
 
 def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
