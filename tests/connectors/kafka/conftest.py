@@ -7,17 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.connectors.kafka.reading import READERS, variant
 from tests.connectors.kafka.world import Broker
 from windowed.testing.services import KafkaService
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
-
-READERS = [
-    "driver",
-    pytest.param("executors", marks=pytest.mark.spark),
-    pytest.param("spark", marks=pytest.mark.spark),
-]
 
 
 @pytest.fixture(scope="session")
@@ -28,10 +23,16 @@ def broker(kafka: KafkaService) -> Iterator[Broker]:
     broker.close()
 
 
-@pytest.fixture(params=READERS)
+@pytest.fixture(params=[variant(name, quick=True) for name in READERS])
 def how(request: pytest.FixtureRequest) -> dict[str, Any]:
     """Each reader, and the session that it needs."""
     spark: SparkSession | None = None
     if request.param != "driver":
         spark = request.getfixturevalue("spark")
     return {"reader": request.param, "spark": spark}
+
+
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Look for the cause of a silent read sooner than production does."""
+    monkeypatch.setattr("connectors.kafka.fetch.QUIET_S", 0.5)

@@ -110,11 +110,12 @@ def spark_reads(spark: SparkSession, given: dict[str, Any], failing: dict[str, A
     """A read of offsets that are not there, or with a log-in that fails where Spark reads."""
     from connectors.kafka.offsets import OffsetRange
     from connectors.kafka.read import read_in_spark
-    from connectors.kafka.settings import checked_settings
+    from connectors.kafka.settings import Decoding, checked_settings
 
     options = {
         "pattern": None, "start": "earliest", "fallback": "earliest", "stop_at": None,
         "max_records_per_window": 5, "group_id": None, "reader": "spark", "stall_timeout_s": 5,
+        "decoding": Decoding(),
     } | given["input"]  # fmt: skip
     settings = checked_settings(**options | {"client": options["client"] | failing["client"]})
     piece = OffsetRange(options["topics"][0], "x", 0, failing["start"], failing["end"])

@@ -35,7 +35,7 @@ class KafkaWorld:
     def __init__(self, broker: Broker, *topics: str, **options: Any) -> None:
         self.name = f"w-{secrets.token_hex(4)}"
         self.bootstrap = broker.bootstrap
-        self.options = {"topics": list(topics) or None, "stall_timeout_s": 10, **options}
+        self.options = {"topics": list(topics) or None, "stall_timeout_s": 60, **options}
         self.log = MemoryStorage()
         self.stores = {"one": ListStore(), "two": ListStore()}
         self.dying = False

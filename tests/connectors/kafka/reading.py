@@ -10,15 +10,20 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from connectors import KafkaInput
 from tests.connectors.kafka.world import Broker
 from windowed.testing.input_contract import NAME, InputRun
+from windowlog.retry import RetryPolicy
 from windowlog.values import Skip
 from windowlog.window import Window
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
+READERS = ("driver", "executors", "spark")
+BRIEF_RETRIES = RetryPolicy(request_timeout_s=0.1)
 Row = dict[str, Any]
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -30,7 +35,7 @@ def running(
     """A run on those topics, started; its connections are closed at the end, those too of instances
     that have crashed."""
     made: list[KafkaInput] = []
-    options = {"stall_timeout_s": 10, "topics": list(topics) or None, **more}
+    options = {"stall_timeout_s": 60, "topics": list(topics) or None, **more}
     options.setdefault("bootstrap_servers", broker.bootstrap)
 
     def make() -> KafkaInput:
@@ -84,3 +89,15 @@ def skipping(window: Window, *names: str) -> Window:
     """The window with those parts skipped."""
     skips = tuple(Skip(window.id, NAME, name, "all", "test") for name in names)
     return replace(window, skips=skips)
+
+
+def variant(reader: str, *others: Any, quick: bool) -> Any:
+    """Test parameters that begin with a reader. Unless `quick`, they run only in `make soak`."""
+    marks = [] if reader == "driver" else [pytest.mark.spark]
+    return pytest.param(reader, *others, marks=marks if quick else [*marks, pytest.mark.soak])
+
+
+def readers(*quick: str) -> Any:
+    """Run a test that takes `how` with these readers, and with the others only in `make soak`."""
+    variants = [variant(name, quick=name in quick) for name in READERS]
+    return pytest.mark.parametrize("how", variants, indirect=True)

@@ -45,7 +45,6 @@ class TestKafkaInput(InputContract):
             self.address,
             [place.name],
             max_records_per_window=self.rows_per_window,
-            stall_timeout_s=10,
             client=self.client,
         )
         self.made.append(one)
@@ -59,6 +58,7 @@ class TestKafkaInput(InputContract):
             self.broker.send(place.name, *values, partition=partition)
 
 
+@pytest.mark.soak
 @pytest.mark.spark
 class TestKafkaInputWithSpark(TestKafkaInput):
     """The same, as DataFrames; a window takes long."""

@@ -11,18 +11,27 @@ from kafka import KafkaProducer
 
 from connectors import KafkaInput
 from connectors.kafka.errors import CodecMissing, RecordsDamaged
-from tests.connectors.kafka.reading import running, skipping, values
+from tests.connectors.kafka.reading import (
+    READERS,
+    running,
+    skipping,
+    values,
+    variant,
+)
 from tests.connectors.kafka.world import Broker
 from windowed.testing.services import KafkaService
 
-# So many of a packet are read in columns, and so many one by one.
-COUNTS = [30, 4]
+
+def variants(*quick: str) -> list[Any]:
+    """Readers with batch sizes: 30 records are parsed as columns, and 4 one by one."""
+    large = [variant(name, 30, quick=name in quick) for name in READERS]
+    return large + [variant(name, 4, quick=name == "driver") for name in READERS]
 
 
 def packets(broker: Broker, topic: str, count: int, partition: int = 0) -> list[bytes]:
     """Four packets of so many records each; what was sent."""
     sent = [b"<%d>" % number for number in range(4 * count)]
-    with closing(KafkaProducer(bootstrap_servers=broker.bootstrap, linger_ms=500)) as producer:
+    with closing(KafkaProducer(bootstrap_servers=broker.bootstrap, linger_ms=20_000)) as producer:
         for number, value in enumerate(sent):
             producer.send(topic, value, partition=partition)
             if number % count == count - 1:
@@ -38,7 +47,9 @@ def change_on_disk(kafka: KafkaService, topic: str, partition: int, value: bytes
         file.write(b"#")
 
 
-@pytest.mark.parametrize("count", COUNTS)
+@pytest.mark.parametrize(
+    ("how", "count"), variants("driver", "executors", "spark"), indirect=["how"]
+)
 def test_records_that_a_disk_has_changed_are_told_with_their_place(
     kafka: KafkaService, broker: Broker, how: dict[str, Any], count: int
 ) -> None:
@@ -63,7 +74,7 @@ def test_records_that_a_disk_has_changed_are_told_with_their_place(
         assert sorted(map(bytes, values(run.rows(just)))) == sorted(left)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("count", COUNTS)
+@pytest.mark.parametrize(("how", "count"), variants("driver"), indirect=["how"])
 def test_a_window_that_ends_before_the_damage_is_read(
     kafka: KafkaService, broker: Broker, how: dict[str, Any], count: int
 ) -> None:

@@ -14,7 +14,12 @@ from connectors import KafkaInput
 from connectors.kafka.errors import BadRecord
 from connectors.kafka.fetch import SCHEMA
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD
-from tests.connectors.kafka.reading import Row, ordered, running
+from tests.connectors.kafka.reading import (
+    Row,
+    ordered,
+    readers,
+    running,
+)
 from tests.connectors.kafka.world import Broker
 from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument
@@ -71,6 +76,7 @@ def both(run: InputRun) -> tuple[list[Row], list[Row]]:
     return as_rows(rows), as_rows(rejects)
 
 
+@readers("driver", "spark")
 def test_every_reader_takes_the_same_json_and_refuses_the_same(
     broker: Broker, how: dict[str, Any]
 ) -> None:
@@ -101,6 +107,7 @@ def test_every_reader_takes_the_same_json_and_refuses_the_same(
     ]
 
 
+@readers("driver", "spark")
 def test_every_reader_takes_the_same_texts_and_refuses_the_same(
     broker: Broker, how: dict[str, Any]
 ) -> None:
@@ -190,6 +197,7 @@ def test_no_setting_of_the_session_changes_a_value(
     assert values_of(found[0][0]) == [value for _, value in GOOD]
 
 
+@readers("driver", "spark")
 def test_a_bad_record_is_an_error_that_names_it(broker: Broker, how: dict[str, Any]) -> None:
     """Of a value that the transform never looks at, too. The rows before it come to nothing."""
     topic = broker.create(2)
@@ -210,7 +218,7 @@ def test_a_bad_record_is_an_error_that_names_it(broker: Broker, how: dict[str, A
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("reader", ["executors", "spark"])
+@pytest.mark.parametrize("reader", [pytest.param("executors", marks=pytest.mark.soak), "spark"])
 def test_what_tasks_read_is_read_once(broker: Broker, spark: SparkSession, reader: str) -> None:
     """Both frames are of one reading; once the window is committed nothing is kept."""
     topic = broker.create()

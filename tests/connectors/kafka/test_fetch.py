@@ -52,7 +52,7 @@ def test_a_partition_that_was_read_in_part_goes_on_in_the_next_reading(
 
     def offsets(*ranges: Range) -> dict[int, list[int]]:
         found: dict[int, list[int]] = {}
-        for at, records in fetch_ranges(consumer, ranges, 3.0):
+        for at, records in fetch_ranges(consumer, ranges, 60):
             [chunk] = to_chunks(records, topic, ranges[at][1])
             found.setdefault(ranges[at][1], []).extend(chunk.column("offset").to_pylist())
         return found
@@ -95,7 +95,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
         ranges = [(topic, partition, 5, 15) for partition in range(3)]
         wanted = sum(
             chunk.num_rows
-            for _, records in fetch_ranges(consumer, ranges, 3.0)
+            for _, records in fetch_ranges(consumer, ranges, 60)
             for chunk in to_chunks(records, topic, 0)
         )
     assert wanted == sum(unpacked) == 30
@@ -107,13 +107,11 @@ def test_this_kafka_python_gives_packets(broker: Broker, where: str) -> None:
     """Many records come as columns, few one by one; markers and aborted records not at all."""
     topic = broker.create()
     for count, commit in ((40, True), (30, False), (5, True)):
-        broker.transact(topic, *numbered(count), commit=commit, linger_ms=500)
+        broker.transact(topic, *numbered(count), commit=commit, linger_ms=20_000)
     settings = settings_of(bootstrap_servers=broker.bootstrap)
     made = Connection(settings, "t").consumer if where == "driver" else None
     with closing(made or open_consumer(consumer_options(settings))) as consumer:
-        found = [
-            one for _, some in fetch_ranges(consumer, [(topic, 0, 2, 78)], 3.0) for one in some
-        ]
+        found = [one for _, some in fetch_ranges(consumer, [(topic, 0, 2, 78)], 60) for one in some]
     assert isinstance(found[0], Columns)
     assert found[0].offsets == list(range(2, 40))
     assert [one.offset for one in found[1:]] == list(range(72, 77))
@@ -127,7 +125,7 @@ def test_a_header_that_cannot_be_unpacked_is_told_with_its_place(
     say of which partition."""
     topic = broker.create(2)
     headers = [(Latin("stra\xdfe"), b"")]
-    with closing(KafkaProducer(bootstrap_servers=broker.bootstrap, linger_ms=500)) as producer:
+    with closing(KafkaProducer(bootstrap_servers=broker.bootstrap, linger_ms=20_000)) as producer:
         for value in numbered(before):
             producer.send(topic, value, partition=1)
         producer.send(topic, b"odd", partition=1, headers=headers)
@@ -135,12 +133,12 @@ def test_a_header_that_cannot_be_unpacked_is_told_with_its_place(
     broker.send(topic, b"fine")
     with opener() as consumer:
         with pytest.raises(Undecodable) as caught:
-            list(fetch_ranges(consumer, ranges, 3.0))
+            list(fetch_ranges(consumer, ranges, 60))
         assert caught.value.args[-1] == (topic, 1, before, before + 1)
     with opener() as consumer:
         some = [
             chunk
-            for _, found in fetch_ranges(consumer, [(topic, 1, 0, before)], 3.0)
+            for _, found in fetch_ranges(consumer, [(topic, 1, 0, before)], 60)
             for chunk in to_chunks(found, topic, 1)
         ]
     assert sum(chunk.num_rows for chunk in some) == before

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import logging
 import os
 import subprocess
 import sys
@@ -14,7 +15,10 @@ from urllib.parse import quote
 
 import pytest
 
+from connectors import KafkaInput
+from connectors.kafka.read import java_options
 from tests.connectors.kafka import job_that_tells_all
+from tests.connectors.kafka.reading import READERS
 from tests.connectors.kafka.world import Broker, numbered
 from tests.listeners import Listeners
 from windowed.testing.services import KafkaService
@@ -57,6 +61,7 @@ def test_a_word_is_found_in_every_form() -> None:
 
 
 @pytest.mark.spark
+@pytest.mark.soak
 def test_no_secret_is_in_what_a_run_leaves_or_says(
     broker: Broker, kafka: KafkaService, listeners: Listeners, spark_jars: str, tmp_path: Path
 ) -> None:
@@ -66,6 +71,9 @@ def test_no_secret_is_in_what_a_run_leaves_or_says(
     said, words = told(kafka, listeners, topic, spark_jars, tmp_path)
     assert said.count("failed as it should") == 4, said[-3000:]
     assert "did not fail" not in said
+    for cause in ("AccessDenied", "BadArgument", "SaslAuthenticationException"):
+        assert cause in said
+    assert "TypeError" not in said
     for shown in ("(a log-in)", "kafka.protocol.parser", "ConsumerConfig values", "Relation"):
         assert shown in said
     events = b"".join(
@@ -116,3 +124,36 @@ def told(
     assert done.returncode == 0, said[-3000:]
     secret = [client["sasl_plain_password"], wrong, password]
     return said, [*secret, *lines_of(key), *lines_of(listeners.person.key)]
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize("reader", READERS)
+def test_no_secret_is_in_python_logs_plans_or_files(
+    broker, kafka, listeners, spark, tmp_path, caplog, capsys, reader
+):
+    """Covers all but the JVM's log and the event log, which need a session of their own."""
+    topic = broker.create()
+    broker.send(topic, *numbered(5))
+    client = listeners.client("BOTH", "PLAIN") | listeners.certificate()
+    source = KafkaInput(kafka.address("BOTH"), topic, client=client, reader=reader)
+    with caplog.at_level(logging.DEBUG), caplog.at_level(logging.DEBUG, "py4j"):
+        job_that_tells_all.run(spark, tmp_path / reader, source)
+    output = "".join([caplog.text, *capsys.readouterr(), repr(vars(source))])
+    for expected in ("(a log-in)", "kafka.protocol.parser", "py4j", "Physical Plan"):
+        assert expected in output
+    files = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
+    assert b"v4" in files
+    words = [client["sasl_plain_password"], *lines_of(listeners.person.key)]
+    assert not found_in(output.encode() + files, words)
+
+
+@pytest.mark.spark
+def test_spark_redacts_the_secrets_in_its_options(listeners, spark):
+    """Spark's Kafka source passes its options through this redaction before it logs them."""
+    options = java_options(listeners.client("BOTH", "PLAIN") | listeners.certificate())
+    jvm = spark._jvm
+    pairs = jvm.PythonUtils.toScalaMap(options).toSeq()
+    logged = jvm.org.apache.spark.kafka010.KafkaRedactionUtil.redactParams(pairs).toString()
+    assert "SASL_SSL" in logged
+    words = [options["kafka.sasl.jaas.config"], *lines_of(listeners.person.key)]
+    assert not found_in(logged.encode(), words)

@@ -9,7 +9,11 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.errors import HeaderUnreadable
 from connectors.kafka.offsets import position_from_json
-from tests.connectors.kafka.reading import running, skipping, values
+from tests.connectors.kafka.reading import (
+    running,
+    skipping,
+    values,
+)
 from tests.connectors.kafka.world import Broker, numbered
 from windowlog.errors import BadArgument
 

@@ -21,7 +21,12 @@ from connectors.kafka.client import consumer_options
 from connectors.kafka.errors import BadRecord
 from connectors.kafka.fetch import SCHEMA, to_chunks
 from connectors.kafka.offsets import OffsetRange
-from tests.connectors.kafka.reading import running, skipping, values
+from tests.connectors.kafka.reading import (
+    readers,
+    running,
+    skipping,
+    values,
+)
 from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.world import Broker, numbered
 from windowlog import WindowLog
@@ -230,6 +235,7 @@ def test_a_task_that_comes_no_further_fails(broker: Broker, spark: SparkSession)
         frame.collect()
 
 
+@readers("driver", "spark")
 def test_a_time_that_no_row_can_hold_is_told_with_its_place(
     broker: Broker, how: dict[str, Any]
 ) -> None:

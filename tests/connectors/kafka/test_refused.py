@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import secrets
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,34 +13,30 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable
 from tests.authority import Authority
+from tests.connectors.kafka.reading import BRIEF_RETRIES
 from tests.listeners import MECHANISMS, Listeners
 from windowed.testing.services import KafkaService
 from windowlog.errors import BadArgument, KitError
-
-# What no wait makes better is said long before this.
-PATIENCE_S = 60.0
 
 Told = Callable[..., str]
 
 
 @pytest.fixture
-def told(kafka: KafkaService, listeners: Listeners) -> Told:
+def told(kafka: KafkaService, listeners: Listeners, caplog: pytest.LogCaptureFixture) -> Told:
     """What is said of a log-in at a listener, with some options changed; no secret is."""
 
     def refusal(
         kind: type[KitError],
         listener: str,
-        stall_timeout_s: float = PATIENCE_S,
         host: str = "127.0.0.1",
         **changed: Any,
     ) -> str:
         client = listeners.client(listener) | changed
         address = kafka.address(listener).replace("127.0.0.1", host)
-        source = KafkaInput(address, ["t"], stall_timeout_s=stall_timeout_s, client=client)
-        started = time.monotonic()
+        source = KafkaInput(address, ["t"], client=client)
         with pytest.raises(kind) as raised:
             source.bounds()
-        assert time.monotonic() - started < PATIENCE_S / 2
+        assert "retrying" not in caplog.text
         shown = f"{raised.value!r} {raised.value} {source!r} {vars(source)!r}"
         for name in ("sasl_plain_password", "ssl_password"):
             assert str(client.get(name)) not in shown.replace("None", "")
@@ -122,8 +117,11 @@ def test_another_protocol_is_a_likely_reason(
     wanted = {"SASL": "sasl_", "SSL": "ssl_"}
     used = [start for word, start in wanted.items() if word in protocol]
     client = {n: v for n, v in client.items() if n.startswith(("security", *used))}
-    source = KafkaInput(kafka.address(listener), ["t"], stall_timeout_s=1, client=client)
-    with pytest.raises(BrokerUnavailable, match=rf"use {protocol}\? Check security_protocol"):
+    source = KafkaInput(kafka.address(listener), ["t"], client=client)
+    with (
+        BRIEF_RETRIES.applied(),
+        pytest.raises(BrokerUnavailable, match=rf"use {protocol}\? Check security_protocol"),
+    ):
         source.bounds()
     source.close()
 

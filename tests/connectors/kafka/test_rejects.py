@@ -13,6 +13,7 @@ from connectors import KafkaInput
 from connectors.kafka.errors import BadRecord, TooManySetAside
 from jdbc_sink import JdbcSink, append
 from tests.connectors.kafka.pipelines import RUNNING, Died, commands
+from tests.connectors.kafka.reading import readers
 from tests.connectors.kafka.world import Broker
 from windowed import Pipeline, Summary
 from windowed.commands.app import main
@@ -77,6 +78,7 @@ class World:
             return connection.execute(query).fetchall()
 
 
+@readers("driver")
 def test_five_records_with_one_undecodable_are_four_rows_and_one_reject(
     broker: Broker, tmp_path: Path, how: dict[str, Any]
 ) -> None:
@@ -99,6 +101,7 @@ def test_five_records_with_one_undecodable_are_four_rows_and_one_reject(
     assert world.ask("SELECT window_id FROM window_ledger") == [(2,)]
 
 
+@readers("driver", "spark")
 def test_a_bad_record_stops_the_window_and_a_skip_or_set_aside_lets_it_go_on(
     broker: Broker, tmp_path: Path, how: dict[str, Any]
 ) -> None:
@@ -120,6 +123,7 @@ def test_a_bad_record_stops_the_window_and_a_skip_or_set_aside_lets_it_go_on(
     assert main(["verify", shlex.split(skip)[1]]) == 0
 
 
+@readers("driver", "spark")
 def test_more_than_max_rejects_stop_the_window(
     broker: Broker, tmp_path: Path, how: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -150,7 +154,6 @@ def test_more_than_max_rejects_stop_the_window(
     assert [row[0] for row in bad] == [1, 2, 3, 7]
 
 
-@pytest.mark.spark
 def test_without_spark_it_is_the_same(broker: Broker, tmp_path: Path) -> None:
     """Frames are Arrow tables then; a preview and a kept window have both frames, too."""
     world = World(broker, tmp_path, {"reader": "driver", "spark": None}, on_bad_record="set_aside")

@@ -13,7 +13,15 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.read import can_use_spark, check_can_use_spark
 from tests.authority import Authority
-from tests.connectors.kafka.reading import Row, expected, ordered, running
+from tests.connectors.kafka.reading import (
+    READERS,
+    Row,
+    expected,
+    ordered,
+    readers,
+    running,
+    variant,
+)
 from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.test_readers import plan_of
 from tests.connectors.kafka.world import Broker, numbered
@@ -64,7 +72,16 @@ def read(broker: Broker, kafka: KafkaService, topic: str) -> Reads:
     return rows_of
 
 
-@pytest.mark.parametrize(("listener", "mechanism"), WAYS)
+# Executors log in with the driver's code; Spark's source needs each option translated.
+@pytest.mark.parametrize(
+    ("how", "listener", "mechanism"),
+    [
+        variant(name, *way, quick=name != "executors" or way[0] == "BOTH")
+        for name in READERS
+        for way in WAYS
+    ],
+    indirect=["how"],
+)
 def test_every_way_in_gives_the_same_rows(
     broker: Broker,
     kafka: KafkaService,
@@ -93,6 +110,7 @@ def test_every_way_in_gives_the_same_rows(
     assert sorted(at.offset for at in committed.values()) == [10, 10]
 
 
+@readers("driver", "spark")
 def test_a_key_may_be_encrypted(
     listeners: Listeners, read: Reads, rows: list[Row], how: dict[str, Any]
 ) -> None:
@@ -107,6 +125,7 @@ def test_a_key_may_be_encrypted(
     assert read("MUTUAL", client, **how) == rows
 
 
+@readers("driver", "spark")
 def test_a_name_need_not_be_the_certificates_where_that_is_said(
     listeners: Listeners, read: Reads, rows: list[Row], how: dict[str, Any]
 ) -> None:
@@ -140,7 +159,10 @@ def test_tasks_need_no_files(
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("form", ["EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY by PBES2"])
+@pytest.mark.parametrize(
+    "form",
+    [pytest.param("EC PRIVATE KEY", marks=pytest.mark.soak), "ENCRYPTED PRIVATE KEY by PBES2"],
+)
 def test_a_key_that_java_does_not_read_is_said(
     broker: Broker,
     kafka: KafkaService,

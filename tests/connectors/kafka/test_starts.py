@@ -6,6 +6,7 @@ import secrets
 import time
 import warnings
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -252,17 +253,20 @@ def test_lag_is_what_could_be_read_now(broker: Broker) -> None:
         open_.abort_transaction()
 
 
-def test_a_transaction_that_is_open_for_long_is_reported_once(broker: Broker) -> None:
+def test_a_transaction_that_is_open_for_long_is_reported_once(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """With topic, partition and first open offset; one that is young is not."""
     topic = broker.create()
     broker.send(topic, b"before")
     with broker.transactions() as producer:
         begin(producer, topic, b"open")
-        with running(broker, topic, stall_timeout_s=1) as run:
+        with running(broker, topic, stall_timeout_s=600) as run:
             with warnings.catch_warnings():
                 warnings.simplefilter("error")
                 assert values(run.drain()) == [b"before"]
-            time.sleep(1)
+            later = SimpleNamespace(time=lambda: time.time() + 600)
+            monkeypatch.setattr("connectors.kafka.input.time", later)
             expected = rf"topic {topic}, partition 0: .* open since offset 1,"
             with pytest.warns(TransactionOpen, match=expected):
                 run.plan()

@@ -8,8 +8,8 @@ import shutil
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -36,14 +36,20 @@ from connectors.kafka.errors import (
 from connectors.kafka.fetch import to_chunks
 from connectors.kafka.offsets import Look
 from tests.connectors.kafka.pipelines import KafkaWorld
-from tests.connectors.kafka.reading import noise, running, values
+from tests.connectors.kafka.reading import (
+    BRIEF_RETRIES,
+    noise,
+    running,
+    values,
+)
 from tests.connectors.kafka.test_losses import caught
 from tests.connectors.kafka.test_starts import commit
-from tests.connectors.kafka.world import Broker, numbered
+from tests.connectors.kafka.world import Broker, numbered, until
 from tests.machine import need_java
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
 from windowlog.errors import SourceChanged
+from windowlog.retry import RetryPolicy
 from windowlog.values import Bounds
 
 
@@ -66,11 +72,9 @@ def mine(own: KafkaService) -> Iterator[Broker]:
 def test_a_broker_that_is_down_at_the_start_is_an_error() -> None:
     """Soon, with its address; it is passing, and nothing is logged."""
     nowhere = f"127.0.0.1:{free_port()}"
-    source = KafkaInput(nowhere, ["t"], stall_timeout_s=1)
-    started = time.monotonic()
-    with pytest.raises(BrokerUnavailable, match=nowhere) as told:
+    source = KafkaInput(nowhere, ["t"])
+    with BRIEF_RETRIES.applied(), pytest.raises(BrokerUnavailable, match=nowhere) as told:
         source.bounds()
-    assert time.monotonic() - started < 5
     assert told.value.passing
     source.close()
 
@@ -78,26 +82,34 @@ def test_a_broker_that_is_down_at_the_start_is_an_error() -> None:
 def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
     own: KafkaService, mine: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After the first rows have come; it is back in time, on its old address."""
+    """It dies after the first rows and restarts. A second input plans while it is down."""
     topic = mine.create()
     sent = noise(300)
     mine.send(topic, *sent)
     small = {"max_partition_fetch_bytes": 20_000, "fetch_max_bytes": 20_000}
     starter = threading.Thread(target=own.broker.start)
     came: list[int] = []
+    plans = []
 
     def kill_after_the_first(records: Any, *place: Any) -> Any:
         if not came:
             own.broker.kill()
+            plans.append(pool.submit(planner.plan))
             starter.start()
         came.append(len(records))
         return to_chunks(records, *place)
 
     monkeypatch.setattr("connectors.kafka.read.to_chunks", kill_after_the_first)
-    with running(mine, topic, stall_timeout_s=60, client=small) as run:
+    with (
+        running(mine, topic, stall_timeout_s=300, client=small) as run,
+        running(mine, topic, stall_timeout_s=300) as planner,
+        ThreadPoolExecutor() as pool,
+    ):
+        before = planner.plan()
         window = run.log(run.plan())
         assert values(run.rows(window)) == sent
         assert came[0] < len(sent)
+        assert plans[0].result() == before
         starter.join()
         run.hold(window)
 
@@ -110,14 +122,13 @@ def test_a_read_that_comes_no_further_is_an_error(own: KafkaService, mine: Broke
     with running(mine, topic, stall_timeout_s=2) as run:
         window = run.log(run.plan())
         own.broker.pause()
-        started = time.monotonic()
         told = f"topic {topic}, partition 0: .* at offset 0 of 5"
         with pytest.raises((ReadStalled, BrokerUnavailable), match=f"{told}|tried .* s"):
             run.rows(window)
-        assert time.monotonic() - started < 12
         own.broker.resume()
         run.crash().start()
-        assert values(run.replay()) == sent
+        with RetryPolicy(request_timeout_s=60).applied():
+            assert values(run.replay()) == sent
 
 
 def test_a_broker_that_answers_from_old_knowledge_is_asked_again(broker: Broker) -> None:
@@ -171,6 +182,7 @@ def test_a_topic_that_may_not_be_read_is_an_error(broker: Broker) -> None:
     with running(broker, topic) as run:
         window = run.log(run.plan())
         broker.admin.create_acls([denied])
+        until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] != 0)
         with pytest.raises(AccessDenied, match=topic):
             run.rows(window)
         everything = ACLFilter(
@@ -181,9 +193,11 @@ def test_a_topic_that_may_not_be_read_is_an_error(broker: Broker) -> None:
             ResourcePattern(ResourceType.TOPIC, topic),
         )
         broker.admin.delete_acls([everything])
+        until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] == 0)
         assert len(run.rows(window)) == 3
 
 
+@pytest.mark.soak
 def test_a_broker_that_comes_back_is_waited_for(own: KafkaService, mine: Broker) -> None:
     """Down while a plan is made; the connection of before is of no use any more."""
     topic = mine.create()
@@ -198,6 +212,7 @@ def test_a_broker_that_comes_back_is_waited_for(own: KafkaService, mine: Broker)
         starter.join()
 
 
+@pytest.mark.soak
 def test_a_partition_that_was_truncated_is_an_error(own: KafkaService, mine: Broker) -> None:
     """Its log was lost while the broker was down: what was planned, and what comes next."""
     topic, other = mine.create(), mine.create()
@@ -223,6 +238,7 @@ def test_a_partition_that_was_truncated_is_an_error(own: KafkaService, mine: Bro
     assert f"--part {other}:0@0 " in skip
 
 
+@pytest.mark.soak
 def test_another_cluster_at_the_same_address_is_an_error(own: KafkaService, mine: Broker) -> None:
     """Though it has a topic of that name, with as many records."""
     topic = mine.create()

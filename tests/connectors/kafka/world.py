@@ -11,7 +11,7 @@ from typing import Any
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 
-SOON_S = 20.0
+SOON_S = 60.0
 
 
 class Broker:
@@ -121,6 +121,7 @@ class Broker:
             bootstrap_servers=self.bootstrap,
             isolation_level="read_committed",
             enable_auto_commit=False,
+            fetch_max_wait_ms=10,
         )
         place = TopicPartition(topic, partition)
         found: list[Any] = []
