@@ -1,4 +1,4 @@
-"""Kafka topics as an input, planned by offsets. docs/kafka.md has the table of cases."""
+"""Kafka topics as an input, planned by offsets. See docs/kafka.md."""
 
 from connectors.kafka.input import KafkaInput
 

@@ -1,5 +1,6 @@
-"""What brokers tell of topics, offsets, groups and transactions: kafka-python's clients, with
-retries.
+"""The driver's connection to Kafka: client options, retries and metadata requests.
+
+kafka-python is optional, so it is imported only when it is used.
 """
 
 from __future__ import annotations
@@ -22,8 +23,14 @@ from connectors.kafka.errors import (
     ClientMissing,
     GroupTaken,
 )
-from connectors.kafka.fetch import TLS, Secret, Unfit, keep_packets, ready_options
-from connectors.kafka.offsets import Look, Offsets, OpenTransaction, PartitionLook, TopicLook
+from connectors.kafka.fetch import TLS, Secret, Unfit, keep_batches, prepare_options
+from connectors.kafka.offsets import (
+    Offsets,
+    OpenTransaction,
+    PartitionSnapshot,
+    Snapshot,
+    TopicSnapshot,
+)
 from connectors.kafka.security import TlsFailure, preflight
 from connectors.kafka.settings import Settings
 from windowlog.errors import TOLD_S, BadArgument, KitError, tell
@@ -36,28 +43,27 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# The options of kafka-python's clients: what the promises rest on, and what the user has given.
-#
-# Nothing is imported from kafka-python here.
+# Client options
 
-# Everything that is read lies below the stable end already, so no fetch has to wait for more.
+# Planned records are already below the last stable offset, so a fetch need not wait for more.
 FETCH_MAX_WAIT_MS = 10
-# What a small window does not take of a fetch is thrown away: 250 records of each of four
-# partitions took 29 ms with kafka-python's own 1 MiB, and 20 ms so. Large ranges take the same.
+# A small window discards the rest of a fetch. Reading 250 records from each of four partitions took
+# 29 ms with kafka-python's default of 1 MiB, and 20 ms with this. Large ranges are unaffected.
 PARTITION_FETCH_BYTES_MAX = 2**18
-# kafka-python's own, for a request that the broker does not answer.
+# kafka-python's default.
 _REQUEST_TIMEOUT_MS_MAX = 30_000
 _RECONNECT_BACKOFF_MAX_MS = 1_000
-# What `fetch.ready_options` makes a context of.
-_OF_TLS = (*security.FILES, "ssl_check_hostname", "ssl_ciphers", "ssl_password")
-# Parts of names of options whose values are shown to nobody; an address of a proxy may have one.
+# `fetch.prepare_options` builds an SSL context from these.
+_TLS_OPTIONS = (*security.FILES, "ssl_check_hostname", "ssl_ciphers", "ssl_password")
+# Options whose names contain these words are never shown. A proxy URL may include a password.
 _SECRET = ("password", "proxy")
 
 
 def common_options(settings: Settings) -> dict[str, Any]:
-    """What every client is given: the addresses, bounded waits, and the user's own options, with
-    the texts of files for files: for `fetch.ready_options`. BadArgument for files that do not
-    serve."""
+    """Return the options of every client, for `fetch.prepare_options`.
+
+    TLS files are replaced by their contents. Raises BadArgument if one cannot be used.
+    """
     wait_ms = int(settings.stall_timeout_s * 1000)
     request_ms = min(wait_ms, _REQUEST_TIMEOUT_MS_MAX)
     return {
@@ -67,13 +73,12 @@ def common_options(settings: Settings) -> dict[str, Any]:
         "default_api_timeout_ms": max(wait_ms, request_ms),
         "bootstrap_timeout_ms": wait_ms,
         "reconnect_backoff_max_ms": _RECONNECT_BACKOFF_MAX_MS,
-        **_given(settings),
+        **_user_options(settings),
     }
 
 
 def consumer_options(settings: Settings) -> dict[str, Any]:
-    """What a reading client is given: committed records only, from a given offset or not at all, no
-    group, no topic created."""
+    """Return options for reading committed records from explicit offsets, without a group."""
     return {
         "fetch_max_wait_ms": FETCH_MAX_WAIT_MS,
         "max_partition_fetch_bytes": PARTITION_FETCH_BYTES_MAX,
@@ -87,9 +92,9 @@ def consumer_options(settings: Settings) -> dict[str, Any]:
     }
 
 
-def _given(settings: Settings) -> dict[str, Any]:
+def _user_options(settings: Settings) -> dict[str, Any]:
     client = settings.client
-    own = {name: _hidden(name, value) for name, value in client.items() if name not in _OF_TLS}
+    own = {name: _hidden(name, value) for name, value in client.items() if name not in _TLS_OPTIONS}
     if not security.is_tls(client) or client.get("ssl_context") is not None:
         return own
     return own | {f"{TLS}{name}": value for name, value in security.texts_of_files(client).items()}
@@ -101,7 +106,7 @@ def _hidden(name: str, value: Any) -> Any:
 
 
 # ----------------------------------------------------------------------------
-# A word to whoever watches a run, while brokers give no answer.
+# Reporting outages
 
 
 class Outage:
@@ -161,7 +166,7 @@ class Waiting:
             self._outage.ends()
 
     def failed(self, error: Exception) -> None:
-        """A try has failed, and there will be another one."""
+        """Record a failed attempt that will be retried."""
         self._why = f"{type(error).__name__}: {error}"
         self._tried_s = time.monotonic()
         if self._tried_s - self._started_s >= TOLD_S:
@@ -173,16 +178,15 @@ class Waiting:
 
 
 # ----------------------------------------------------------------------------
-# Connections to brokers, with kafka-python, imported late: made when they are needed, made anew
-# after a failure, and waited for no longer than `stall_timeout_s`.
+# Connections and retries
 
 _T = TypeVar("_T")
-# What `call` is told that reads records; all else are questions.
+# The `what` of calls that read records. All other calls are expected to be quick.
 A_READ = "a read"
 
 
 class Connection:
-    """The clients of one open input. `name` is the input's."""
+    """The clients of one open input, created on demand and again after each failure."""
 
     def __init__(self, settings: Settings, name: str) -> None:
         self.settings = settings
@@ -190,48 +194,49 @@ class Connection:
         self._admin: KafkaAdminClient | None = None
         self._consumer: KafkaConsumer | None = None
         self._outage = Outage(name, settings.where)
-        self._let_in = False
-        # Who has let us in last, and brokers that were not reached where they want to be.
-        self._door: str | None = None
+        self._preflight_passed = False
+        # The server that last passed the pre-flight check, and the brokers that it could not reach.
+        self._server: str | None = None
         self._unreached: list[str] = []
 
     @property
     def admin(self) -> KafkaAdminClient:
-        """The client for questions and for commits. For use inside `call`."""
+        """The client for metadata requests and offset commits. Use it inside `call`."""
         if self._admin is None:
             from kafka import KafkaAdminClient
 
-            self._admin = self._made(KafkaAdminClient, common_options(self.settings))
+            self._admin = self._connect(KafkaAdminClient, common_options(self.settings))
         return self._admin
 
     @property
     def consumer(self) -> KafkaConsumer:
-        """A client that reads committed records, from where it is told and from nowhere else. For
-        use inside `call`."""
+        """The client that reads records. Use it inside `call`."""
         if self._consumer is None:
             from kafka import KafkaConsumer
 
-            self._consumer = self._made(KafkaConsumer, consumer_options(self.settings))
-            keep_packets(self._consumer)
+            self._consumer = self._connect(KafkaConsumer, consumer_options(self.settings))
+            keep_batches(self._consumer)
         return self._consumer
 
-    def _made(self, kind: Any, given: Mapping[str, Any]) -> Any:
-        """A client, of a server that has let us in: of several, kafka-python takes any, and waits
-        for one that hangs for as long as it may wait at all."""
+    def _connect(self, kind: Any, given: Mapping[str, Any]) -> Any:
+        """Create a client for the one server that passed the pre-flight check.
+
+        Given several servers, kafka-python picks any, and spends its whole timeout on a hung one.
+        """
         self._check_client()
-        prepared = ready_options(given)
-        if not self._let_in:
+        prepared = prepare_options(given)
+        if not self._preflight_passed:
             timeout_s = prepared["request_timeout_ms"] / 1000
-            shows_one = security.shows_certificate(self.settings.client)
-            servers = sorted(self.settings.servers, key=lambda server: server != self._door)
-            self._door, self._unreached = preflight(
-                servers, prepared, timeout_s, shows_one=shows_one
+            has_certificate = security.may_have_certificate(self.settings.client)
+            servers = sorted(self.settings.servers, key=lambda server: server != self._server)
+            self._server, self._unreached = preflight(
+                servers, prepared, timeout_s, has_certificate=has_certificate
             )
-            self._let_in = True
-            logger.debug("input %s: connecting through %s", self.name, self._door or "a proxy")
-        if self._door is not None:
-            prepared["bootstrap_servers"] = [self._door]
-        return _begun(kind, prepared)
+            self._preflight_passed = True
+            logger.debug("input %s: connecting through %s", self.name, self._server or "a proxy")
+        if self._server is not None:
+            prepared["bootstrap_servers"] = [self._server]
+        return _create_client(kind, prepared)
 
     def _check_client(self) -> None:
         from kafka import KafkaConsumer
@@ -244,7 +249,7 @@ class Connection:
                 " them"
             )
             raise BadArgument(argument="client", value=sorted(unknown), allowed=allowed)
-        # As in {"check_crcs": "false"}, which kafka-python takes for true.
+        # kafka-python would treat {"check_crcs": "false"} as true.
         numbers = {name for name in client if isinstance(known[name], int | float)}
         wrong = [name for name in numbers if not isinstance(client[name], int | float)]
         if wrong:
@@ -270,33 +275,33 @@ class Connection:
                 except Exception as error:  # noqa: BLE001 (translated and raised again)
                     self.drop()
                     pause_s = backoff.next_pause_s()
-                    if pause_s is None or not _passes(error):
-                        tried = _how_often(error, backoff.failures, backoff.elapsed_s)
-                        raise self._judged(what, error, tried) from None
+                    if pause_s is None or not _is_transient(error):
+                        tried = _attempts_text(error, backoff.failures, backoff.elapsed_s)
+                        raise self._translate(what, error, tried) from None
                     waiting.failed(error)
                     message = "input %s: %s failed, retrying in %.2f s: %r"
                     logger.warning(message, self.name, what, pause_s, error)
                 time.sleep(pause_s)
 
-    def _judged(self, what: str, error: Exception, tried: str) -> Exception:
-        """What an error is for a person; itself if it is none of a connection's."""
+    def _translate(self, what: str, error: Exception, tried: str) -> Exception:
+        """Translate a client error into one of the kit's. Return any other error unchanged."""
         from kafka import errors
 
-        said = f"{type(error).__name__}: {error}"
+        detail = f"{type(error).__name__}: {error}"
         servers = self.settings.where
         if isinstance(error, Unfit):
             option, reason = error.args
             allowed = f"OpenSSL reports: {reason}. Correct the values of these options"
             return BadArgument(argument="client", value=option, allowed=allowed)
         if isinstance(error, TlsFailure):
-            return self._distrusted(what, error)
+            return self._tls_error(what, error)
         denied = (
             errors.AuthorizationError,
             errors.SaslAuthenticationFailedError,
             errors.UnsupportedSaslMechanismError,
         )
         if isinstance(error, denied):
-            return AccessDenied(input=self.name, servers=servers, what=what, reason=said)
+            return AccessDenied(input=self.name, servers=servers, what=what, reason=detail)
         if isinstance(error, errors.KafkaConfigurationError):
             allowed = f"Correct these options. kafka-python reports: {error}"
             return BadArgument(
@@ -305,141 +310,148 @@ class Connection:
         if not isinstance(error, errors.KafkaError | OSError) or isinstance(error, KitError):
             return error
         if isinstance(error, ssl.SSLError | ConnectionResetError | errors.KafkaProtocolError):
-            spoken = security.security_protocol(self.settings.client)
-            said += f" (does this listener use {spoken}? Check security_protocol in client=)"
+            protocol = security.security_protocol(self.settings.client)
+            detail += f" (does this listener use {protocol}? Check security_protocol in client=)"
         if self._unreached:
-            said += (
+            detail += (
                 f" (the brokers advertise {', '.join(self._unreached)}, which cannot be"
                 " reached from here; check their advertised.listeners)"
             )
         return BrokerUnavailable(
-            input=self.name, what=what, servers=servers, tried=tried, reason=said
+            input=self.name, what=what, servers=servers, tried=tried, reason=detail
         )
 
-    def _distrusted(self, what: str, error: TlsFailure) -> KitError:
+    def _tls_error(self, what: str, error: TlsFailure) -> KitError:
         if error.refused:
-            said = f"{error.reason}. {error.remedy}"
-            return AccessDenied(input=self.name, servers=error.server, what=what, reason=said)
+            detail = f"{error.reason}. {error.remedy}"
+            return AccessDenied(input=self.name, servers=error.server, what=what, reason=detail)
         return BrokerNotTrusted(
             input=self.name, server=error.server, reason=error.reason, remedy=error.remedy
         )
 
     def drop(self) -> None:
-        """Let go of the connections; what is asked next makes new ones."""
+        """Close the clients. The next call creates new ones."""
         for client in (self._consumer, self._admin):
             if client is not None:
                 with suppress(Exception):
                     client.close()
         self._consumer = self._admin = None
-        self._let_in = False
+        self._preflight_passed = False
 
     def _need_package(self) -> None:
         try:
             with warnings.catch_warnings():
-                # kafka-python reads its own files in an old way.
+                # kafka-python loads its resources through a deprecated API.
                 warnings.simplefilter("ignore", DeprecationWarning)
                 import kafka  # noqa: F401
         except ImportError as error:
             raise ClientMissing(input=self.name) from error
 
 
-def _passes(error: Exception) -> bool:
-    """Whether another try may do better: kafka-python says it of its own errors."""
+def _is_transient(error: Exception) -> bool:
+    """Tell whether a retry may succeed. kafka-python marks its own errors as `retriable`."""
     return bool(getattr(error, "retriable", isinstance(error, OSError)))
 
 
-def _how_often(error: Exception, tries: int, seconds: float) -> str:
-    """How often, and how long, as it was."""
-    if not _passes(error):
+def _attempts_text(error: Exception, tries: int, seconds: float) -> str:
+    if not _is_transient(error):
         return "not retried"
     times = "once, which took" if tries == 1 else f"{tries} times in"
     return f"tried {times} {seconds:.1f} s"
 
 
-def _begun(kind: Any, given: Mapping[str, Any]) -> Any:
-    """A client, with those of the options that its version and its kind know. One that cannot be
-    made leaves no thread behind."""
+def _create_client(kind: Any, given: Mapping[str, Any]) -> Any:
+    """Create a client with the options that it supports, leaving no thread behind on failure."""
     from kafka.net.compat import KafkaNetClient
 
-    begun: list[KafkaNetClient] = []
+    created: list[KafkaNetClient] = []
 
     def begin(**values: Any) -> KafkaNetClient:
-        begun.append(KafkaNetClient(**values))
-        return begun[-1]
+        created.append(KafkaNetClient(**values))
+        return created[-1]
 
     try:
         known = {name: value for name, value in given.items() if name in kind.DEFAULT_CONFIG}
         return kind(**known, kafka_client=begin)
     except BaseException:
-        for client in begun:
+        for client in created:
             with suppress(Exception):
                 client.close()
         raise
 
 
 # ----------------------------------------------------------------------------
-# What brokers tell of topics, offsets, groups and transactions, in the words of this room.
+# Metadata requests and offset commits
 
-# Codes of Kafka's protocol.
-_FINE, _UNKNOWN_TOPIC, _NO_LEADER, _REFUSED_TOPIC = 0, 3, 5, 29
-# Times that are no times.
+# Error codes of the Kafka protocol.
+_NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _REFUSED_TOPIC = 0, 3, 5, 29
+# Special timestamps in a ListOffsets request.
 _EARLIEST, _LATEST = -2, -1
 _ALL, _COMMITTED = "read_uncommitted", "read_committed"
 
 
 class Client:
-    """Questions to the brokers of one open input, and commits."""
+    """Looks up topics, offsets, groups and transactions, and commits group offsets."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._settings = connection.settings
 
-    def look(self) -> Look:
-        """All that is read, as it is now. Topics that are not there are not in it."""
+    def look(self) -> Snapshot:
+        """Return a snapshot of the input's topics. Missing topics are left out."""
         return self._connection.call("a topic lookup", self._look)
 
-    def look_at(self, topics: Iterable[str]) -> Look:
-        """Those topics that are there, read or no longer read."""
+    def look_at(self, topics: Iterable[str]) -> Snapshot:
+        """Return a snapshot of these topics, even if the input no longer reads them."""
         names = sorted(set(topics))
 
-        def ask() -> Look:
-            return self._look_at(self._described(names))
+        def request() -> Snapshot:
+            return self._look_at(self._describe(names))
 
-        return self._connection.call("a topic lookup", ask)
+        return self._connection.call("a topic lookup", request)
 
     def topic_ids(self, topics: Iterable[str]) -> dict[str, str]:
-        """The ids of those topics that are there."""
+        """Return the ids of those topics that exist."""
         names = sorted(set(topics))
 
-        def ask() -> dict[str, str]:
-            return {name: topic["topic_id"] for name, topic in self._described(names).items()}
+        def request() -> dict[str, str]:
+            return {name: topic["topic_id"] for name, topic in self._describe(names).items()}
 
-        return self._connection.call("a topic lookup", ask)
+        return self._connection.call("a topic lookup", request)
 
-    def offsets_at(self, moment_ms: int, look: Look) -> Offsets:
-        """The first offset of each partition whose record is not older than the moment; none where
-        there is no such record."""
+    def offsets_at(self, timestamp_ms: int, snapshot: Snapshot) -> Offsets:
+        """Return each partition's first offset at or after the timestamp, if it has one."""
 
-        def ask() -> Offsets:
-            return _by_topic(self._offsets(dict.fromkeys(_places(look), moment_ms), _ALL))
-
-        return self._connection.call("an offset lookup by timestamp", ask) if look.topics else {}
-
-    def group_offsets(self, group: str, look: Look) -> Offsets:
-        """What the group has committed; none where it has not."""
-
-        def ask() -> Offsets:
-            found = self._connection.admin.list_group_offsets({group: list(_places(look))})
-            return _by_topic({place: at.offset for place, at in found[group].items()})
+        def request() -> Offsets:
+            return _by_topic(
+                self._offsets(dict.fromkeys(_all_partitions(snapshot), timestamp_ms), _ALL)
+            )
 
         return (
-            self._connection.call(f"an offset lookup for group {group}", ask) if look.topics else {}
+            self._connection.call("an offset lookup by timestamp", request)
+            if snapshot.topics
+            else {}
+        )
+
+    def group_offsets(self, group: str, snapshot: Snapshot) -> Offsets:
+        """Return the group's committed offsets, for the partitions that have one."""
+
+        def request() -> Offsets:
+            found = self._connection.admin.list_group_offsets(
+                {group: list(_all_partitions(snapshot))}
+            )
+            return _by_topic({tp: at.offset for tp, at in found[group].items()})
+
+        return (
+            self._connection.call(f"an offset lookup for group {group}", request)
+            if snapshot.topics
+            else {}
         )
 
     def commit(self, group: str, offsets: Offsets) -> None:
-        """Commit the group's offsets. GroupTaken if it has members."""
+        """Commit the group's offsets. Raises GroupTaken if the group has members."""
 
-        def ask() -> None:
+        def request() -> None:
             from kafka import TopicPartition
             from kafka.structs import OffsetAndMetadata
 
@@ -449,12 +461,12 @@ class Client:
                 for number, offset in partitions.items()
             }
             answers = self._connection.admin.alter_group_offsets(group, wanted)
-            for place, kind in answers.items():
-                # A topic that is gone has no lag to show; the next look says that it is gone.
-                if kind.errno not in (_FINE, _UNKNOWN_TOPIC):
-                    raise self._refused(group, kind(f"{place.topic}:{place.partition}"))
+            for tp, kind in answers.items():
+                # A deleted topic has no lag to show, and the next plan reports the deletion.
+                if kind.errno not in (_NO_ERROR, _UNKNOWN_TOPIC):
+                    raise self._refused(group, kind(f"{tp.topic}:{tp.partition}"))
 
-        self._connection.call(f"an offset commit for group {group}", ask)
+        self._connection.call(f"an offset commit for group {group}", request)
         logger.debug("input %s: committed %s for group %s", self._connection.name, offsets, group)
 
     def _refused(self, group: str, error: Any) -> Exception:
@@ -465,32 +477,32 @@ class Client:
         reason = f"{type(error).__name__}: {error}"
         return GroupTaken(input=self._connection.name, group=group, reason=reason)
 
-    def open_transactions(self, look: Look) -> list[OpenTransaction]:
-        """Those that hold back a partition's stable end."""
-        waiting = [(t, n) for t, n, partition in look.partitions() if partition.held_back]
+    def open_transactions(self, snapshot: Snapshot) -> list[OpenTransaction]:
+        """Return the transactions that hold back a partition's last stable offset."""
+        waiting = [(t, n) for t, n, partition in snapshot.partitions() if partition.held_back]
 
-        def ask() -> list[OpenTransaction]:
+        def request() -> list[OpenTransaction]:
             from kafka import TopicPartition
 
-            places = [TopicPartition(topic, number) for topic, number in waiting]
-            states = self._connection.admin.describe_producers(places)
+            tps = [TopicPartition(topic, number) for topic, number in waiting]
+            states = self._connection.admin.describe_producers(tps)
             return [
                 OpenTransaction(
-                    place.topic,
-                    place.partition,
+                    tp.topic,
+                    tp.partition,
                     one.current_transaction_start_offset,
                     one.last_timestamp,
                 )
-                for place in places
-                for one in states[place].active_producers
+                for tp in tps
+                for one in states[tp].active_producers
                 if one.current_transaction_start_offset >= 0
             ]
 
-        return self._connection.call("a lookup of open transactions", ask) if waiting else []
+        return self._connection.call("a lookup of open transactions", request) if waiting else []
 
-    def _look(self) -> Look:
+    def _look(self) -> Snapshot:
         pattern = self._settings.pattern
-        described = self._described(None if pattern is not None else list(self._settings.topics))
+        described = self._describe(None if pattern is not None else list(self._settings.topics))
         if pattern is not None:
             described = {
                 name: topic
@@ -499,38 +511,41 @@ class Client:
             }
         return self._look_at(described)
 
-    def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Look:
+    def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
         numbers = {name: range(len(topic["partitions"])) for name, topic in described.items()}
-        places = list(_partitions(numbers))
-        earliest = self._offsets(dict.fromkeys(places, _EARLIEST), _ALL)
-        stable = self._offsets(dict.fromkeys(places, _LATEST), _COMMITTED)
-        latest = self._offsets(dict.fromkeys(places, _LATEST), _ALL)
-        found: dict[str, list[PartitionLook]] = {name: [] for name in described}
-        for place in places:
-            offsets = earliest[place], min(stable[place], latest[place]), latest[place]
-            found[place.topic].append(PartitionLook(*offsets))
-        return Look(
+        tps = list(_partitions(numbers))
+        earliest = self._offsets(dict.fromkeys(tps, _EARLIEST), _ALL)
+        stable = self._offsets(dict.fromkeys(tps, _LATEST), _COMMITTED)
+        latest = self._offsets(dict.fromkeys(tps, _LATEST), _ALL)
+        found: dict[str, list[PartitionSnapshot]] = {name: [] for name in described}
+        for tp in tps:
+            offsets = earliest[tp], min(stable[tp], latest[tp]), latest[tp]
+            found[tp.topic].append(PartitionSnapshot(*offsets))
+        return Snapshot(
             self._cluster(),
-            {name: TopicLook(described[name]["topic_id"], tuple(found[name])) for name in found},
+            {
+                name: TopicSnapshot(described[name]["topic_id"], tuple(found[name]))
+                for name in found
+            },
         )
 
     def _cluster(self) -> str:
         try:
             return str(self._connection.admin.describe_cluster()["cluster_id"])
         except KeyError:
-            # kafka-python (3.0.12) wants a field that answers have since Kafka 3.7. With topics it
-            # has been told the id, too.
+            # kafka-python 3.0.12 expects a field that was added in Kafka 3.7. It has also received
+            # the cluster id with the topic metadata.
             return str(self._connection.admin._manager.cluster.cluster_id)
 
-    def _described(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
-        """The topics that are there, all without names."""
+    def _describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
+        """Describe the named topics that exist, or all topics if `names` is None."""
         from kafka.errors import TopicAuthorizationFailedError
 
         topics = self._connection.admin.describe_topics(names)
         refused = [topic["name"] for topic in topics if topic["error_code"] == _REFUSED_TOPIC]
         if refused and names is not None:
             raise TopicAuthorizationFailedError(f"topic {', '.join(refused)}")
-        fine = (_FINE, _NO_LEADER)
+        fine = (_NO_ERROR, _NO_LEADER)
         found = {topic["name"]: topic for topic in topics if topic["error_code"] in fine}
         if any(topic.get("topic_id") is None for topic in found.values()):
             allowed = (
@@ -548,11 +563,13 @@ class Client:
             return {}
         admin = self._connection.admin
         found = admin.list_partition_offsets(dict(wanted), isolation_level=isolation)
-        return {place: at.offset for place, at in found.items()}
+        return {tp: at.offset for tp, at in found.items()}
 
 
-def _places(look: Look) -> Iterator[TopicPartition]:
-    return _partitions({name: range(len(topic.partitions)) for name, topic in look.topics.items()})
+def _all_partitions(snapshot: Snapshot) -> Iterator[TopicPartition]:
+    return _partitions(
+        {name: range(len(topic.partitions)) for name, topic in snapshot.topics.items()}
+    )
 
 
 def _partitions(numbers: Mapping[str, Iterable[int]]) -> Iterator[TopicPartition]:
@@ -564,9 +581,9 @@ def _partitions(numbers: Mapping[str, Iterable[int]]) -> Iterator[TopicPartition
 
 
 def _by_topic(offsets: Mapping[TopicPartition, int]) -> Offsets:
-    """Without those that are not there, which Kafka tells by an offset below 0."""
+    """Group offsets by topic, dropping the negative ones by which Kafka means "not found"."""
     found: dict[str, dict[int, int]] = {}
-    for place, offset in offsets.items():
+    for tp, offset in offsets.items():
         if offset >= 0:
-            found.setdefault(place.topic, {})[place.partition] = offset
+            found.setdefault(tp.topic, {})[tp.partition] = offset
     return found

@@ -1,4 +1,4 @@
-"""Keys and values decoded, by pyarrow or by Spark, and records that cannot be."""
+"""Decode keys and values with pyarrow or Spark, and report or set aside bad records."""
 
 from __future__ import annotations
 
@@ -34,18 +34,19 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Records that cannot be decoded, where that stops the window: the error, also as it is found again
-# in what Spark says.
+# Errors for bad records
+#
+# An error in a task reaches the driver only as text, so it is recognised by markers in that text.
 
-# Enough to see whether they are of one kind.
+# How many rejects an error lists: enough to see whether they have the same cause.
 SHOWN = 3
 _FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
 
-_OF_SPARKS_SOURCE = (
+_SPARK_TIMESTAMP_OVERFLOW = (
     r"Record at topic ([\w.-]+) partition (\d+) offset (\d+)"
     r" (has timestamp value -?\d+ that overflows)"
 )
-# Of Kafka's client for Java, which says where a packet begins.
+# The Java client's message. Its offset is the start of the batch.
 _DAMAGED_FOR_SPARK = (
     r"Record(?: \w+)? for partition ([\w.-]+)-(\d+) at offset (\d+) is invalid, cause: Record is"
 )
@@ -53,20 +54,20 @@ _NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not f
 
 
 def error_marks(name: str) -> tuple[str, str]:
-    """What stands before and behind TOPIC:PARTITION@OFFSET REASON in an error of a task."""
+    """Return the markers that surround TOPIC:PARTITION@OFFSET REASON in a task's error."""
     return f"<undecodable record of input {name}: ", ">"
 
 
 def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRecord:
-    """The error for the first of them."""
+    """Return the error for the first rejected record."""
     row = rejects.slice(0, 1).to_pylist()[0]
     return _bad_record(
         name, row["topic"], row["partition"], row["offset"], row["reason"], window_id
     )
 
 
-def _found_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
-    """The error that a task's error was about; None if it was about something else."""
+def _bad_record_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
+    """Recognise a record that a task could not decode."""
     start, end = error_marks(name)
     match = re.search(f"{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
     if match is None:
@@ -77,15 +78,14 @@ def _found_in(error: BaseException, name: str, window_id: str) -> BadRecord | No
 def _unreadable_in(
     error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
 ) -> BadRecord | None:
-    """The error for a record that is no row, found in `fetch.Unreadable` or in a task's error about
-    it: that does not say whose input's it was, so the topic must do."""
+    """Recognise `fetch.Unreadable`. It names no input, so the topic decides whose error it is."""
     match = re.search(f"<unreadable record: {_FOUND}>", str(error), re.ASCII)
     if match is None:
-        match = re.search(_OF_SPARKS_SOURCE, str(error), re.ASCII)
+        match = re.search(_SPARK_TIMESTAMP_OVERFLOW, str(error), re.ASCII)
     if match is None or not is_read(match[1]):
         return None
-    place = match[1], int(match[2]), int(match[3])
-    return _bad_record(name, *place, match[4], window_id, may_be_kept=False)
+    location = match[1], int(match[2]), int(match[3])
+    return _bad_record(name, *location, match[4], window_id, may_be_kept=False)
 
 
 def explain_read_error(
@@ -95,13 +95,13 @@ def explain_read_error(
     is_read: Callable[[str], bool],
     pieces: Sequence[OffsetRange],
 ) -> KitError | None:
-    """Whichever of these a task has failed for that read these ranges."""
+    """Return the kit's error for a failed read of these ranges, or None for an unknown cause."""
     return (
-        _found_in(error, name, window_id)
+        _bad_record_in(error, name, window_id)
         or _unreadable_in(error, name, window_id, is_read)
         or _undecodable_in(error, name, window_id, is_read)
         or _damaged_in(error, name, window_id, is_read, pieces)
-        or _packed_in(error, name, window_id)
+        or _missing_codec_in(error, name, window_id)
     )
 
 
@@ -112,18 +112,21 @@ def _damaged_in(
     is_read: Callable[[str], bool],
     pieces: Sequence[OffsetRange],
 ) -> RecordsDamaged | None:
-    """The error for `fetch.Damaged`, or for what Kafka's client for Java says. That begins where
-    the packet does, which may be before what is read, and has no end: the range's own is taken."""
+    """Recognise `fetch.Damaged` or the Java client's equivalent.
+
+    The Java client reports only the start of the batch, which may be before the planned range, so
+    the offsets to skip are limited to that range.
+    """
     match = re.search(r"<damaged records: ([\w.-]+):(\d+)@(\d+)-\d+>", str(error), re.ASCII)
     match = match or re.search(_DAMAGED_FOR_SPARK, str(error), re.ASCII)
     if match is None or not is_read(match[1]):
         return None
     topic, partition, position = match[1], int(match[2]), int(match[3])
     ranges = [one for one in pieces if (one.topic, one.partition) == (topic, partition)]
-    behind = [one for one in ranges if one.end > position]
-    if not behind:
+    remaining = [one for one in ranges if one.end > position]
+    if not remaining:
         return None
-    position, end = max(position, behind[0].start), behind[0].end
+    position, end = max(position, remaining[0].start), remaining[0].end
     part = f"{topic}:{partition}@{position}-{end}"
     return RecordsDamaged(
         input=name,
@@ -142,7 +145,7 @@ def _damaged_in(
     )
 
 
-def _packed_in(error: BaseException, name: str, window_id: str) -> CodecMissing | None:
+def _missing_codec_in(error: BaseException, name: str, window_id: str) -> CodecMissing | None:
     match = re.search(_NO_CODEC, f"{type(error).__name__}: {error}", re.ASCII)
     return match and CodecMissing(input=name, codec=match[1], window_id=window_id)
 
@@ -150,8 +153,7 @@ def _packed_in(error: BaseException, name: str, window_id: str) -> CodecMissing 
 def _undecodable_in(
     error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
 ) -> HeaderUnreadable | None:
-    """The same for records that kafka-python cannot unpack, found in `fetch.Undecodable` or in a
-    task's error about it."""
+    """Recognise `fetch.Undecodable`."""
     match = re.search(r"<undecodable records: ([\w.-]+):(\d+)@(\d+)-(\d+)>", str(error), re.ASCII)
     if match is None or not is_read(match[1]):
         return None
@@ -173,15 +175,15 @@ def _undecodable_in(
 
 
 def too_many_rejects(
-    count: int, first: Sequence[Mapping[str, Any]], most: int, name: str, window_id: str
+    count: int, first: Sequence[Mapping[str, Any]], limit: int, name: str, window_id: str
 ) -> TooManySetAside:
-    """The error for more of them than may be set aside. `first` are rows of rejects."""
+    """Return the error for exceeding `max_rejects`. `first` holds the rejects to list."""
     shown = [f"{r['topic']}:{r['partition']}@{r['offset']} {r['reason']}" for r in first]
     return TooManySetAside(
         input=name,
         count=count,
         window_id=window_id,
-        max_rejects=most,
+        max_rejects=limit,
         first="; ".join(shown),
         choices=[
             ("Correct value=, key= or schema= if they do not match the topic", ""),
@@ -219,13 +221,13 @@ def _bad_record(
 
 
 # ----------------------------------------------------------------------------
-# Records that the driver has read, decoded, and beside them those that could not be.
+# Decoding in the driver
 
 _Column: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
 
 
 def decode_table(table: pyarrow.Table, decoding: Decoding) -> tuple[pyarrow.Table, pyarrow.Table]:
-    """The rows, and the rejects. As Arrow chunk by chunk: Python's own values take much room."""
+    """Return the rows and the rejects. Works chunk by chunk, because Python objects are large."""
     decoders = {name: _decoder(name, decoding) for name in ("key", "value")}
     found = [_split(chunk, decoders, decoding.rows) for chunk in table.to_batches()]
     return _joined([good for good, _ in found], decoding.rows), _joined(
@@ -234,7 +236,7 @@ def decode_table(table: pyarrow.Table, decoding: Decoding) -> tuple[pyarrow.Tabl
 
 
 def _joined(chunks: list[pyarrow.RecordBatch], schema: pyarrow.Schema) -> pyarrow.Table:
-    # A table without any chunk is one that Spark does not take.
+    # Spark does not accept a table without chunks.
     return pyarrow.Table.from_batches(chunks, schema) if chunks else schema.empty_table()
 
 
@@ -272,53 +274,55 @@ def _split(
     decoders: dict[str, Callable[[pyarrow.Array], _Column]],
     schema: pyarrow.Schema,
 ) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]:
-    keys, whys = decoders["key"](chunk.column("key"))
+    keys, problems = decoders["key"](chunk.column("key"))
     values, more = decoders["value"](chunk.column("value"))
     reasons = [
         f"key{key}" if key else f"value{value}" if value else None
-        for key, value in zip(whys, more, strict=True)
+        for key, value in zip(problems, more, strict=True)
     ]
     decoded = {"key": keys, "value": values}
     arrays = [decoded.get(name, chunk.column(name)) for name in schema.names]
     good = pyarrow.array([reason is None for reason in reasons], pyarrow.bool_())
     rows = pyarrow.RecordBatch.from_arrays(arrays, schema=schema).filter(good)
-    as_they_were = dict(zip(chunk.schema.names, chunk.columns, strict=True))
-    as_they_were["reason"] = pyarrow.array(reasons, pyarrow.string())
-    arrays = [as_they_were[name] for name in REJECTS.names]
+    original = dict(zip(chunk.schema.names, chunk.columns, strict=True))
+    original["reason"] = pyarrow.array(reasons, pyarrow.string())
+    arrays = [original[name] for name in REJECTS.names]
     whole = pyarrow.RecordBatch.from_arrays(arrays, schema=REJECTS)
     return rows, whole.filter(arrow.invert(good))
 
 
 # ----------------------------------------------------------------------------
-# Records that tasks read, decoded, and beside them those that could not be.
+# Decoding in tasks
 
 _JSON, _REASON = "_json", "_reason"
 
 
 def decode_frame(frame: DataFrame, decoding: Decoding) -> DataFrame:
-    """All columns, what JSON gave, and the reason where there is one. Both `good_rows` and
-    `rejected_rows` are made of it."""
+    """Add the parsed JSON and the rejection reason, for `good_rows` and `rejected_rows`."""
     from pyspark.sql import functions as f
 
-    whys = [_not_utf8(one) for one in ("key", "value") if getattr(decoding, one) == UTF8]
+    problems = [_not_utf8(one) for one in ("key", "value") if getattr(decoding, one) == UTF8]
     if decoding.value == JSON:
         frame = frame.select("*", _from_json(decoding).alias(_JSON))
-        whys.append(f.concat(f.lit("value"), f.col(f"{_JSON}.why")))
-    return frame.select("*", f.coalesce(*whys, f.lit(None)).alias(_REASON))
+        problems.append(f.concat(f.lit("value"), f.col(f"{_JSON}.why")))
+    return frame.select("*", f.coalesce(*problems, f.lit(None)).alias(_REASON))
 
 
 def good_rows(marked: DataFrame, decoding: Decoding, name: str) -> DataFrame:
-    """What could be decoded. Where nothing is set aside, a record that could not is an error of
-    Spark's with `error_marks` in its text. `name` is the input's."""
+    """Return the decoded rows. A bad record fails its task, unless bad records are set aside."""
     from pyspark.sql import functions as f
 
-    good = marked.where(f.col(_REASON).isNull() if decoding.sets_aside else _refusing(name))
+    good = marked.where(
+        f.col(_REASON).isNull() if decoding.sets_aside else _fail_on_bad_record(name)
+    )
     return good.select(*(_decoded(one, decoding) for one in SCHEMA.names))
 
 
 def decoded_schema(decoding: Decoding) -> StructType | None:
-    """Those of `good_rows` for what the driver has read, where they do not follow from Arrow's
-    types: a moment without a zone would be taken for one in the session's."""
+    """Return the Spark schema for JSON decoded in the driver, or None if it can be inferred.
+
+    Inference would read a timestamp_ntz as a timestamp in the session's time zone.
+    """
     if decoding.schema is None:
         return None
     from pyspark.sql import types as t
@@ -338,7 +342,7 @@ def decoded_schema(decoding: Decoding) -> StructType | None:
 
 
 def rejected_rows(marked: DataFrame) -> DataFrame:
-    """What could not."""
+    """Return the records that could not be decoded."""
     from pyspark.sql import functions as f
 
     bad = marked.where(f.col(_REASON).isNotNull())
@@ -348,17 +352,17 @@ def rejected_rows(marked: DataFrame) -> DataFrame:
 
 
 def count_rejects(marked: DataFrame) -> int:
-    """How many could not: a job of its own, over what Spark has kept."""
+    """Count the rejects, in a separate Spark job over the cached records."""
     from pyspark.sql import functions as f
 
     [row] = marked.agg(f.count(_REASON).alias("count")).collect()
     return int(row["count"])
 
 
-def first_rejects(marked: DataFrame, most: int) -> list[dict[str, Any]]:
-    """The first of these by place: topic, partition, offset and reason."""
-    place = ["topic", "partition", "offset"]
-    found = rejected_rows(marked).select(*place, "reason").orderBy(*place).limit(most)
+def first_rejects(marked: DataFrame, limit: int) -> list[dict[str, Any]]:
+    """Return the topic, partition, offset and reason of the first rejects."""
+    location = ["topic", "partition", "offset"]
+    found = rejected_rows(marked).select(*location, "reason").orderBy(*location).limit(limit)
     return [row.asDict() for row in found.collect()]
 
 
@@ -381,20 +385,23 @@ def _from_json(decoding: Decoding) -> Column:
     kind = StructType(
         [StructField("value", spark_type(decoding.schema)), StructField("why", StringType())]
     )
-    # Not Arrow, which would want pandas. Nondeterministic as Spark understands it: done once for
-    # each row, and for each row, whatever the transform leaves out.
+    # An Arrow UDF would need pandas. Marking the UDF nondeterministic makes Spark run it exactly
+    # once for every row, whatever the transform filters out.
     return f.udf(lambda data: decoder(data), kind, useArrow=False).asNondeterministic()("value")
 
 
-def _refusing(name: str) -> Column:
-    """True, or an error for the row. For every row: a condition that Spark takes for deterministic
-    would come after the transform's own, which may leave out the bad ones or not."""
+def _fail_on_bad_record(name: str) -> Column:
+    """Return a filter that passes good rows and raises an error for a bad one.
+
+    It must be nondeterministic. Otherwise Spark could apply the transform's filters first, and the
+    query plan would decide which bad records are noticed.
+    """
     from pyspark.sql import functions as f
 
     reason = f.col(_REASON)
     start, end = error_marks(name)
-    place = f.concat("topic", f.lit(":"), "partition", f.lit("@"), "offset", f.lit(" "), reason)
-    refused = f.raise_error(f.concat(f.lit(start), place, f.lit(end)))
+    location = f.concat("topic", f.lit(":"), "partition", f.lit("@"), "offset", f.lit(" "), reason)
+    refused = f.raise_error(f.concat(f.lit(start), location, f.lit(end)))
     always = f.monotonically_increasing_id() >= 0
     return always & f.when(reason.isNull(), True).otherwise(refused)
 
@@ -409,38 +416,43 @@ def _decoded(name: str, decoding: Decoding) -> Column:
 
 
 # ----------------------------------------------------------------------------
-# The rows of one reading, and what is set aside of them, whoever has read them.
+# Rows and rejects of a window
 
 
 class Decoded:
-    """Decodes one reading after the other. What tasks read is kept by Spark from its first use on,
-    where rows are set aside: both frames are then of one reading of the topic."""
+    """Decodes one window at a time.
+
+    When bad records are set aside, Spark caches what tasks read, so that the rows and the rejects
+    come from a single read of the topic.
+    """
 
     def __init__(self, decoding: Decoding) -> None:
         self._decoding = decoding
-        self._kept: DataFrame | None = None
+        self._cached: DataFrame | None = None
         self._count = 0
 
     def frames(
         self, read: Frame, spark: SparkSession | None, name: str, window_id: str
     ) -> tuple[Frame, Frame]:
-        """The rows, and the rejects. BadRecord where these stop a window and are in the driver,
-        TooManySetAside where they are too many there."""
-        self.let_go()
+        """Return the rows and the rejects.
+
+        For records read in the driver, BadRecord and TooManySetAside are raised here.
+        """
+        self.release()
         self._count = 0
         if isinstance(read, pyarrow.Table):
             rows, rejects = self._tables(read, name, window_id)
             if spark is None:
                 return rows, rejects
             columns = decoded_schema(self._decoding)
-            # Where nothing is set aside nobody asks for the rejects, and a frame costs 15 ms.
+            # Creating a DataFrame takes 15 ms, so skip it if the rejects are not used.
             aside = as_dataframe(spark, rejects) if self._decoding.sets_aside else rejects
             return as_dataframe(spark, rows, columns), aside
         if not self._decoding.active:
             return read, REJECTS.empty_table()
         marked = decode_frame(read, self._decoding)
         if self._decoding.sets_aside:
-            self._kept = marked.persist()
+            self._cached = marked.persist()
         rows = good_rows(marked, self._decoding, name)
         return rows, rejected_rows(marked)
 
@@ -458,22 +470,21 @@ class Decoded:
             raise too_many_rejects(self._count, first, self._decoding.max_rejects, name, window_id)
         return rows, rejects
 
-    def counted(self, name: str, window_id: str) -> int:
-        """How many records of the last reading are set aside. Of what tasks have read Spark knows
-        it once that was used; TooManySetAside then."""
-        if self._kept is not None:
-            self._count = count_rejects(self._kept)
+    def reject_count(self, name: str, window_id: str) -> int:
+        """Count the rejects of the last read. Raises TooManySetAside if tasks found too many."""
+        if self._cached is not None:
+            self._count = count_rejects(self._cached)
             if self._count > self._decoding.max_rejects:
-                first = first_rejects(self._kept, SHOWN)
+                first = first_rejects(self._cached, SHOWN)
                 raise too_many_rejects(
                     self._count, first, self._decoding.max_rejects, name, window_id
                 )
         return self._count
 
-    def let_go(self) -> None:
-        """Spark keeps nothing any longer. The frames may still be used: they are then read anew."""
-        kept, self._kept = self._kept, None
-        # A session that was stopped keeps nothing, and says so.
+    def release(self) -> None:
+        """Release Spark's cache. Frames that are used afterwards read the topic again."""
+        cached, self._cached = self._cached, None
+        # A stopped session raises an error, but has no cache left either.
         with suppress(Exception):
-            if kept is not None:
-                kept.unpersist()
+            if cached is not None:
+                cached.unpersist()

@@ -155,7 +155,7 @@ class CodecMissing(KitError):
 
 
 class TransactionOpen(UserWarning):
-    """A window ends before a transaction that has been open for long."""
+    """A transaction has been open for a long time and holds back later records."""
 
 
 class NothingMatches(UserWarning):

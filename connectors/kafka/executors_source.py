@@ -1,9 +1,7 @@
-"""The `executors` reader: a Python data source whose tasks read ranges with kafka-python and yield
-Arrow.
+"""The `executors` reader: a Python data source whose tasks read with kafka-python.
 
-It is sent to the workers by value together with what it reads with: they need pyarrow and
-kafka-python, and no package of ours. How they log in goes with the code, the texts of files too,
-and stands in no option, which Spark may show.
+This module and `fetch` are sent to the workers by value, so workers need only pyarrow and
+kafka-python. Credentials travel with the code rather than as options, which Spark may display.
 """
 
 from __future__ import annotations
@@ -26,17 +24,17 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 _OPTION = "tasks"
-# Quoted: a session may keep words for itself (spark.sql.ansi.enforceReservedKeywords).
+# Names are quoted because of spark.sql.ansi.enforceReservedKeywords.
 _COLUMNS = (
     "`key` binary, `value` binary, `topic` string, `partition` int, `offset` bigint, `timestamp`"
     " timestamp_ltz, `timestampType` int, `headers` array<struct<`key`: string, `value`: binary>>"
 )
-# A digest of what is connected with -> its source.
+# Source classes by a digest of their connection options.
 _sources: dict[str, type[TopicSource]] = {}
 
 
 class TopicSource(DataSource):
-    """Spark's door to the ranges. The option `tasks` holds them as JSON, a list for each task."""
+    """A data source of offset ranges. The option `tasks` holds a JSON list for each task."""
 
     format_name = "windowed_kafka"
     consumer: Mapping[str, Any] = {}
@@ -52,7 +50,7 @@ class TopicSource(DataSource):
         return _COLUMNS
 
     def reader(self, schema: Any) -> TopicReader:
-        """Called where the query is planned."""
+        """Create the reader. Spark calls this while it plans the query."""
         return TopicReader(json.loads(self.options[_OPTION]), self.consumer, self.stall_timeout_s)
 
 
@@ -67,11 +65,11 @@ class TopicReader(DataSourceReader):
         self._stall_timeout_s = stall_timeout_s
 
     def partitions(self) -> Sequence[InputPartition]:
-        """One for each task."""
+        """Return one Spark partition for each task."""
         return [InputPartition(task) for task in self._tasks]
 
     def read(self, partition: InputPartition) -> Iterator[Any]:
-        """In an executor: the rows, or an error if they are not all there."""
+        """Yield all rows of one task, or raise an error. Runs in an executor."""
         with closing(open_consumer(self._consumer)) as consumer:
             for topic, number, start, end in partition.value:
                 pieces = [(topic, number, start, end)]
@@ -80,8 +78,7 @@ class TopicReader(DataSourceReader):
 
 
 def source_with(consumer: Mapping[str, Any], stall_timeout_s: float) -> type[TopicSource]:
-    """The source whose tasks connect so. It has a name of its own, and is the same for the same
-    options."""
+    """Return a uniquely named source class for these options. Equal options share one class."""
     shown = repr([(name, str(value)) for name, value in sorted(consumer.items())])
     key = hashlib.sha256(f"{shown} {stall_timeout_s}".encode()).hexdigest()
     if key not in _sources:

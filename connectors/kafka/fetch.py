@@ -1,5 +1,6 @@
-"""Exact ranges of records, read by kafka-python's consumer, as rows of Spark's Kafka schema.
-Sent to Spark's tasks by value, so it imports nothing of ours.
+"""Read exact offset ranges with kafka-python, as Arrow rows in Spark's Kafka schema.
+
+This module is sent to Spark's tasks by value, so it must not import the kit.
 """
 
 from __future__ import annotations
@@ -20,30 +21,29 @@ from typing import Any, TypeAlias, TypeVar
 import pyarrow
 
 # ----------------------------------------------------------------------------
-# Columns of a packet's records, without an object for each record. Sent to tasks by value: it uses
-# nothing else of ours.
+# Parsing a record batch into columns
 #
-# A record, as the protocol has it (https://kafka.apache.org/documentation/#record), numbers as
-# zigzag varints: length, attributes (a byte), time and offset since the packet's, length of the
-# key, key, length of the value, value, count of headers, and for each the lengths and bytes of its
-# name and value. What is not exactly so is left to kafka-python, whose word counts.
+# A record (https://kafka.apache.org/documentation/#record) consists of its length, an attribute
+# byte, timestamp delta, offset delta, key length, key, value length, value, header count, and each
+# header's name and value with their lengths. Numbers are zigzag varints. A batch that deviates in
+# any way is left to kafka-python.
 
 HEADERS = pyarrow.list_(pyarrow.struct([("key", pyarrow.string()), ("value", pyarrow.binary())]))
-# Arrow's offsets.
+# The limit of Arrow's 32-bit offsets.
 _BYTES_MAX = 2**31 - 1
 _LOG_APPEND_TIME = 1
-# Of 32 and of 64 bits.
+# Varints of 32 and 64 bits.
 _INT, _LONG = (rb"([\x80-\xff]{0,%d}[\x00-\x7f])" % more for more in (4, 9))
-# Without a key, -1, the length of the value; else that of the key. Taking four numbers at a time
-# and working each out once is what makes it quick.
+# Matches a record up to its key length, or up to its value length if the key is null (-1). Matching
+# four numbers at once and caching their values is what makes the parser fast.
 _start_of = re.compile(
     rb"%b[\x00-\x7f]%b%b(?:\x01%b|%b)" % (_INT, _LONG, _INT, _INT, _INT), re.DOTALL
 ).match
 _number_at = re.compile(_INT, re.DOTALL).match
 
 
-class _Numbers(dict[bytes, int]):
-    """Varints, each worked out once; of long ones there are too many to keep."""
+class _Varints(dict[bytes, int]):
+    """A cache of decoded varints. Long ones are too numerous to keep."""
 
     def __missing__(self, digits: bytes) -> int:
         raw = sum((digit & 0x7F) << 7 * at for at, digit in enumerate(digits))
@@ -56,13 +56,12 @@ class _Numbers(dict[bytes, int]):
         return type(self), ()
 
 
-_numbers = _Numbers()
+_numbers = _Varints()
 
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """Records one after the other, a column for each thing that they have. `times` are in
-    milliseconds, as they were sent."""
+    """Consecutive records as columns. `times` are in milliseconds, as they were sent."""
 
     offsets: list[int]
     times: list[int]
@@ -75,22 +74,23 @@ class Columns:
         return len(self.offsets)
 
 
-def parse_columns(packet: Any, start: int, end: int) -> Columns | None:
-    """Of the records with offsets from `start` to before `end` in kafka-python's packet; None if it
-    is not as it should be, or kafka-python's are not as they were."""
+def parse_columns(batch: Any, start: int, end: int) -> Columns | None:
+    """Parse the records in [start, end) of a kafka-python batch.
+
+    Returns None if the batch is malformed or kafka-python's internals have changed.
+    """
     try:
-        packet._maybe_uncompress()
-        data, at = bytes(packet._buffer), packet._pos
+        batch._maybe_uncompress()
+        data, at = bytes(batch._buffer), batch._pos
         if len(data) > _BYTES_MAX:
             return None
-        return _Opening(data).columns(packet, at, start, end)
+        return _BatchParser(data).columns(batch, at, start, end)
     except (AttributeError, LookupError, ValueError):
         return None
 
 
-class _Pieces:
-    """Pieces of the data in their order: every second one of those that end at the `ends`, but null
-    where they are `absent`."""
+class _Slices:
+    """Byte slices that form a column. `ends` alternates between the ends of gaps and of slices."""
 
     __slots__ = ("absent", "ends")
 
@@ -99,7 +99,7 @@ class _Pieces:
         self.absent: list[int] = []
 
     def add(self, at: int, length: int) -> int:
-        """Where it ends. A length of -1 stands for null; ValueError for one below."""
+        """Add a slice and return its end. Length -1 means null; a lower one is a ValueError."""
         if length < 0:
             if length < -1:
                 raise ValueError(length)
@@ -110,7 +110,7 @@ class _Pieces:
         return over
 
     def array(self, data: pyarrow.Buffer) -> pyarrow.Array:
-        """They themselves, copied by Arrow: an object for each would take longer than all else."""
+        """Let Arrow copy the slices. A Python object for each would dominate the parsing time."""
         count = len(self.ends) // 2
         if len(self.absent) == count:
             return pyarrow.nulls(count, pyarrow.binary())
@@ -122,32 +122,32 @@ class _Pieces:
         return every.take(pyarrow.array(chosen, pyarrow.int64()))
 
 
-class _Opening:
-    """Goes through the data of one packet. What is odd is a ValueError or a LookupError."""
+class _BatchParser:
+    """Parses the bytes of one batch. Malformed data raises ValueError or LookupError."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._offsets: list[int] = []
         self._times: list[int] = []
-        self._keys, self._values = _Pieces(), _Pieces()
-        self._names, self._contents = _Pieces(), _Pieces()
+        self._keys, self._values = _Slices(), _Slices()
+        self._names, self._contents = _Slices(), _Slices()
         self._header_counts: list[int] = []
 
-    def columns(self, packet: Any, at: int, start: int, end: int) -> Columns:
-        """What is found from `at` on."""
-        self._records(packet, at, start, end)
-        count, kind = len(self._offsets), packet.timestamp_type
+    def columns(self, batch: Any, at: int, start: int, end: int) -> Columns:
+        """Parse the records from byte `at` on."""
+        self._records(batch, at, start, end)
+        count, kind = len(self._offsets), batch.timestamp_type
         times = self._times
         if kind == _LOG_APPEND_TIME:
-            times = [packet.max_timestamp] * count
+            times = [batch.max_timestamp] * count
         data = pyarrow.py_buffer(self._data)
         keys, values = self._keys.array(data), self._values.array(data)
         return Columns(self._offsets, times, [kind] * count, keys, values, self._headers(data))
 
-    def _records(self, packet: Any, at: int, start: int, end: int) -> None:
-        data, numbers, base, last = self._data, _numbers, packet.base_offset, -1
-        first_time = packet.first_timestamp
-        for _ in range(packet.records_count):
+    def _records(self, batch: Any, at: int, start: int, end: int) -> None:
+        data, numbers, base, last = self._data, _numbers, batch.base_offset, -1
+        first_time = batch.first_timestamp
+        for _ in range(batch.records_count):
             found = _start_of(data, at)
             if found is None:
                 raise ValueError(at)
@@ -167,7 +167,7 @@ class _Opening:
             raise ValueError(at)
 
     def _body(self, at: int, key: bytes | None, value: bytes | None) -> int:
-        """Takes a record's key, value and headers, of which one length was found; where it ends."""
+        """Parse key, value and headers, given the key's or the value's length. Return the end."""
         if value is None:
             assert key is not None, "it is one of the two"
             at = self._keys.add(at, _numbers[key])
@@ -195,14 +195,14 @@ class _Opening:
         return at
 
     def _length(self, at: int) -> tuple[int, int]:
-        """Where what follows begins, and how long it is."""
+        """Read a length. Return the position after it and its value."""
         found = _number_at(self._data, at)
         if found is None:
             raise ValueError(at)
         return found.end(), _numbers[found[1]]
 
     def _headers(self, data: pyarrow.Buffer) -> pyarrow.Array:
-        """Null for a record without. ArrowInvalid, a ValueError, for a name that is no UTF-8."""
+        """Build the headers column. A name that is not UTF-8 raises ArrowInvalid, a ValueError."""
         counts = self._header_counts
         if not any(counts):
             return pyarrow.nulls(len(counts), HEADERS)
@@ -215,24 +215,21 @@ class _Opening:
 
 
 # ----------------------------------------------------------------------------
-# Packets: records that a producer sent as one (the protocol's RecordBatch), taken from
-# kafka-python's consumer unopened. Sent to tasks by value, with `columns` and nothing else of ours.
+# Getting whole batches from the consumer
 #
-# Fetching, sessions, leaders, checksums and aborted transactions stay kafka-python's. What it takes
-# long for, 8 µs of a core for a record of 100 bytes, is an object for each record, piece by piece.
-# So a packet goes on whole, and `columns` opens it: 2 µs. This needs a place inside kafka-python.
-# Where it is not as in version 3.0.12, records come one by one, as it gives them: slower, and the
-# same.
+# kafka-python still handles fetching, sessions, leaders, checksums and aborted transactions. But it
+# spends 8 µs on the objects for each record of 100 bytes, where `parse_columns` needs 2 µs. So the
+# consumer is made to return whole batches. This uses internals of version 3.0.12, and only speed
+# depends on them: if they change, the same records arrive one by one.
 
-# The protocol's own, since 2017; packets of older ones are opened by kafka-python.
+# The batch format since 2017. Older formats are left to kafka-python.
 _FORMAT = 2
-# So few records are as quick one by one.
-_FEW = 16
+# Smaller batches are read just as fast one by one.
+_COLUMNAR_RECORDS_MIN = 16
 
 
-class Packet:
-    """All records of one packet, in the place of a record: kafka-python looks at its size, and at
-    the offset, which is the last one's, for where to go on. `inner` is kafka-python's."""
+class Batch:
+    """A whole batch that poses as one record. kafka-python uses its size and offset to advance."""
 
     __slots__ = ("inner",)
 
@@ -247,55 +244,61 @@ class Packet:
 
     @property
     def size_in_bytes(self) -> int:
-        """Of all records."""
+        """The size of the whole batch."""
         return int(self.inner.size_in_bytes)
 
     @property
     def offset(self) -> int:
-        """The last one that it covers, whether there is a record at it or not."""
+        """The last offset that the batch covers, even if that record was compacted away."""
         return int(self.inner.last_offset)
 
     @property
-    def value(self) -> Packet:
-        """Itself: what is handed on."""
+    def value(self) -> Batch:
+        """The batch itself, which the consumer passes on as a record's value."""
         return self
 
     def validate_crc(self) -> bool:
-        """It was validated as a whole."""
+        """Return True, because the batch was already validated as a whole."""
         return True
 
 
-def keep_packets(consumer: Any) -> None:
-    """Let this consumer give `ConsumerRecord`s whose value is a Packet, where it can."""
+def keep_batches(consumer: Any) -> None:
+    """Make the consumer return records whose value is a whole Batch, if its version allows it."""
     fetcher = getattr(consumer, "_fetcher", None)
     original = getattr(fetcher, "PartitionRecords", None)
     if fetcher is None or not hasattr(original, "_unpack_records"):
         return
 
     class Unopened(original):  # type: ignore[misc, valid-type]
-        """Of one fetch and partition."""
+        """The batches of one partition in one fetch."""
 
         def _unpack_records(self, tp: Any, records: Any, *others: Any) -> Any:
-            return super()._unpack_records(tp, _Packets(records), *others)
+            return super()._unpack_records(tp, _Batches(records), *others)
 
     fetcher.PartitionRecords = Unopened
 
 
-def open_packet(record: Any, start: int, end: int) -> Iterator[Any]:
-    """The records from `start` to before `end` of what a consumer gave: Columns of many, or
-    kafka-python's own, or none. Raises what kafka-python does, behind what comes before it."""
-    packet = record.value.inner if isinstance(record.value, Packet) else None
-    if packet is None:
+def open_batch(record: Any, start: int, end: int) -> Iterator[Any]:
+    """Yield the records in [start, end) of a polled item, as Columns or one by one.
+
+    Records that precede a corrupt one are yielded before kafka-python's error is raised.
+    """
+    batch = record.value.inner if isinstance(record.value, Batch) else None
+    if batch is None:
         found = iter([record])
-    elif packet.base_offset >= end or packet.last_offset < start:
+    elif batch.base_offset >= end or batch.last_offset < start:
         return
     else:
-        whole = parse_columns(packet, start, end) if packet.records_count >= _FEW else None
+        whole = (
+            parse_columns(batch, start, end)
+            if batch.records_count >= _COLUMNAR_RECORDS_MIN
+            else None
+        )
         if whole is not None:
             if len(whole):
                 yield whole
             return
-        found = iter(packet)
+        found = iter(batch)
     for one in found:
         if one.offset >= end:
             return
@@ -304,26 +307,26 @@ def open_packet(record: Any, start: int, end: int) -> Iterator[Any]:
 
 
 def last_offset(one: Any) -> int:
-    """Of Columns, or of one of kafka-python's records."""
+    """Return the last offset of Columns, or the offset of a single record."""
     return int(one.offsets[-1] if isinstance(one, Columns) else one.offset)
 
 
-class _Packets:
-    """What has come for one partition."""
+class _Batches:
+    """Wraps the fetched batches of one partition."""
 
     def __init__(self, records: Any) -> None:
         self._records = records
 
     def next_batch(self) -> Any:
-        """The next one; one that holds a marker of transactions as it is."""
+        """Return the next batch. Control batches and old formats stay unwrapped."""
         found = self._records.next_batch()
         if found is None or found.magic != _FORMAT or found.is_control_batch:
             return found
-        return _Whole(found)
+        return _WholeBatch(found)
 
 
-class _Whole:
-    """Kafka-python's, but for what it says when it is asked for its records."""
+class _WholeBatch:
+    """A kafka-python batch that yields one Batch instead of its records."""
 
     def __init__(self, inner: Any) -> None:
         self._inner = inner
@@ -331,20 +334,19 @@ class _Whole:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._inner, name)
 
-    def __iter__(self) -> Iterator[Packet]:
-        return iter([Packet(self._inner)])
+    def __iter__(self) -> Iterator[Batch]:
+        return iter([Batch(self._inner)])
 
 
 # ----------------------------------------------------------------------------
-# Records as rows, with the schema of Spark's own Kafka source. Sent to tasks by value, with
-# `columns` and nothing else of ours.
+# Converting records to Arrow rows
 
 _One = TypeVar("_One")
 _TIME = "timestamp"
-# What microseconds have room for.
+# The largest timestamp that still fits into 64 bits as microseconds.
 _MILLISECONDS_MAX = (2**63 - 1) // 1000
-# Chunks are joined up to here. One of Arrow's columns takes 2 GiB and no more, which a fetch of
-# 256 KiB may be, where it is well compressed.
+# Chunks are combined up to this size. An Arrow column holds at most 2 GiB, which a highly
+# compressed fetch of 256 KiB can exceed.
 CHUNK_BYTES_MAX = 2**26
 
 SCHEMA = pyarrow.schema(
@@ -362,47 +364,46 @@ SCHEMA = pyarrow.schema(
 
 
 class Unreadable(Exception):
-    """A record that no row can hold: topic, partition, offset, and why."""
+    """A record does not fit into a row. The arguments are topic, partition, offset and reason."""
 
     def __str__(self) -> str:
         return "<unreadable record: {}:{}@{} {}>".format(*self.args)
 
 
 def to_chunks(records: Sequence[Any], topic: str, partition: int) -> Iterator[pyarrow.RecordBatch]:
-    """A row for each record of one partition: of Columns, and of kafka-python's own. In one chunk,
-    unless they are large.
+    """Convert one partition's Columns and single records to as few Arrow chunks as possible.
 
-    A record without headers has null for them, as in Spark. Unreadable."""
+    As in Spark, `headers` is null for a record without any. May raise Unreadable.
+    """
     chunks = (_chunk(one, topic, partition) for one in _columns(records))
-    for some in _together(chunks, lambda chunk: chunk.nbytes):
-        if len(some) == 1:
-            yield some[0]
+    for group in _group_by_size(chunks, lambda chunk: chunk.nbytes):
+        if len(group) == 1:
+            yield group[0]
         else:
-            yield from pyarrow.Table.from_batches(some, SCHEMA).combine_chunks().to_batches()
+            yield from pyarrow.Table.from_batches(group, SCHEMA).combine_chunks().to_batches()
 
 
 def _columns(records: Sequence[Any]) -> Iterator[Columns]:
-    for in_columns, some in groupby(records, lambda one: isinstance(one, Columns)):
+    for in_columns, group in groupby(records, lambda one: isinstance(one, Columns)):
         if in_columns:
-            yield from some
+            yield from group
         else:
-            yield from map(_gathered, _together(some, _size))
+            yield from map(_to_columns, _group_by_size(group, _size))
 
 
-def _together(all_: Iterable[_One], size_of: Callable[[_One], int]) -> Iterator[list[_One]]:
-    """In their order, as many at a time as are not larger together than CHUNK_BYTES_MAX; one that
-    is larger by itself alone."""
-    some: list[_One] = []
+def _group_by_size(items: Iterable[_One], size_of: Callable[[_One], int]) -> Iterator[list[_One]]:
+    """Group consecutive items up to CHUNK_BYTES_MAX. A larger item forms its own group."""
+    group: list[_One] = []
     total = 0
-    for one in all_:
+    for one in items:
         size = size_of(one)
-        if some and total + size > CHUNK_BYTES_MAX:
-            yield some
-            some, total = [], 0
-        some.append(one)
+        if group and total + size > CHUNK_BYTES_MAX:
+            yield group
+            group, total = [], 0
+        group.append(one)
         total += size
-    if some:
-        yield some
+    if group:
+        yield group
 
 
 def _size(record: Any) -> int:
@@ -410,7 +411,7 @@ def _size(record: Any) -> int:
     return len(record.key or b"") + len(record.value or b"") + headers
 
 
-def _gathered(records: Sequence[Any]) -> Columns:
+def _to_columns(records: Sequence[Any]) -> Columns:
     return Columns(
         [record.offset for record in records],
         [record.timestamp for record in records],
@@ -429,19 +430,19 @@ def _chunk(columns: Columns, topic: str, partition: int) -> pyarrow.RecordBatch:
         pyarrow.repeat(pyarrow.scalar(topic, pyarrow.string()), count),
         pyarrow.repeat(pyarrow.scalar(partition, pyarrow.int32()), count),
         pyarrow.array(columns.offsets, pyarrow.int64()),
-        _moments(columns, topic, partition),
+        _timestamps(columns, topic, partition),
         pyarrow.array(columns.time_types, pyarrow.int32()),
         columns.headers,
     ]
     return pyarrow.RecordBatch.from_arrays(found, schema=SCHEMA)
 
 
-def _moments(columns: Columns, topic: str, partition: int) -> pyarrow.Array:
+def _timestamps(columns: Columns, topic: str, partition: int) -> pyarrow.Array:
     try:
         milliseconds = pyarrow.array(columns.times, pyarrow.int64())
         return milliseconds.cast(pyarrow.timestamp("ms", tz="UTC")).cast(SCHEMA.field(_TIME).type)
     except (pyarrow.ArrowInvalid, OverflowError):
-        # Producers send what they like: nanoseconds, too.
+        # Some producers send nanoseconds.
         for offset, time_ in zip(columns.offsets, columns.times, strict=True):
             if abs(time_ or 0) > _MILLISECONDS_MAX:
                 why = f"has the timestamp {time_}, which is out of range for milliseconds"
@@ -460,24 +461,26 @@ def _headers(records: Sequence[Any]) -> pyarrow.Array:
 
 
 # ----------------------------------------------------------------------------
-# How a client logs in, made ready where it connects: TLS from the texts of files, which tasks do
-# not have, and nothing of a log-in in a log. Sent to tasks by value: it uses nothing else of ours.
+# TLS contexts and log filters
+#
+# Executors do not have the driver's certificate files, so contexts are built from the files'
+# contents.
 
-# Options of ours, which kafka-python does not know: what the context of TLS is made of.
+# The prefix of the kit's own options, from which the SSL context is built.
 TLS = "tls_"
-# Where kafka-python shows each message at DEBUG: names and passwords of PLAIN, proofs of SCRAM.
+# These loggers print every request at DEBUG, including PLAIN passwords and SCRAM proofs.
 _LOGGERS = ("kafka.net.connection", "kafka.protocol.parser")
 _HIDDEN = "(a log-in)"
-# Where a request says what it is, behind its length, and what a log-in says there.
+# The position of a request's API key, and the key of SaslAuthenticate.
 _KIND, _SASL_AUTHENTICATE = slice(4, 6), b"\0\x24"
 
 
 class Unfit(Exception):
-    """A text that TLS cannot use: the option that gave it, and why."""
+    """OpenSSL rejected an option. The arguments are the option's name and the reason."""
 
 
-def ready_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options for a client that connects here. Unfit."""
+def prepare_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return kafka-python's options, with an SSL context for this process. May raise Unfit."""
     silence_logins()
     given = {name: value for name, value in options.items() if not name.startswith(TLS)}
     tls = {name.removeprefix(TLS): options[name] for name in options.keys() - given.keys()}
@@ -487,38 +490,40 @@ def ready_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def tls_context(tls: Mapping[str, Any]) -> ssl.SSLContext:
-    """As kafka-python would make it of its files; revocation and ciphers too, of which it has the
-    options and no more. `tls`: texts `ca`, `chain`, `key` and `crl`; `password`, `ciphers`,
-    `check_hostname`. What is None is not there."""
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    made.minimum_version = ssl.TLSVersion.TLSv1_2
-    made.check_hostname = tls["check_hostname"]
+    """Build an SSL context as kafka-python would, but also apply ciphers and revocation lists.
+
+    `tls` has the PEM texts `ca`, `chain`, `key` and `crl`, and `password`, `ciphers` and
+    `check_hostname`. None means not set.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.check_hostname = tls["check_hostname"]
     if tls["ciphers"] is not None:
-        _try("ssl_ciphers", made.set_ciphers, tls["ciphers"])
+        _try("ssl_ciphers", context.set_ciphers, tls["ciphers"])
     if tls["ca"] is None:
-        made.load_default_certs()
+        context.load_default_certs()
     else:
-        _try("ssl_cafile", made.load_verify_locations, None, None, tls["ca"])
+        _try("ssl_cafile", context.load_verify_locations, None, None, tls["ca"])
     if tls["crl"] is not None:
         with _as_file(tls["crl"]) as path:
-            _try("ssl_crlfile", made.load_verify_locations, path)
-        made.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
+            _try("ssl_crlfile", context.load_verify_locations, path)
+        context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
     if tls["chain"] is not None:
         with _as_file(f"{tls['chain']}\n{tls['key']}") as path:
             # Without a password OpenSSL would ask for one at the terminal, and wait.
             password = tls["password"] or ""
             _try(
                 "ssl_certfile, ssl_keyfile, ssl_password",
-                made.load_cert_chain,
+                context.load_cert_chain,
                 path,
                 None,
                 password,
             )
-    return made
+    return context
 
 
 def silence_logins() -> None:
-    """Keep log-ins out of kafka-python's logs in this process."""
+    """Keep credentials out of kafka-python's logs in this process."""
     for name in _LOGGERS:
         logger = logging.getLogger(name)
         if not any(
@@ -528,7 +533,7 @@ def silence_logins() -> None:
 
 
 def without_log_in(record: logging.LogRecord) -> bool:
-    """A filter of logs: messages of a log-in are not shown."""
+    """Mask authentication messages in a log record."""
     if isinstance(record.args, tuple):
         record.args = tuple(_HIDDEN if _is_log_in(one) else one for one in record.args)
     return True
@@ -549,8 +554,10 @@ def _try(option: str, load: Any, *values: Any) -> None:
 
 @contextmanager
 def _as_file(text: str) -> Iterator[str]:
-    """A file for OpenSSL, which takes nothing else, with a private key in it: in memory where the
-    system has such files, else one that only we may read."""
+    """Provide a path to the text, because `ssl` loads keys only from files.
+
+    The file is in memory where the system supports it, and otherwise in a private directory.
+    """
     if hasattr(os, "memfd_create"):
         number = os.memfd_create("tls")
         with os.fdopen(number, "w") as stream:
@@ -566,49 +573,48 @@ def _as_file(text: str) -> Iterator[str]:
 
 
 # ----------------------------------------------------------------------------
-# Records of planned ranges, by kafka-python's consumer: each range whole, or an error. Runs in the
-# driver and in tasks, to which it is sent by value, with `login`, `packets` and `columns`.
+# Fetching ranges
 #
-# A range ends where the consumer's position reaches its end, not after so many records: markers of
-# transactions, aborted records and compaction leave offsets without one.
+# A range is complete when the consumer's position reaches its end. Counting records would not work,
+# because transaction markers, aborted records and compaction leave offsets without a record.
 
 # Topic, partition, start, end.
 Range: TypeAlias = tuple[str, int, int, int]
 
-# Several fetches' worth, as rows are made of many records at once.
+# Enough for several fetches, because records are converted in bulk.
 RECORDS_AT_ONCE = 10_000
-# A poll gives records as soon as there are some. It waits only while the position moves over
-# offsets without any, which nothing tells but the position.
+# A poll returns as soon as it has records. It waits this long when the position moves over offsets
+# without records, which only the position reveals.
 POLL_MS = 20
-# How long nothing may come before somebody looks why.
+# Seconds without progress before `when_quiet` looks for the cause.
 QUIET_S = 2.0
-# What kafka-python says of a header's name. The records have passed their checksum, so another try
-# gives the same.
+# kafka-python's error for a bad header name. The checksum was valid, so a retry would not help.
 _NOT_UTF8 = "UnicodeDecodeError"
 
 
 class Stalled(Exception):
-    """A range that comes no further: topic, partition, position, end."""
+    """A range made no progress. The arguments are topic, partition, position and end."""
 
 
 class Undecodable(Exception):
-    """Records that kafka-python cannot unpack, in one of these places: (topic, partition, position,
-    end). Where it polled them one by one it does not say in which. Its consumer is of no use any
-    more."""
+    """kafka-python cannot unpack some records, and its consumer is no longer usable.
+
+    Each argument is a Range that may contain them, because a failed poll names no partition.
+    """
 
     def __str__(self) -> str:
         return "<undecodable records: {}:{}@{}-{}>".format(*self.args[0])
 
 
 class Damaged(Undecodable):
-    """Records that do not match their checksum, or are not as the protocol has them."""
+    """Records have a wrong checksum or are malformed."""
 
     def __str__(self) -> str:
         return "<damaged records: {}:{}@{}-{}>".format(*self.args[0])
 
 
 class Secret(str):
-    """A word that shows itself to nobody who prints what it stands in."""
+    """A string whose repr hides its value."""
 
     __slots__ = ()
 
@@ -617,13 +623,13 @@ class Secret(str):
 
 
 def open_consumer(options: Mapping[str, Any]) -> Any:
-    """A consumer with those of the options that this version of kafka-python knows."""
+    """Create a consumer with the options that this version of kafka-python supports."""
     from kafka import KafkaConsumer
 
     known = KafkaConsumer.DEFAULT_CONFIG
-    given = ready_options(options)
+    given = prepare_options(options)
     consumer = KafkaConsumer(**{name: value for name, value in given.items() if name in known})
-    keep_packets(consumer)
+    keep_batches(consumer)
     return consumer
 
 
@@ -633,77 +639,79 @@ def fetch_ranges(
     stall_timeout_s: float,
     when_quiet: Callable[[], None] = lambda: None,
 ) -> Iterator[tuple[int, list[Any]]]:
-    """(number of its range, its next records, as `to_chunks` takes them), in order within each
-    range; no two ranges are of one partition. `when_quiet` is asked now and then while nothing
-    comes, and may raise.
+    """Yield (index of a range, its next records for `to_chunks`) until all ranges are read.
 
-    Raises Stalled, Undecodable, Damaged, and what kafka-python raises: OffsetOutOfRangeError for
-    what is not there."""
+    Each range must be of a different partition, and is read in order. `when_quiet` is called
+    periodically while nothing arrives, and may raise.
+
+    Raises Stalled, Undecodable, Damaged, and kafka-python's errors such as OffsetOutOfRangeError.
+    """
     from kafka import TopicPartition
 
     numbers = {TopicPartition(topic, n): at for at, (topic, n, _, _) in enumerate(ranges)}
     assert len(numbers) == len(ranges), "a partition has one range at a time"
-    ends = {place: ranges[at][3] for place, at in numbers.items()}
+    ends = {tp: ranges[at][3] for tp, at in numbers.items()}
     consumer.assign(list(numbers))
     positions = {}
-    for place, at in numbers.items():
-        positions[place] = ranges[at][2]
-        consumer.seek(place, positions[place])
+    for tp, at in numbers.items():
+        positions[tp] = ranges[at][2]
+        consumer.seek(tp, positions[tp])
     moved_s = looked_s = time.monotonic()
     while positions:
-        for place, wanted in _polled(consumer, positions, ends):
+        for tp, wanted in _poll(consumer, positions, ends):
             if wanted:
-                yield numbers[place], wanted
+                yield numbers[tp], wanted
         now_s = time.monotonic()
         if _advance(consumer, positions, ends):
             moved_s = looked_s = now_s
         elif now_s - moved_s > stall_timeout_s:
-            place = min(positions)
-            raise Stalled(place.topic, place.partition, positions[place], ends[place])
+            tp = min(positions)
+            raise Stalled(tp.topic, tp.partition, positions[tp], ends[tp])
         elif now_s - looked_s > min(QUIET_S, stall_timeout_s / 2):
             looked_s = now_s
             when_quiet()
 
 
-def _polled(
+def _poll(
     consumer: Any, positions: Mapping[Any, int], ends: Mapping[Any, int]
 ) -> list[tuple[Any, list[Any]]]:
-    """What has come, by place. Records have no cycles: the collector, which looks at each new one
-    for them, took a tenth of the time."""
+    """Poll once, and return the wanted records by partition.
+
+    Garbage collection is paused: it took a tenth of the time, and records have no cycles.
+    """
     from kafka.errors import CorruptRecordError
 
-    # What comes one by one is unpacked when it is polled: none that no range is short of.
-    short = max(ends[place] - position for place, position in positions.items())
-    collects = gc.isenabled()
+    # Polling unpacks single records, so ask for no more than a range still needs.
+    needed = max(ends[tp] - position for tp, position in positions.items())
+    gc_was_enabled = gc.isenabled()
     gc.disable()
     try:
-        polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(short, RECORDS_AT_ONCE))
+        polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, RECORDS_AT_ONCE))
         return [
-            (place, _wanted(place, records, positions[place], ends[place]))
-            for place, records in polled.items()
+            (tp, _wanted(tp, records, positions[tp], ends[tp])) for tp, records in polled.items()
         ]
     except CorruptRecordError as error:
         left = [(one.topic, one.partition, positions[one], ends[one]) for one in sorted(positions)]
         raise _kind(error)(*left) from None
     finally:
-        if collects:
+        if gc_was_enabled:
             gc.enable()
 
 
-def _wanted(place: Any, records: Sequence[Any], start: int, end: int) -> list[Any]:
+def _wanted(tp: Any, records: Sequence[Any], start: int, end: int) -> list[Any]:
     from kafka.errors import CorruptRecordError
 
     found: list[Any] = []
     try:
         for record in records:
-            # Those before an error stay: they say where it is.
-            for one in open_packet(record, start, end):
+            # Keep the records before an error, because they show where it is.
+            for one in open_batch(record, start, end):
                 found.append(one)
     except CorruptRecordError as error:
         at = last_offset(found[-1]) + 1 if found else start
         if at >= end:
-            return found  # it is behind them, and nobody's here
-        raise _kind(error)((place.topic, place.partition, at, end)) from None
+            return found  # The damage is beyond this range.
+        raise _kind(error)((tp.topic, tp.partition, at, end)) from None
     return found
 
 
@@ -712,13 +720,13 @@ def _kind(error: Exception) -> type[Undecodable]:
 
 
 def _advance(consumer: Any, positions: dict[Any, int], ends: dict[Any, int]) -> bool:
-    """Take over the consumer's positions; what has reached its end leaves. Has any moved?"""
-    now = {place: consumer.position(place) for place in positions}
+    """Update `positions`, removing finished partitions. Return whether any position moved."""
+    now = {tp: consumer.position(tp) for tp in positions}
     moved = now != positions
     positions.clear()
-    positions.update((place, at) for place, at in now.items() if at < ends[place])
-    # Let go of, and not paused: kafka-python (3.0.12) sets aside what it has of a paused partition,
-    # and may neither give nor fetch that again once it is resumed.
+    positions.update((tp, at) for tp, at in now.items() if at < ends[tp])
+    # Unassign instead of pausing: kafka-python 3.0.12 buffers a paused partition's records, and may
+    # neither return nor refetch them after it is resumed.
     if positions and len(positions) < len(now):
         consumer.assign(list(positions))
     return moved

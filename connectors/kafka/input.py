@@ -1,4 +1,4 @@
-"""KafkaInput: topics, each record read once, by exact ranges of offsets."""
+"""KafkaInput, which reads topics by exact ranges of offsets."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from connectors.kafka.client import Client, Connection
 from connectors.kafka.decode import Decoded
 from connectors.kafka.errors import NothingMatches, TransactionOpen
 from connectors.kafka.offsets import (
-    Look,
     Offsets,
     OpenTransaction,
     Position,
+    Snapshot,
     count_named,
     lost_before_planning,
     lost_before_starting,
@@ -55,36 +55,32 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-# ----------------------------------------------------------------------------
-# What a run is warned of, and goes on.
-
-
-class Remarks:
-    """Of one open input, `name`: each is made once."""
+class InputWarnings:
+    """The warnings of one open input. Each is issued once."""
 
     def __init__(self, settings: Settings, name: str) -> None:
         self._settings = settings
         self._name = name
         self._reported: set[tuple[str, int, int]] = set()
-        self._nothing_told = False
+        self._pattern_reported = False
 
-    def transactions(self, open_ones: Iterable[OpenTransaction]) -> None:
-        """Those that have been open for long."""
-        for one in open_ones:
+    def transactions(self, transactions: Iterable[OpenTransaction]) -> None:
+        """Warn about transactions that have been idle for `stall_timeout_s`."""
+        for one in transactions:
             key = one.topic, one.partition, one.first
             age_s = time.time() - one.last_ms / 1000
             if age_s >= self._settings.stall_timeout_s and key not in self._reported:
                 self._reported.add(key)
-                text = one.told(self._name)
+                text = one.warning_text(self._name)
                 logger.warning(text)
                 warn(TransactionOpen(text))
 
-    def nothing_matches(self, position: Position, look: Look) -> None:
-        """A pattern that was mistyped looks like topics in which nothing is new."""
+    def nothing_matches(self, position: Position, snapshot: Snapshot) -> None:
+        """Warn if no topic matches, because a mistyped pattern otherwise looks like no new data."""
         pattern = self._settings.pattern
-        if pattern is None or position.topics or look.topics or self._nothing_told:
+        if pattern is None or position.topics or snapshot.topics or self._pattern_reported:
             return
-        self._nothing_told = True
+        self._pattern_reported = True
         text = (
             f"Input {self._name}: no topic at {self._settings.where} matches"
             f" pattern={pattern.pattern!r} yet. If one should, correct the pattern:"
@@ -94,11 +90,8 @@ class Remarks:
         warn(NothingMatches(text))
 
 
-# ----------------------------------------------------------------------------
-# KafkaInput: topics, each record read once, by exact ranges of offsets.
-
-# A loss counts once a second look says the same: a broker may answer from old knowledge.
-SECOND_LOOK_S = 0.2
+# A broker may answer from stale metadata, so a loss is checked again after this pause.
+RECHECK_PAUSE_S = 0.2
 
 
 class KafkaInput(Input):
@@ -185,14 +178,14 @@ class KafkaInput(Input):
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
         self._context: InputContext | None = None
-        self._forget()
+        self._reset_state()
 
-    def _forget(self) -> None:
-        self._told: int | None = None
-        self._aside = 0
+    def _reset_state(self) -> None:
+        self._last_committed: int | None = None
+        self._reject_count = 0
         self._ranges: list[OffsetRange] = []
         self._position: Position | None = None
-        self._remarks = Remarks(self._settings, self._name)
+        self._warnings = InputWarnings(self._settings, self._name)
         self._decoded = Decoded(self._settings.decoding)
         self._connection = Connection(self._settings, self._name)
         self._client = Client(self._connection)
@@ -202,120 +195,129 @@ class KafkaInput(Input):
         return self._context.name if self._context is not None else "(not open)"
 
     def identity(self) -> InputIdentity:
-        """The topics. The brokers' addresses may change: a cluster is known by its id, which is in
-        the position, like the topics' ids."""
+        """Identify the input by its topics. Addresses may change; the position holds the ids."""
         return InputIdentity("kafka", self._settings.place)
 
     def clashes(self, other: object) -> str | None:
-        """What must be different if both are to be inputs of one pipeline, in words."""
+        """Refuse another input that would commit the same topic's offsets to the same group."""
         return self._settings.clash(other._settings) if isinstance(other, KafkaInput) else None
 
     def standing(self, position: Json) -> str:
-        """A position in few words, for `show`."""
+        """Describe a position briefly, for `show`."""
         return position_text(position_from_json(position))
 
     def open(self, context: InputContext) -> None:
-        """Connects to nothing yet."""
+        """Begin a run. The connection is made on first use."""
         if self._settings.reader in ("executors", "spark") and context.spark is None:
             allowed = "This pipeline runs without Spark. Pass reader='driver' or reader='auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
-        self._forget()
+        self._reset_state()
 
     def bounds(self) -> Bounds:
-        """All partitions with their offsets. Warns of transactions that have been open for long."""
-        look = self._client.look()
-        self._remarks.transactions(self._client.open_transactions(look))
+        """Return the current offsets of all partitions, and warn about long open transactions."""
+        snapshot = self._client.look()
+        self._warnings.transactions(self._client.open_transactions(snapshot))
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
-            stop = self._client.offsets_at(milliseconds(stop), look)
-        return Bounds(look.until(stop) if stop is not None else look)
+            stop = self._client.offsets_at(milliseconds(stop), snapshot)
+        return Bounds(snapshot.until(stop) if stop is not None else snapshot)
 
     def waiting(self, bounds: Bounds) -> list[str]:
-        """Nothing: a record that is not committed is not there yet."""
+        """Return nothing, because uncommitted records are outside the bounds."""
         return []
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
-        """The next ranges. Raises TopicMissing, TopicRecreated, OffsetsLost, OffsetsTruncated,
-        ClusterChanged."""
-        look = bounds.detail
-        assert isinstance(look, Look), "bounds come from bounds()"
-        position = self._checked(after, look)
+        """Plan the next offset ranges.
+
+        Raises TopicMissing, TopicRecreated, OffsetsLost, OffsetsTruncated or ClusterChanged if the
+        brokers no longer have the position.
+        """
+        snapshot = bounds.detail
+        assert isinstance(snapshot, Snapshot), "bounds come from bounds()"
+        position = self._checked_position(after, snapshot)
         self._position = position
-        self._remarks.nothing_matches(position, look)
-        pieces, end = plan_ranges(position, look, self._settings.max_records_per_window)
+        self._warnings.nothing_matches(position, snapshot)
+        pieces, end = plan_ranges(position, snapshot, self._settings.max_records_per_window)
         size = sum(piece.length for piece in pieces)
         if not pieces:
             return Plan((), after if after is not None else position_to_json(position), records=0)
         return Plan(tuple(map(to_part, pieces)), position_to_json(end), records=size)
 
-    def _first(self, look: Look) -> Position:
+    def _first_position(self, snapshot: Snapshot) -> Position:
         start = self._settings.start
         asked: Offsets = {}
         if isinstance(start, datetime):
-            asked = self._client.offsets_at(milliseconds(start), look)
+            asked = self._client.offsets_at(milliseconds(start), snapshot)
         elif start == "group":
             assert self._settings.group_id is not None, "checked on construction"
-            asked = self._client.group_offsets(self._settings.group_id, look)
-        return first_position(self._settings, look, asked)
+            asked = self._client.group_offsets(self._settings.group_id, snapshot)
+        return first_position(self._settings, snapshot, asked)
 
-    def _checked(self, after: Json, look: Look) -> Position:
-        """Where the next window starts, if nothing of it is lost."""
+    def _checked_position(self, after: Json, snapshot: Snapshot) -> Position:
+        """Return where the next window starts, after checking that the brokers still have it."""
         first = after is None
         check = lost_before_starting if first else lost_before_planning
         for last in (False, True):
-            # A first position of a look that was wrong would lack a topic, and so start it at its
-            # beginning later, whatever `start` says.
-            position = self._first(look) if first else position_from_json(after)
+            # Resolve `start` again each time. A topic missing from a stale snapshot would otherwise
+            # join later at its beginning, whatever `start` says.
+            position = self._first_position(snapshot) if first else position_from_json(after)
             rest = self._topics(position), self._name, self._settings.where
-            error = check(position, look, *rest)
+            error = check(position, snapshot, *rest)
             if error is None:
                 break
             if last:
                 raise error
             logger.debug("input %s: checking again before raising %s", self._name, error.code)
-            time.sleep(SECOND_LOOK_S)
-            look = self._client.look()
+            time.sleep(RECHECK_PAUSE_S)
+            snapshot = self._client.look()
         return position
 
     def _topics(self, position: Position) -> list[str]:
-        """The topics that must be there: those named, or those read before by pattern."""
+        """Return the topics that must exist: those named, or those already read by pattern."""
         pattern = self._settings.pattern
         if pattern is None:
             return list(self._settings.topics)
         return [name for name in position.topics if pattern.fullmatch(name)]
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
-        """The records. SourceChanged if some are gone, ReadStalled if they do not come, BadRecord
-        if one cannot be decoded and is not set aside; of what tasks read, once it is used."""
+        """Return the planned records.
+
+        Raises SourceChanged if some were deleted, ReadStalled if they do not arrive, and BadRecord
+        if one cannot be decoded and is not set aside. Tasks fail only when the frame is used.
+        """
         return self.read_aside(plan, skips)[0]
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
-        """The records, and those that cannot be decoded: as they are in the topic, with a reason.
-        Of one reading: what tasks have read is kept by Spark until the next one, `committed` or
-        `close`."""
+        """Return the decoded records, and the undecodable ones unchanged with a reason.
+
+        Spark caches what tasks read until the next read, `committed` or `close`.
+        """
         spark = self._context.spark if self._context is not None else None
         rows = self._reading(plan, skips).rows(spark)
         return self._decoded.frames(rows, spark, self._name, self._window_in_flight())
 
     def explain(self, error: Exception) -> Exception | None:
-        """BadRecord, HeaderUnreadable, RecordsDamaged, CodecMissing, if a task failed for it."""
+        """Translate a task's error to BadRecord, HeaderUnreadable, RecordsDamaged or
+        CodecMissing."""
         place = self._name, self._window_in_flight()
         return decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
-        """Are the topics those that were planned? SourceChanged names the part and the command that
-        skips it. A read by itself fails for what is gone, so that is not looked for again.
-        TooManySetAside, where tasks have read: what they set aside is counted here."""
+        """Check that the topics still have the planned ids, and count the rejects.
+
+        Offsets are not checked again: a read fails if records are missing, and a complete read
+        stays valid if retention deletes them afterwards. Raises SourceChanged or TooManySetAside.
+        """
         self._reading(plan, skips).verify()
-        self._aside = self._decoded.counted(self._name, self._window_in_flight())
-        if self._aside:
+        self._reject_count = self._decoded.reject_count(self._name, self._window_in_flight())
+        if self._reject_count:
             message = "input %s: records set aside in window %s: %d"
-            logger.warning(message, self._name, self._window_in_flight(), self._aside)
+            logger.warning(message, self._name, self._window_in_flight(), self._reject_count)
 
     def set_aside_count(self) -> int:
-        """How many records of the window that was verified last are set aside."""
-        return self._aside
+        """Return how many records the last verified window set aside."""
+        return self._reject_count
 
     def _reading(self, plan: Plan, skips: Sequence[Skip]) -> Reading:
         self._ranges = self._pieces(plan, skips)
@@ -326,16 +328,19 @@ class KafkaInput(Input):
         return without_named(ranges_of(plan.parts), skipped)
 
     def _window_in_flight(self) -> str:
-        """The one after the newest that was told. Only for messages."""
-        return str(self._told + 1) if self._told is not None else "1"
+        """Return the id that follows the last committed window, for messages only."""
+        return str(self._last_committed + 1) if self._last_committed is not None else "1"
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
-        """Take the position, and commit it for the group. BrokerUnavailable, AccessDenied,
-        GroupTaken: the window is held all the same."""
-        self._decoded.let_go()
+        """Advance the position, and commit it to the consumer group if there is one.
+
+        The windows stay committed even if this raises BrokerUnavailable, AccessDenied or
+        GroupTaken.
+        """
+        self._decoded.release()
         for window_id, plan in windows:
-            self._told = max(window_id, self._told or 0)
-            if window_id == self._told and plan.end is not None:
+            self._last_committed = max(window_id, self._last_committed or 0)
+            if window_id == self._last_committed and plan.end is not None:
                 self._position = position_from_json(plan.end)
         if self._settings.group_id is not None and self._position is not None:
             offsets = {
@@ -346,36 +351,48 @@ class KafkaInput(Input):
             self._client.commit(self._settings.group_id, offsets)
 
     def folded(self) -> int | None:
-        """The newest window that was told: an offset is all there is to know."""
-        return self._told
+        """Return the newest committed window. Its end offsets are the whole position."""
+        return self._last_committed
 
     def lag(self) -> dict[str, int]:
-        """How many records each partition, "TOPIC:NUMBER", is behind what could be read now: at
-        most, as offsets count them. Asks the brokers; for listeners, and between windows."""
-        look = self._client.look()
+        """Ask the brokers how far each partition is behind, as {"TOPIC:PARTITION": count}.
+
+        The counts are offsets, so there may be fewer records. Call this from a listener or between
+        windows. Outside a run it counts from `start`.
+        """
+        snapshot = self._client.look()
         here = with_new_partitions(
-            self._position if self._position is not None else self._first(look), look
+            self._position if self._position is not None else self._first_position(snapshot),
+            snapshot,
         )
         return {
             f"{name}:{number}": max(0, partition.stable - here.topics[name].offsets[number])
-            for name, number, partition in look.partitions()
+            for name, number, partition in snapshot.partitions()
         }
 
     def piece(self, plan: Plan, name: str) -> str | None:
-        """How much of a plan a skip of `name` gives up, in words; None if that is no part or piece
-        of one. A piece is TOPIC:PARTITION@START-END, or TOPIC for all of its parts."""
+        """Describe how many records a skip of `name` gives up, or return None if there are none.
+
+        `name` is a part's id, TOPIC:PARTITION@START-END, or TOPIC for all parts of that topic.
+        """
         count = count_named(ranges_of(plan.parts), name)
         return records_text(count) if count else None
 
     def seek(self, to: str, after: Json) -> Seek:
-        """ "beginning", "end", TOPIC@beginning, TOPIC@end, TOPIC@gone (of one that was deleted), or
-        TOPIC:PARTITION@OFFSET (@beginning, @end); several that name a topic, with commas."""
-        look = self._client.look()
-        position = position_from_json(after) if after is not None else self._first(look)
-        return seek_position(to, position, look)
+        """Resolve the target of `reset --to`.
+
+        A target is "beginning", "end", TOPIC@beginning, TOPIC@end, TOPIC@gone for a deleted topic,
+        or TOPIC:PARTITION@OFFSET, where OFFSET may also be "beginning" or "end". Targets that name
+        a topic can be combined with commas.
+        """
+        snapshot = self._client.look()
+        position = (
+            position_from_json(after) if after is not None else self._first_position(snapshot)
+        )
+        return seek_position(to, position, snapshot)
 
     def close(self) -> None:
-        """Let go of the connections. The instance may be opened again."""
-        self._decoded.let_go()
+        """Close the connections. The input can be opened again."""
+        self._decoded.release()
         self._connection.drop()
         self._context = None

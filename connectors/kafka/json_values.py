@@ -1,5 +1,7 @@
-"""JSON as a struct of a schema, exactly or not at all. Sent to Spark's tasks by value, so it
-imports nothing of ours.
+"""Decode JSON strictly, according to a schema.
+
+This module is sent to Spark's tasks by value, so it must not import the kit. Sinks store the
+rejection reasons, so rewording one changes the rows of a replayed window.
 """
 
 from __future__ import annotations
@@ -17,8 +19,7 @@ from itertools import accumulate
 from typing import Any, TypeAlias
 
 # ----------------------------------------------------------------------------
-# What JSON has, as values of columns, exactly or not at all. Sent to tasks by value: it uses
-# nothing else of ours.
+# Scalar values
 
 Convert: TypeAlias = Callable[[Any], Any]
 
@@ -28,12 +29,12 @@ _INTEGERS = {
     "integer": ("int", 32),
     "long": ("bigint", 64),
 }
-# Longer ones fit nowhere, and take Python long to read.
+# Longer integers fit no column, and are slow to parse.
 _INTEGER_LENGTH_MAX = 20
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
 _EXACT = Context(prec=50)
 _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_MOMENT = re.compile(
+_TIMESTAMP = re.compile(
     r"([0-9]{4}-[0-9]{2}-[0-9]{2})[T ]((?:[01][0-9]|2[0-3]):[0-5][0-9])"
     r"(?:(:[0-5][0-9])(?:\.([0-9]+))?)?(Z|[+-](?:0[0-9]|1[0-8]):?[0-5][0-9])?"
 )
@@ -41,7 +42,7 @@ _MICROSECOND_DIGITS = 6
 
 
 class Unfit(Exception):
-    """A value that is not one of its column. As text it follows the name of what is decoded."""
+    """A value does not fit its column. The text continues a sentence that starts with "value"."""
 
     def __init__(self, why: str, path: str = "") -> None:
         super().__init__(why)
@@ -51,7 +52,7 @@ class Unfit(Exception):
         return f"{self._path} {self.args[0]}"
 
     def below(self, step: str) -> None:
-        """Seen from one level up."""
+        """Prefix the path with the step from the enclosing value."""
         self._path = step + self._path
 
 
@@ -62,20 +63,20 @@ class WholeNumber(str):
 
 
 class OtherNumber(str):
-    """Any other one: whether it is exact depends on the column."""
+    """A JSON number with a fraction or an exponent, as it was written."""
 
     __slots__ = ()
 
 
 def other_type(given: Any, wanted: str) -> Unfit:
-    """It is of another type. What it is stays untold: reasons go to logs."""
+    """Return the error for a wrong type. It omits the value, because reasons appear in logs."""
     names = {dict: "an object", list: "an array", str: "a string", bool: "a boolean"}
     found = "null" if given is None else names.get(type(given), "a number")
     return Unfit(f"is {found}, not {wanted}")
 
 
 def scalar_of(kind: str) -> Convert:
-    """From what JSON has to a value of this type, or Unfit. Null never comes."""
+    """Return a function that converts a non-null JSON value to this type or raises Unfit."""
     if kind in _INTEGERS:
         return _integer(*_INTEGERS[kind])
     match = _DECIMAL.fullmatch(kind)
@@ -87,9 +88,9 @@ def scalar_of(kind: str) -> Convert:
         "double": _double,
         "string": _string,
         "binary": _binary,
-        "date": _day,
-        "timestamp": _moment,
-        "timestamp_ntz": _moment_without_zone,
+        "date": _date,
+        "timestamp": _timestamp,
+        "timestamp_ntz": _timestamp_ntz,
     }[kind]
 
 
@@ -114,7 +115,7 @@ def _double(given: Any) -> float:
 
 
 def _single(given: Any) -> float:
-    """Rounded here as it is there."""
+    """Round to 32 bits, as the column will."""
     number = _finite(given, "float")
     try:
         rounded: float = struct.unpack("<f", struct.pack("<f", number))[0]
@@ -155,7 +156,7 @@ def _decimal(digits: int, scale: int) -> Convert:
 
 
 def _ends_within(number: Decimal, scale: int) -> bool:
-    """Has it no digit but 0 behind so many decimal places?"""
+    """Tell whether all digits after `scale` decimal places are zero."""
     _, figures, exponent = number.as_tuple()
     behind = -scale - int(exponent)
     return behind <= 0 or (behind < len(figures) and not any(figures[-behind:]))
@@ -182,7 +183,7 @@ def _binary(given: Any) -> bytes:
         raise Unfit("is not base64") from None
 
 
-def _day(given: Any) -> date:
+def _date(given: Any) -> date:
     if type(given) is not str:
         raise other_type(given, "date (a string)")
     try:
@@ -193,8 +194,8 @@ def _day(given: Any) -> date:
     raise Unfit("is not a date like 2001-02-03")
 
 
-def _moment(given: Any) -> datetime:
-    found = _read_moment(given, "timestamp")
+def _timestamp(given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp")
     if found.tzinfo is None:
         raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
     try:
@@ -203,17 +204,17 @@ def _moment(given: Any) -> datetime:
         raise Unfit("is outside of timestamp") from None
 
 
-def _moment_without_zone(given: Any) -> datetime:
-    found = _read_moment(given, "timestamp_ntz")
+def _timestamp_ntz(given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp_ntz")
     if found.tzinfo is not None:
         raise Unfit("has a time zone, which timestamp_ntz cannot keep")
     return found
 
 
-def _read_moment(given: Any, name: str) -> datetime:
+def _parse_timestamp(given: Any, name: str) -> datetime:
     if type(given) is not str:
         raise other_type(given, f"{name} (a string)")
-    match = _MOMENT.fullmatch(given)
+    match = _TIMESTAMP.fullmatch(given)
     if match is None:
         raise Unfit("is not a moment like 2001-02-03T04:05:06Z")
     fraction = (match[4] or "").rstrip("0").ljust(_MICROSECOND_DIGITS, "0")
@@ -228,28 +229,26 @@ def _read_moment(given: Any, name: str) -> datetime:
 
 
 # ----------------------------------------------------------------------------
-# JSON as a struct of a schema, or why it is none. Sent to tasks by value: it uses nothing else of
-# ours but `strict_values`.
+# Documents and nested values
 #
-# By rules of its own, so that a record means the same in every reader, session and version: Spark's
-# parser takes numbers for texts, the last of two equal keys, NaN, and the session's time zone.
+# A record must mean the same with every reader, session and Spark version. Spark's parser accepts
+# numbers as strings, duplicate keys and NaN, and depends on the session's time zone.
 
-# Deeper ones would come up against Python's own limit, which is another one in each process.
+# Deeper documents could hit Python's recursion limit, which differs between processes.
 DEPTH_MAX = 100
 _NAME_SHOWN_MAX = 40
-# A string that never ends goes to the end: looked for again from each quote in it, it took a minute
-# for 100 KB.
+# An unterminated string matches to the end. Searching again from each quote in it took a minute for
+# 100 KB.
 _STRINGS = re.compile(rb'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
 _BRACKETS = re.compile(rb"[\[{\]}]")
 _SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")
 
-# (what it is, None), or (None, why it is none).
+# Either (struct, None) or (None, rejection reason).
 Decoded: TypeAlias = "tuple[dict[str, Any] | None, str | None]"
 
 
 class JsonDecoder:
-    """A struct's values from bytes. `pairs`: maps are lists of pairs, as pyarrow takes them, not
-    dicts as Spark does."""
+    """Decodes bytes to a struct. Maps are dicts for Spark, or with `pairs` lists for pyarrow."""
 
     def __init__(self, schema: dict[str, Any], *, pairs: bool) -> None:
         self._given = schema, pairs
@@ -262,11 +261,10 @@ class JsonDecoder:
         ).decode
 
     def __reduce__(self) -> tuple[object, ...]:
-        return _made, self._given
+        return _rebuild, self._given
 
     def __call__(self, data: bytes | None) -> Decoded:
-        """The struct, or words that follow the name of what was decoded. Nothing of nothing: a
-        tombstone is no bad record."""
+        """Return the struct or the rejection reason. A tombstone has neither."""
         if data is None:
             return None, None
         try:
@@ -292,7 +290,7 @@ class JsonDecoder:
         return document
 
 
-def _made(schema: dict[str, Any], pairs: bool) -> JsonDecoder:
+def _rebuild(schema: dict[str, Any], pairs: bool) -> JsonDecoder:
     return JsonDecoder(schema, pairs=pairs)
 
 
@@ -309,13 +307,13 @@ def _refuse(word: str) -> Any:
 
 
 def _depth(data: bytes) -> int:
-    """How deep it opens, whatever it is otherwise."""
+    """Return the deepest nesting of brackets, even in invalid JSON."""
     found = _BRACKETS.findall(_STRINGS.sub(b"", data))
     return max(accumulate(1 if one in b"[{" else -1 for one in found), default=0)
 
 
 def _check_surrogates(document: Any) -> None:
-    """Half a character, escaped, is no text: nothing can store it."""
+    """Reject an escaped lone surrogate, which cannot be stored as UTF-8."""
     try:
         json.dumps(document, ensure_ascii=False).encode()
     except UnicodeEncodeError:
@@ -363,7 +361,7 @@ def _check_absent(name: str, given: dict[str, Any], nullable: bool) -> None:
         if not nullable:
             raise Unfit("is null, which it may not be", f".{name}")
         return
-    # A silent null for what is there under almost this name would lose it.
+    # Returning null would silently lose a value whose key differs only in case.
     if any(key.lower() == name.lower() for key in given):
         raise Unfit("is there in other upper and lower case", f".{name}")
     if not nullable:

@@ -1,6 +1,4 @@
-"""Positions and ranges of offsets: planned, started, reset, and compared with what brokers still
-have.
-"""
+"""Plan offset ranges, resolve resets and detect lost records. Nothing here contacts a broker."""
 
 from __future__ import annotations
 
@@ -22,16 +20,18 @@ from windowlog.errors import BadArgument, Choice, KitError, SourceChanged, pipel
 from windowlog.values import Json, Part, Seek
 
 # ----------------------------------------------------------------------------
-# What the brokers tell at one moment: topics, partitions, offsets. Frozen values.
+# Snapshots of the brokers' offsets
 
 # Topic -> partition -> offset.
 Offsets: TypeAlias = Mapping[str, Mapping[int, int]]
 
 
 @dataclass(frozen=True, slots=True)
-class PartitionLook:
-    """A partition's offsets: `earliest` is the first that is left, `stable` that of the first open
-    transaction, or `latest`, which is behind the last record. `cap`: where reading stops for good.
+class PartitionSnapshot:
+    """A partition's offsets.
+
+    `earliest` is the first available offset, and `latest` follows the last record. `stable` is the
+    start of the first open transaction, or `latest` if there is none. `cap` comes from `stop_at`.
     """
 
     earliest: int
@@ -41,27 +41,26 @@ class PartitionLook:
 
     @property
     def readable(self) -> int:
-        """Up to where it is read now."""
+        """The offset up to which the partition can be read now."""
         return self.stable if self.cap is None else min(self.stable, self.cap)
 
     @property
     def held_back(self) -> bool:
-        """Whether a transaction is open below its end."""
+        """Whether an open transaction holds back records."""
         return self.stable < self.latest
 
 
 @dataclass(frozen=True, slots=True)
 class OpenTransaction:
-    """A transaction that is open: its first offset in a partition, and the time of the last record
-    that its producer has sent there, in milliseconds."""
+    """An open transaction's first offset in a partition, and the timestamp of its last record."""
 
     topic: str
     partition: int
     first: int
     last_ms: int
 
-    def told(self, name: str) -> str:
-        """In words, for input `name`."""
+    def warning_text(self, name: str) -> str:
+        """Return the warning text for input `name`."""
         since = datetime.fromtimestamp(self.last_ms / 1000, UTC).isoformat("T", "seconds")
         return (
             f"Input {name}: topic {self.topic}, partition {self.partition}: a transaction has"
@@ -71,28 +70,28 @@ class OpenTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class TopicLook:
-    """A topic: its id, which no other topic ever has, and its partitions by number."""
+class TopicSnapshot:
+    """A topic's id, which is never reused, and its partitions in order."""
 
     id: str
-    partitions: tuple[PartitionLook, ...]
+    partitions: tuple[PartitionSnapshot, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
-    """A cluster's topics, as far as they are read."""
+class Snapshot:
+    """The offsets of the input's topics at one point in time."""
 
     cluster: str
-    topics: Mapping[str, TopicLook]
+    topics: Mapping[str, TopicSnapshot]
 
-    def partitions(self) -> Iterator[tuple[str, int, PartitionLook]]:
-        """All partitions, with topic and number, in order."""
+    def partitions(self) -> Iterator[tuple[str, int, PartitionSnapshot]]:
+        """Yield (topic, partition number, offsets) in order."""
         for name, topic in sorted(self.topics.items()):
             for number, partition in enumerate(topic.partitions):
                 yield name, number, partition
 
-    def until(self, caps: Offsets) -> Look:
-        """The same, with each partition that `caps` names read up to there at most."""
+    def until(self, caps: Offsets) -> Snapshot:
+        """Return a copy in which reading stops at these offsets."""
         topics = {
             name: replace(topic, partitions=_capped(topic.partitions, caps.get(name, {})))
             for name, topic in self.topics.items()
@@ -101,21 +100,21 @@ class Look:
 
 
 def _capped(
-    partitions: tuple[PartitionLook, ...], caps: Mapping[int, int]
-) -> tuple[PartitionLook, ...]:
+    partitions: tuple[PartitionSnapshot, ...], caps: Mapping[int, int]
+) -> tuple[PartitionSnapshot, ...]:
     return tuple(
         replace(partition, cap=caps.get(number)) for number, partition in enumerate(partitions)
     )
 
 
 # ----------------------------------------------------------------------------
-# Where reading stands, as JSON: the next offset of every partition that was seen. Frozen values.
+# Positions
 #
-# The cluster's id and each topic's id stand beside it: an address and a name may lead to others
-# tomorrow.
+# A position includes the ids of the cluster and of each topic, because an address or a name may
+# later refer to a different one.
 
-# What a line or two of a table have room for.
-_PLACES_SHOWN, _TOPICS_SHOWN = 4, 10
+# These fit into a line or two of a table.
+_PARTITIONS_SHOWN, _TOPICS_SHOWN = 4, 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +127,7 @@ class TopicPosition:
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """The next offsets of all topics that were seen, those too that are no longer read."""
+    """The next offsets of every topic seen so far, including those that are no longer read."""
 
     cluster: str
     topics: Mapping[str, TopicPosition]
@@ -144,22 +143,22 @@ def position_to_json(position: Position) -> Json:
 
 
 def position_text(position: Position) -> str:
-    """The position for a person: each offset, or what is before it by topic."""
+    """Describe a position by its offsets, or by a total for each topic if there are many."""
     places = [
         f"{name}:{number}@{offset}"
         for name, topic in sorted(position.topics.items())
         for number, offset in enumerate(topic.offsets)
     ]
-    if len(places) <= _PLACES_SHOWN:
+    if len(places) <= _PARTITIONS_SHOWN:
         return ", ".join(places) or "no topic yet"
     topics = sorted(position.topics.items())
-    told = [
+    details = [
         f"{name}: {len(topic.offsets)} partition{'s' if len(topic.offsets) > 1 else ''},"
         f" at most {sum(topic.offsets):,} records before it"
         for name, topic in topics[:_TOPICS_SHOWN]
     ]
-    more = len(topics) - len(told)
-    return "; ".join(told) + (f"; and {more} more topics" if more else "")
+    more = len(topics) - len(details)
+    return "; ".join(details) + (f"; and {more} more topics" if more else "")
 
 
 def position_from_json(end: Any) -> Position:
@@ -172,8 +171,7 @@ def position_from_json(end: Any) -> Position:
 
 
 # ----------------------------------------------------------------------------
-# A part of a plan: one range of offsets of one partition. The only place that knows a part's field
-# names, and how a person names a part, a piece of one, or all parts of a topic.
+# Parts of a plan, and their names in `skip`
 
 # orders | orders:3@1000 | orders:3@1000-1500. Kafka's topics have no colon.
 _NAME = re.compile(
@@ -183,8 +181,7 @@ _NAME = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class OffsetRange:
-    """Offsets [start, end) of one partition. Not every one has a record: markers of transactions,
-    aborted records and compaction leave gaps."""
+    """Offsets [start, end) of one partition. Transactions and compaction may leave gaps."""
 
     topic: str
     topic_id: str
@@ -199,7 +196,7 @@ class OffsetRange:
 
     @property
     def length(self) -> int:
-        """Its offsets, and so the most records it can have."""
+        """The number of offsets, which is an upper bound for the number of records."""
         return self.end - self.start
 
 
@@ -229,16 +226,18 @@ def _from_detail(detail: Any) -> OffsetRange:
 
 
 def without_named(pieces: Iterable[OffsetRange], names: Iterable[str]) -> list[OffsetRange]:
-    """The ranges less what the names name: a part by its id, TOPIC:PARTITION@START-END, or a TOPIC
-    as a whole. What is left of a range keeps its place."""
+    """Remove the named offsets, keeping the order of the rest.
+
+    A name is a part's id, TOPIC:PARTITION@START-END, or a whole TOPIC.
+    """
     left = list(pieces)
     for name in names:
-        left = [rest for piece in left for rest in _less(piece, name)]
+        left = [rest for piece in left for rest in _subtract(piece, name)]
     return left
 
 
 def count_named(pieces: Iterable[OffsetRange], name: str) -> int:
-    """How many offsets of the ranges a name names; 0 if it names none of them."""
+    """Count the offsets of these ranges that `name` covers."""
     pieces = list(pieces)
     return _total(pieces) - _total(without_named(pieces, [name]))
 
@@ -247,7 +246,7 @@ def _total(pieces: Iterable[OffsetRange]) -> int:
     return sum(piece.length for piece in pieces)
 
 
-def _less(piece: OffsetRange, name: str) -> Iterator[OffsetRange]:
+def _subtract(piece: OffsetRange, name: str) -> Iterator[OffsetRange]:
     match = _NAME.fullmatch(name)
     if name == piece.id or (match is not None and name == piece.topic):
         return
@@ -266,22 +265,24 @@ def _same_partition(piece: OffsetRange, match: re.Match[str]) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# What the next window reads: pure functions from a position and a look to ranges of offsets.
+# Planning
 
-# A larger range is cut, so that tasks can share it: a second's work for kafka-python on a core.
+# Larger ranges are split among tasks. This is about a second of work for kafka-python.
 RANGE_RECORDS_MAX = 100_000
 
 
-def plan_ranges(position: Position, look: Look, limit: int) -> tuple[list[OffsetRange], Position]:
-    """The next ranges, of `limit` offsets together at most, and the position behind them.
+def plan_ranges(
+    position: Position, snapshot: Snapshot, limit: int
+) -> tuple[list[OffsetRange], Position]:
+    """Return the next ranges, with at most `limit` offsets in total, and the position after them.
 
-    Each partition goes up to what is readable by the look. One that is new begins at its beginning:
-    in a topic that was seen before at offset 0, in a new one at its earliest. A partition that ends
-    before its position has nothing new."""
-    known = with_new_partitions(position, look)
+    A new partition of a known topic starts at offset 0, and a new topic at its earliest offsets. A
+    partition that ends before its position contributes nothing.
+    """
+    known = with_new_partitions(position, snapshot)
     places = [
         (name, number, known.topics[name].offsets[number], partition)
-        for name, number, partition in look.partitions()
+        for name, number, partition in snapshot.partitions()
     ]
     lags = [max(0, partition.readable - offset) for _, _, offset, partition in places]
     taken = share_limit(lags, limit, turn=sum(offset for _, _, offset, _ in places))
@@ -293,35 +294,36 @@ def plan_ranges(position: Position, look: Look, limit: int) -> tuple[list[Offset
     if not found:
         return [], position
     topics = {name: TopicPosition(known.topics[name].id, tuple(ends[name])) for name in ends}
-    return found, Position(look.cluster, topics)
+    return found, Position(snapshot.cluster, topics)
 
 
-def with_new_partitions(position: Position, look: Look) -> Position:
-    """The position with the look's new topics and partitions in it, each at its beginning."""
+def with_new_partitions(position: Position, snapshot: Snapshot) -> Position:
+    """Add the snapshot's new topics and partitions to the position, each at its beginning."""
     topics = dict(position.topics)
-    for name, topic in look.topics.items():
+    for name, topic in snapshot.topics.items():
         old = topics.get(name)
         topics[name] = earliest_offsets(topic) if old is None else _grown(old, topic.partitions)
-    return Position(look.cluster, topics)
+    return Position(snapshot.cluster, topics)
 
 
-def earliest_offsets(topic: TopicLook) -> TopicPosition:
+def earliest_offsets(topic: TopicSnapshot) -> TopicPosition:
     """A topic's earliest offsets."""
     return TopicPosition(topic.id, tuple(partition.earliest for partition in topic.partitions))
 
 
-def _grown(old: TopicPosition, partitions: Sequence[PartitionLook]) -> TopicPosition:
-    # It has come into being since: all that was ever in it is ours to read.
+def _grown(old: TopicPosition, partitions: Sequence[PartitionSnapshot]) -> TopicPosition:
+    # The partition is younger than the position, so every record that it ever had must be read.
     new = len(partitions) - len(old.offsets)
     return TopicPosition(old.id, (*old.offsets, *(0 for _ in range(new))))
 
 
 def share_limit(lags: Sequence[int], limit: int, *, turn: int) -> list[int]:
-    """How much of each lag is taken, `limit` together or all of it.
+    """Share `limit` offsets among partitions with these lags.
 
-    One of each first, so that no partition waits for ever behind longer ones; the rest in
-    proportion to what is left, so that all catch up at the same time. Where there are more
-    partitions than records, they take turns: `turn` grows by what is taken."""
+    Each gets one first, so that none starves. The rest is shared in proportion, so that all catch
+    up together. If there are more partitions than `limit`, they rotate by `turn`, which grows with
+    every offset taken.
+    """
     if sum(lags) <= limit:
         return list(lags)
     waiting = [number for number, lag in enumerate(lags) if lag]
@@ -334,7 +336,7 @@ def share_limit(lags: Sequence[int], limit: int, *, turn: int) -> list[int]:
     left, total = limit - len(waiting), sum(lags) - len(waiting)
     for number in waiting:
         taken[number] = 1 + (lags[number] - 1) * left // total
-    # What rounding down has left over: one each for those that lost most by it.
+    # The offsets left over by rounding go to the largest remainders.
     over = limit - sum(taken)
     lost = sorted(waiting, key=lambda number: (-((lags[number] - 1) * left % total), number))
     for number in lost[:over]:
@@ -343,7 +345,7 @@ def share_limit(lags: Sequence[int], limit: int, *, turn: int) -> list[int]:
 
 
 def cut_range(piece: OffsetRange) -> list[OffsetRange]:
-    """The range in equal pieces of at most RANGE_RECORDS_MAX offsets; none if it is empty."""
+    """Split a range evenly into ranges of at most RANGE_RECORDS_MAX offsets."""
     count = -(-piece.length // RANGE_RECORDS_MAX)
     places = [piece.start + piece.length * n // count for n in range(count)] + [piece.end]
     return [
@@ -353,98 +355,99 @@ def cut_range(piece: OffsetRange) -> list[OffsetRange]:
 
 
 # ----------------------------------------------------------------------------
-# Where `reset --to` leads, in these words: "beginning", "end", TOPIC@beginning, TOPIC@end,
-# TOPIC@gone, TOPIC:PARTITION@OFFSET, TOPIC:PARTITION@beginning and TOPIC:PARTITION@end; of those
-# that name a topic also several at once, with commas between. Pure.
+# Targets of `reset --to`
 
-_PLACE = re.compile(r"(?:(?P<topic>[\w.-]+)(?::(?P<number>\d+))?@)?(?P<word>\w+)", re.ASCII)
+_TARGET = re.compile(r"(?:(?P<topic>[\w.-]+)(?::(?P<number>\d+))?@)?(?P<word>\w+)", re.ASCII)
 
 
-def seek_position(to: str, position: Position, look: Look) -> Seek:
-    """The position that `to` names, and its cost. BadArgument if there is none."""
+def seek_position(to: str, position: Position, snapshot: Snapshot) -> Seek:
+    """Resolve `to` as `KafkaInput.seek` describes, or raise BadArgument."""
     places = [place.strip() for place in to.split(",")]
     if len(places) == 1:
-        return _sought(to, position, look)
-    _check_apart(to, places, look)
+        return _seek_one(to, position, snapshot)
+    _check_disjoint(to, places, snapshot)
     costs: list[tuple[int | None, int | None]] = []
     for place in places:
-        seek = _sought(place, position, look)
+        seek = _seek_one(place, position, snapshot)
         position = position_from_json(seek.end)
         costs.append((seek.again, seek.passed_over))
     again, passed_over = (_sum(one) for one in zip(*costs, strict=True))
     return Seek(position_to_json(position), again, passed_over)
 
 
-def _check_apart(to: str, places: Sequence[str], look: Look) -> None:
-    """Each place once: of two for one partition, nobody knows which is meant."""
-    found = [_PLACE.fullmatch(place) for place in places]
+def _check_disjoint(to: str, places: Sequence[str], snapshot: Snapshot) -> None:
+    """Require that every target names a topic, and that no partition is named twice."""
+    found = [_TARGET.fullmatch(place) for place in places]
     named = [(one["topic"], one["number"]) for one in found if one is not None]
     whole = [topic for topic, number in named if number is None]
     topics = [topic for topic, _ in named]
     twice = len(set(named)) < len(named) or any(topics.count(topic) > 1 for topic in whole)
     if None in found or None in topics or twice:
-        _nowhere(to, look)
+        _refuse_target(to, snapshot)
 
 
 def _sum(counts: Iterable[int | None]) -> int | None:
-    """None where one is not known."""
+    """Return the sum, or None if any count is unknown."""
     known = list(counts)
     return None if None in known else sum(one for one in known if one is not None)
 
 
-def _sought(to: str, position: Position, look: Look) -> Seek:
-    match = _PLACE.fullmatch(to)
+def _seek_one(to: str, position: Position, snapshot: Snapshot) -> Seek:
+    match = _TARGET.fullmatch(to)
     if match is None:
-        _nowhere(to, look)
+        _refuse_target(to, snapshot)
     topic, number, word = match["topic"], match["number"], match["word"]
-    if word == "gone" and number is None and topic in position.topics.keys() - look.topics.keys():
+    if (
+        word == "gone"
+        and number is None
+        and topic in position.topics.keys() - snapshot.topics.keys()
+    ):
         left = {name: at for name, at in position.topics.items() if name != topic}
         return Seek(position_to_json(Position(position.cluster, left)), 0, None)
-    same = position.cluster == look.cluster
-    old = with_new_partitions(position, look) if same else Position(look.cluster, {})
-    chosen = [topic] if topic is not None else list(look.topics)
+    same = position.cluster == snapshot.cluster
+    old = with_new_partitions(position, snapshot) if same else Position(snapshot.cluster, {})
+    chosen = [topic] if topic is not None else list(snapshot.topics)
     topics = dict(old.topics)
     for name in chosen:
-        if name not in look.topics:
-            _nowhere(to, look)
-        topics[name] = _moved(to, name, number, word, topics.get(name), look)
-    new = Position(look.cluster, topics)
-    again, passed_over = _costs(position, new, look, chosen)
+        if name not in snapshot.topics:
+            _refuse_target(to, snapshot)
+        topics[name] = _moved(to, name, number, word, topics.get(name), snapshot)
+    new = Position(snapshot.cluster, topics)
+    again, passed_over = _costs(position, new, snapshot, chosen)
     return Seek(position_to_json(new), again, passed_over)
 
 
 def _moved(
-    to: str, name: str, number: str | None, word: str, old: TopicPosition | None, look: Look
+    to: str, name: str, number: str | None, word: str, old: TopicPosition | None, snapshot: Snapshot
 ) -> TopicPosition:
     """One topic's position, moved in all partitions or in one."""
-    topic = look.topics[name]
+    topic = snapshot.topics[name]
     partitions = topic.partitions
     if number is None:
         if word not in ("beginning", "end"):
-            _nowhere(to, look)
+            _refuse_target(to, snapshot)
         return TopicPosition(topic.id, tuple(_at(word, partition) for partition in partitions))
     if int(number) >= len(partitions):
-        _nowhere(to, look)
+        _refuse_target(to, snapshot)
     now = partitions[int(number)]
     if word not in ("beginning", "end") and not (
         word.isdecimal() and now.earliest <= int(word) <= now.latest
     ):
-        _nowhere(to, look)
+        _refuse_target(to, snapshot)
     known = old if old is not None and old.id == topic.id else earliest_offsets(topic)
     offsets = list(known.offsets)
     offsets[int(number)] = int(word) if word.isdecimal() else _at(word, now)
     return TopicPosition(topic.id, tuple(offsets))
 
 
-def _at(word: str, partition: PartitionLook) -> int:
+def _at(word: str, partition: PartitionSnapshot) -> int:
     return partition.earliest if word == "beginning" else partition.stable
 
 
 def _costs(
-    old: Position, new: Position, look: Look, names: Iterable[str]
+    old: Position, new: Position, snapshot: Snapshot, names: Iterable[str]
 ) -> tuple[int | None, int | None]:
-    """How many records are read again, and how many are never read: at most, as offsets count them;
-    None where a topic was another one."""
+    """Count the offsets read again and those skipped. The latter is None for a recreated topic."""
     again = passed_over = 0
     for name in names:
         before = old.topics.get(name)
@@ -452,17 +455,17 @@ def _costs(
             return 0, None
         known = before.offsets if before is not None else ()
         for number, at in enumerate(new.topics[name].offsets):
-            earliest = look.topics[name].partitions[number].earliest
-            stood = known[number] if number < len(known) else earliest
-            again += max(0, stood - at)
-            passed_over += max(0, at - stood)
+            earliest = snapshot.topics[name].partitions[number].earliest
+            previous = known[number] if number < len(known) else earliest
+            again += max(0, previous - at)
+            passed_over += max(0, at - previous)
     return again, passed_over
 
 
-def _nowhere(to: str, look: Look) -> NoReturn:
+def _refuse_target(to: str, snapshot: Snapshot) -> NoReturn:
     there: Mapping[str, str] = {
         f"{name}:{number}": f"{partition.earliest} to {partition.latest}"
-        for name, number, partition in look.partitions()
+        for name, number, partition in snapshot.partitions()
     }
     known = ", ".join(f"{place} has {offsets}" for place, offsets in there.items())
     allowed = (
@@ -474,15 +477,16 @@ def _nowhere(to: str, look: Look) -> NoReturn:
 
 
 # ----------------------------------------------------------------------------
-# What is gone: a position, or a logged plan, compared with a look. Pure functions that give an
-# error, which names the numbers and the commands, or None.
+# Detecting lost records
+#
+# These functions compare a position or a logged plan with a snapshot, and return an error or None.
 
 
 def lost_before_starting(
-    position: Position, look: Look, read: Sequence[str], name: str, servers: str
+    position: Position, snapshot: Snapshot, read: Sequence[str], name: str, servers: str
 ) -> KitError | None:
-    """What of a first position the look does not have: nothing can be reset yet."""
-    error = lost_before_planning(position, look, read, name, servers)
+    """Check the first position. Nothing is logged yet, so the remedy is `start=`, not a reset."""
+    error = lost_before_planning(position, snapshot, read, name, servers)
     if isinstance(error, OffsetsLost | OffsetsTruncated):
         choices = [("Set start= to available offsets, a timestamp, 'earliest' or 'latest'", "")]
         return type(error)(**error.values, choices=choices)
@@ -490,16 +494,15 @@ def lost_before_starting(
 
 
 def lost_before_planning(
-    position: Position, look: Look, read: Sequence[str], name: str, servers: str
+    position: Position, snapshot: Snapshot, read: Sequence[str], name: str, servers: str
 ) -> KitError | None:
-    """What of the position the look no longer has. `read` are the topics that are wanted by name,
-    or that were read by pattern."""
-    if position.topics and position.cluster != look.cluster:
-        return _other_cluster(position, look, name, servers)
-    known = with_new_partitions(position, look)
+    """Check that the brokers still have the position in each topic of `read`."""
+    if position.topics and position.cluster != snapshot.cluster:
+        return _other_cluster(position, snapshot, name, servers)
+    known = with_new_partitions(position, snapshot)
     found: list[_Lost] = []
     for topic in sorted(read):
-        old, new = position.topics.get(topic), look.topics.get(topic)
+        old, new = position.topics.get(topic), snapshot.topics.get(topic)
         other = _missing(topic, old, name, servers) if new is None else None
         if new is not None and old is not None and old.id != new.id:
             other = _recreated(topic, known.topics[topic], new, name)
@@ -511,14 +514,14 @@ def lost_before_planning(
 
 
 def lost_before_reading(
-    pieces: Sequence[OffsetRange], look: Look, name: str, window_id: str
+    pieces: Sequence[OffsetRange], snapshot: Snapshot, name: str, window_id: str
 ) -> SourceChanged | None:
-    """What of a logged plan the look no longer has, with the command that gives up just that."""
-    ids = {topic: now.id for topic, now in look.topics.items()}
+    """Check that the brokers still have the planned ranges."""
+    ids = {topic: now.id for topic, now in snapshot.topics.items()}
     found = _of_other_topics(pieces, ids)
     for piece in pieces:
         if ids.get(piece.topic) == piece.topic_id:
-            partitions = look.topics[piece.topic].partitions
+            partitions = snapshot.topics[piece.topic].partitions
             if piece.partition >= len(partitions):
                 there = f"{len(partitions)} partitions"
                 found.append(_Gone(piece, there, piece.id, piece.length))
@@ -530,14 +533,14 @@ def lost_before_reading(
 def other_topic(
     pieces: Sequence[OffsetRange], ids: Mapping[str, str], name: str, window_id: str
 ) -> SourceChanged | None:
-    """The ranges whose topic is not, or no longer, the one that was planned."""
+    """Check that the topics still have the planned ids."""
     found = _of_other_topics(pieces, ids)
     return _changed(found, name, window_id) if found else None
 
 
 @dataclass(frozen=True, slots=True)
 class _Gone:
-    """Of a logged range: what was found, what a skip calls what is gone, and how much that is."""
+    """A loss in a planned range: what was found, its name for `skip`, and the offsets lost."""
 
     piece: OffsetRange
     found: str
@@ -555,7 +558,7 @@ class _Gone:
 
 
 def _of_other_topics(pieces: Sequence[OffsetRange], ids: Mapping[str, str]) -> list[_Gone]:
-    """One for each topic, with all that was planned of it."""
+    """Return one loss for each deleted or recreated topic, covering all of its ranges."""
     found: dict[str, _Gone] = {}
     for piece in pieces:
         if ids.get(piece.topic) != piece.topic_id:
@@ -567,7 +570,7 @@ def _of_other_topics(pieces: Sequence[OffsetRange], ids: Mapping[str, str]) -> l
     return list(found.values())
 
 
-def _gone(piece: OffsetRange, now: PartitionLook) -> list[_Gone]:
+def _gone(piece: OffsetRange, now: PartitionSnapshot) -> list[_Gone]:
     left = max(piece.start, min(now.earliest, piece.end)), min(piece.end, now.latest)
     lost = piece.length - max(0, left[1] - left[0])
     if not lost:
@@ -600,21 +603,21 @@ def _changed(found: Sequence[_Gone], name: str, window_id: str) -> SourceChanged
 
 @dataclass(frozen=True, slots=True)
 class _Lost:
-    """A partition that has no longer the offset where reading goes on."""
+    """A partition that no longer has the next offset to read."""
 
     topic: str
     partition: int
     wanted: int
-    now: PartitionLook
+    now: PartitionSnapshot
 
     @property
     def place(self) -> str:
-        """What commands call it."""
+        """The partition's name in commands."""
         return f"{self.topic}:{self.partition}"
 
     @property
     def removed(self) -> bool:
-        """From its beginning; else from its end."""
+        """True if records were deleted from the start, False if the end was truncated."""
         return self.wanted < self.now.earliest
 
     @property
@@ -627,8 +630,8 @@ class _Lost:
         return f"{self.place} next offset {self.wanted}, {left}, {records_text(self.count)}"
 
 
-def _lost_of_topic(topic: str, old: TopicPosition, new: TopicLook) -> list[_Lost]:
-    # Fewer partitions under the same id are an old answer of a broker that will catch up.
+def _lost_of_topic(topic: str, old: TopicPosition, new: TopicSnapshot) -> list[_Lost]:
+    # Fewer partitions under the same topic id can only be stale metadata.
     return [
         _Lost(topic, number, offset, now)
         for number, (offset, now) in enumerate(zip(old.offsets, new.partitions, strict=False))
@@ -637,15 +640,15 @@ def _lost_of_topic(topic: str, old: TopicPosition, new: TopicLook) -> list[_Lost
 
 
 def _lost(found: Sequence[_Lost], name: str) -> KitError:
-    """One error for all partitions that have lost in the same way as the first."""
+    """Return one error for all partitions with the same kind of loss as the first."""
     first = found[0]
     same = [one for one in found if one.removed == first.removed]
     others = same[1:]
     more = ""
     if others:
         total = records_text(sum(one.count for one in same))
-        told = "; ".join(map(str, others))
-        more = f" Also affected: {told}. In total: {total}."
+        details = "; ".join(map(str, others))
+        more = f" Also affected: {details}. In total: {total}."
     values = {"input": name, "topic": first.topic, "partition": first.partition}
     values |= {"wanted": first.wanted, "earliest": first.now.earliest, "latest": first.now.latest}
     values |= {"lost": records_text(first.count), "more": more}
@@ -673,18 +676,20 @@ def _lost(found: Sequence[_Lost], name: str) -> KitError:
     return OffsetsTruncated(**values, choices=choices)
 
 
-def _recreated(topic: str, old: TopicPosition, new: TopicLook, name: str) -> KitError:
+def _recreated(topic: str, old: TopicPosition, new: TopicSnapshot, name: str) -> KitError:
     partitions = ", ".join(
         f"{topic}:{number} from {now.earliest} to {now.latest}"
         for number, now in enumerate(new.partitions)
     )
-    stood = ", ".join(f"{topic}:{number} from offset {at}" for number, at in enumerate(old.offsets))
+    previous = ", ".join(
+        f"{topic}:{number} from offset {at}" for number, at in enumerate(old.offsets)
+    )
     return TopicRecreated(
         input=name,
         topic=topic,
         found=new.id,
         wanted=old.id,
-        lost=f"an unknown number, in {stood}",
+        lost=f"an unknown number, in {previous}",
         partitions=partitions,
         choices=[
             ("Read the new topic from the beginning", _reset(name, f"{topic}@beginning")),
@@ -696,8 +701,10 @@ def _recreated(topic: str, old: TopicPosition, new: TopicLook, name: str) -> Kit
 def _missing(topic: str, old: TopicPosition | None, name: str, servers: str) -> KitError:
     known, choices = "", [("Create the topic, correct its name, or remove it from topics=", "")]
     if old is not None:
-        stood = ", ".join(f"{topic}:{number} up to {at}" for number, at in enumerate(old.offsets))
-        known = f". The pipeline has read {stood}; any later records are lost"
+        previous = ", ".join(
+            f"{topic}:{number} up to {at}" for number, at in enumerate(old.offsets)
+        )
+        known = f". The pipeline has read {previous}; any later records are lost"
         choices = [
             ("Restore the topic", ""),
             (
@@ -708,27 +715,27 @@ def _missing(topic: str, old: TopicPosition | None, name: str, servers: str) -> 
     return TopicMissing(input=name, topic=topic, servers=servers, known=known, choices=choices)
 
 
-def _other_cluster(position: Position, look: Look, name: str, servers: str) -> KitError:
+def _other_cluster(position: Position, snapshot: Snapshot, name: str, servers: str) -> KitError:
     choices: list[Choice] = [
         ("Set bootstrap_servers= to the brokers of the original cluster", ""),
         ("Read all topics of the new cluster from the beginning", _reset(name, "beginning")),
         ("Skip the records that the new cluster contains now", _reset(name, "end")),
     ]
-    wanted, found = position.cluster, look.cluster
+    wanted, found = position.cluster, snapshot.cluster
     return ClusterChanged(input=name, servers=servers, found=found, wanted=wanted, choices=choices)
 
 
 def records_text(count: int) -> str:
-    """So many offsets, as what they can hold."""
+    """Describe a number of offsets as an upper bound for records."""
     return f"at most {count} record{'' if count == 1 else 's'}"
 
 
 def _reset(name: str, place: str) -> str:
-    """The command that lets input `name` go on at `place`, in this input's words."""
+    """Return the command that moves input `name` to this target."""
     return pipeline_command("reset", name, "--to", place)
 
 
 def _skip(name: str, window_id: str, parts: Sequence[str]) -> str:
-    """The command that gives up these parts of a logged window."""
+    """Return the command that skips these parts of a logged window."""
     named = [word for part in parts for word in ("--part", part)]
     return pipeline_command("skip", window_id, name, *named, "--reason", "WHY")

@@ -40,10 +40,10 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Ways from ranges to rows, with the same rows and schema.
+# Reading in the driver, and grouping ranges
 
-# Ranges share a task up to about so many records: 300,000 of them are read in a second of a core,
-# and a task costs 0.1 s.
+# Ranges share a task up to about this size. A core reads 300,000 records a second, and a task costs
+# 0.1 s.
 TASK_RECORDS = 100_000
 
 
@@ -53,8 +53,7 @@ def read_in_driver(
     stall_timeout_s: float,
     when_quiet: Callable[[], None],
 ) -> pyarrow.Table:
-    """The rows of all ranges in their order, all partitions at a time. Errors as in
-    `fetch_ranges`."""
+    """Read all partitions at once, and return the rows in the order of the ranges."""
     whole = join_ranges(pieces)
     found = [Chunks(SCHEMA) for _ in whole]
     for numbers in in_rounds(whole):
@@ -67,14 +66,13 @@ def read_in_driver(
 
 
 def group_for_tasks(pieces: Sequence[OffsetRange]) -> list[list[OffsetRange]]:
-    """Consecutive ranges, a group for each task, of about equal size near TASK_RECORDS or half of
-    it."""
+    """Group consecutive ranges into tasks of similar size, near TASK_RECORDS or half of it."""
     total = sum(piece.length for piece in pieces)
     return split_evenly(pieces, -(-total // TASK_RECORDS))
 
 
 def join_ranges(pieces: Sequence[OffsetRange]) -> list[OffsetRange]:
-    """The ranges, those that meet in one partition as one."""
+    """Merge adjacent ranges of the same partition."""
     found: list[OffsetRange] = []
     for piece in pieces:
         if found and piece.start == found[-1].end and _same_partition(piece, found[-1]):
@@ -89,7 +87,7 @@ def _same_partition(one: OffsetRange, other: OffsetRange) -> bool:
 
 
 def in_rounds(pieces: Sequence[OffsetRange]) -> list[list[int]]:
-    """Numbers of ranges, so that each round has one of a partition at most, in their order."""
+    """Group the indexes of ranges into rounds that have at most one range for each partition."""
     found: list[list[int]] = []
     seen: dict[tuple[str, int], int] = {}
     for number, piece in enumerate(pieces):
@@ -107,10 +105,9 @@ def as_range(piece: OffsetRange) -> Range:
 
 
 # ----------------------------------------------------------------------------
-# kafka-python's options of security in the words of Java's client, which Spark's own source uses.
-# Pure but for reading files.
+# Security options for Spark's Java client
 #
-# Certificates and keys go as texts, so that no executor needs the files.
+# Certificates and keys are passed as text, so that executors do not need the files.
 
 _LOGIN = "org.apache.kafka.common.security"
 _MODULES = {
@@ -118,39 +115,36 @@ _MODULES = {
     "SCRAM-SHA-256": f"{_LOGIN}.scram.ScramLoginModule",
     "SCRAM-SHA-512": f"{_LOGIN}.scram.ScramLoginModule",
 }
-# What has the same meaning there.
+# Options that have an equivalent in the Java client.
 TRANSLATED = frozenset(
     {
         "security_protocol", "sasl_mechanism", "sasl_plain_password", "sasl_plain_username",
         "ssl_cafile", "ssl_certfile", "ssl_check_hostname", "ssl_keyfile", "ssl_password",
     }
 )  # fmt: skip
-# Kafka's client for Java reads no other form of a key, and an encrypted one only if it is not by
-# PBES2, of which Java 17 tells no more than the name.
+# The Java client reads only these key formats, and on Java 17 no key encrypted with PBES2.
 _FORMS = ("PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
 _PBES2 = bytes.fromhex("06092a864886f70d01050d")
-# Spark's source logs options at DEBUG, without those whose name or value has this word
-# (spark.redaction.regex). A key has no such name; what stands before it in PEM has no meaning.
-_HIDE_ME = "password"
+# Spark's source logs its options at DEBUG, but redacts those whose name or value contains this word
+# (spark.redaction.regex). It is put in front of the private key, where PEM ignores it.
+_REDACTION_TRIGGER = "password"
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r"})
 
 
 def untranslatable(client: Mapping[str, Any]) -> list[str]:
-    """What cannot be said there of these options, as names of options, with their values where it
-    is those. Files are not looked at."""
+    """List the option values that the Java client does not support. Reads no files."""
     found = []
     if security.is_sasl(client) and client["sasl_mechanism"] not in _MODULES:
         found.append(f"sasl_mechanism {client['sasl_mechanism']}")
     password = client.get("ssl_password")
-    # Java's client takes them off.
+    # The Java client would strip the whitespace.
     if password is not None and password != password.strip():
         found.append("ssl_password with leading or trailing whitespace")
     return found
 
 
 def unusable_key(client: Mapping[str, Any]) -> str | None:
-    """What is wrong for Java with the private key's form; None if it can be used or there is none.
-    BadArgument if it cannot be read."""
+    """Describe the private key's format if Java cannot read it. Otherwise return None."""
     if not security.is_tls(client):
         return None
     key = security.texts_of_files(client)["key"]
@@ -165,18 +159,18 @@ def unusable_key(client: Mapping[str, Any]) -> str | None:
 
 
 def is_secret(client: Mapping[str, Any]) -> bool:
-    """Whether the options, translated, hold a password or a key."""
+    """Tell whether the Java options would contain a password or a key."""
     return security.is_sasl(client) or client.get("ssl_certfile") is not None
 
 
 def java_options(client: Mapping[str, Any]) -> dict[str, str]:
-    """The options, which hold secrets. BadArgument for files that do not serve."""
-    said = {"security.protocol": security.security_protocol(client)}
+    """Translate the security options. The result contains secrets."""
+    options = {"security.protocol": security.security_protocol(client)}
     if security.is_sasl(client):
-        said |= _sasl(client)
+        options |= _sasl(client)
     if security.is_tls(client):
-        said |= _tls(security.texts_of_files(client))
-    return {f"kafka.{name}": value for name, value in said.items()}
+        options |= _tls(security.texts_of_files(client))
+    return {f"kafka.{name}": value for name, value in options.items()}
 
 
 def _sasl(client: Mapping[str, Any]) -> dict[str, str]:
@@ -188,43 +182,42 @@ def _sasl(client: Mapping[str, Any]) -> dict[str, str]:
 
 
 def quote_for_jaas(text: str) -> str:
-    """As Java's reader of log-in modules takes it, with every sign in it."""
+    """Quote any string for a JAAS configuration."""
     return f'"{text.translate(_ESCAPES)}"'
 
 
 def _tls(texts: Mapping[str, Any]) -> dict[str, str]:
-    said = {}
+    options = {}
     if not texts["check_hostname"]:
-        said["ssl.endpoint.identification.algorithm"] = ""
+        options["ssl.endpoint.identification.algorithm"] = ""
     if texts["ca"] is not None:
-        said |= {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": texts["ca"]}
+        options |= {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": texts["ca"]}
     if texts["chain"] is not None:
-        said |= {
+        options |= {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.certificate.chain": texts["chain"],
-            "ssl.keystore.key": f"{_HIDE_ME}\n{texts['key']}",
+            "ssl.keystore.key": f"{_REDACTION_TRIGGER}\n{texts['key']}",
         }
-        # Java's client looks for an encrypted key, and no other, where there is a password.
+        # Given a password, the Java client accepts only an encrypted key.
         if security.is_encrypted(texts["key"]):
-            said["ssl.key.password"] = str(texts["password"])
-    return said
+            options["ssl.key.password"] = str(texts["password"])
+    return options
 
 
 # ----------------------------------------------------------------------------
-# The `spark` reader: Spark's own Kafka source, where its package is on the class path, between
-# pinned offsets.
+# Reading with Spark's Kafka source
 
 _FORMAT = "kafka"
 _NOT_FOUND = re.compile("Failed to find (?:the )?data source")
 _CONNECT = "pyspark.sql.connect"
 _PACKAGE = "org.apache.spark:spark-sql-kafka-0-10_2.13"
 
-# How many of the records that it has fetched Kafka's client hands on at a time. With its own 500,
-# Spark's source read a million records of 100 bytes in 2.53 s (1.62 s of CPU), with 5,000 in 1.92
-# (1.40), with 50,000 in 1.81 (1.28): two cores, median of five.
+# The Java client's max.poll.records. With the default of 500, Spark's source read a million records
+# of 100 bytes in 2.53 s (1.62 s of CPU), with 5,000 in 1.92 s (1.40), and with 50,000 in 1.81 s
+# (1.28). Measured on two cores, median of five.
 _POLL_RECORDS = 10_000
 
-# kafka-python's names of what Spark's client has too, under the same name with dots.
+# Options that the Java client has under the same name, with dots for underscores.
 _SHARED = (
     "check_crcs",
     "client_id",
@@ -244,36 +237,35 @@ _SHARED = (
 
 
 def has_kafka_source(spark: SparkSession) -> bool:
-    """Whether this session finds Spark's Kafka source. It is asked for without any option, which it
-    refuses where it is there."""
+    """Tell whether the session has Spark's Kafka source, from how a load without options fails."""
     try:
         spark.read.format(_FORMAT).load()
-    except Exception as error:  # noqa: BLE001 (classic and Connect have kinds of their own)
+    except Exception as error:  # noqa: BLE001 (classic and Connect raise different classes)
         return _NOT_FOUND.search(str(error)) is None
     return True
 
 
-def not_passed_on(settings: Settings) -> list[str]:
-    """Names of options that this reader cannot take over. Files are not looked at."""
+def unsupported_options(settings: Settings) -> list[str]:
+    """List the client options that Spark's source does not support. Reads no files."""
     known = {*_SHARED, *TRANSLATED}
     given = {name for name, value in settings.client.items() if value is not None}
     return [*sorted(given - known), *untranslatable(settings.client)]
 
 
 def can_use_spark(spark: SparkSession, settings: Settings) -> bool:
-    """Whether this reader can be used, in this session and with these options."""
-    return not not_passed_on(settings) and _refusal(spark, settings) is None
+    """Tell whether Spark's source works with this session and these options."""
+    return not unsupported_options(settings) and _refusal(spark, settings) is None
 
 
 def check_can_use_spark(spark: SparkSession, settings: Settings) -> None:
-    """BadArgument if Spark's source is not there, or cannot be told how to log in."""
+    """Raise BadArgument if Spark's source is missing or cannot be given the credentials."""
     refusal = _refusal(spark, settings)
     if refusal is not None:
         raise refusal
 
 
 def _refusal(spark: SparkSession, settings: Settings) -> BadArgument | None:
-    """What stands against it, beside options that it does not know."""
+    """Return the reason why the session or the key rules out Spark's source, if any."""
     if not has_kafka_source(spark):
         package = f"spark.jars.packages={_PACKAGE}:{spark.version}"
         allowed = (
@@ -299,8 +291,8 @@ def _refusal(spark: SparkSession, settings: Settings) -> BadArgument | None:
 
 
 def check_options(settings: Settings) -> None:
-    """BadArgument if this reader is asked for with options that it cannot take over."""
-    left = not_passed_on(settings) if settings.reader == "spark" else []
+    """Raise BadArgument if reader="spark" is combined with options that it does not support."""
+    left = unsupported_options(settings) if settings.reader == "spark" else []
     if left:
         allowed = (
             "These options are not supported with reader='spark'. Remove them, or pass"
@@ -312,8 +304,7 @@ def check_options(settings: Settings) -> None:
 def read_in_spark(
     spark: SparkSession, settings: Settings, pieces: Sequence[OffsetRange]
 ) -> DataFrame:
-    """The rows of all ranges, read when they are needed, in as many tasks as there are ranges.
-    Where this reader `can_use_spark`."""
+    """Return a lazy frame of the ranges, with a task for each. Requires `can_use_spark`."""
     whole = join_ranges(pieces)
     with without_jvm_logs():
         reader = _reader(spark, settings)
@@ -345,7 +336,7 @@ def _reader(spark: SparkSession, settings: Settings) -> DataFrameReader:
 
 
 def _between(reader: DataFrameReader, pieces: Sequence[OffsetRange]) -> DataFrameReader:
-    """Each partition from a given offset to a given one, and no other partition."""
+    """Restrict the reader to exactly these partitions and offsets."""
     assigned: dict[str, list[int]] = {}
     starts: dict[str, dict[str, int]] = {}
     ends: dict[str, dict[str, int]] = {}
@@ -361,16 +352,17 @@ def _between(reader: DataFrameReader, pieces: Sequence[OffsetRange]) -> DataFram
 
 
 # ----------------------------------------------------------------------------
-# Reading: the ranges of one plan, read and verified, and what it means when that fails.
+# Choosing a reader and explaining its failures
 
-# Up to here the driver alone is as fast as any task. A word count of 100-byte records on two cores,
-# ms by driver, executors, Spark's source: 273, 424, 415 for 1,000; 481, 496, 575 for 10,000; 695,
-# 713, 679 for 20,000; 1334, 1169, 1115 for 50,000; and CPU seconds for a million: 5.4, 4.8, 2.9.
+# Up to this size the driver is as fast as tasks. A word count of 100-byte records on two cores
+# took, in ms with driver, executors and Spark's source: 273, 424, 415 for 1,000 records; 481, 496,
+# 575 for 10,000; 695, 713, 679 for 20,000; 1334, 1169, 1115 for 50,000. A million took 5.4, 4.8 and
+# 2.9 CPU seconds.
 DRIVER_RECORDS_MAX = 20_000
 
 
 class Reading:
-    """The ranges that are left of a logged plan. `window_id` is only for messages."""
+    """Reads and verifies the unskipped ranges of one plan. `window_id` is only for messages."""
 
     def __init__(
         self, connection: Connection, pieces: Sequence[OffsetRange], window_id: str
@@ -380,8 +372,7 @@ class Reading:
         self._window_id = window_id
 
     def table(self) -> pyarrow.Table:
-        """All rows, by the driver's own consumer. SourceChanged, ReadStalled, BadRecord,
-        HeaderUnreadable, RecordsDamaged, CodecMissing, BrokerUnavailable, AccessDenied."""
+        """Read all rows in the driver, and translate failures into the kit's errors."""
         if not self._pieces:
             return SCHEMA.empty_table()
         try:
@@ -404,17 +395,16 @@ class Reading:
         return explain_read_error(error, *place, lambda _: True, self._pieces) or error
 
     def rows(self, spark: SparkSession | None) -> Frame:
-        """All rows, by the reader that was chosen. What tasks read is read when it is needed; what
-        is known to be gone already is refused here."""
+        """Return all rows. Tasks read lazily, but records already deleted are reported here."""
         reader = "driver" if spark is None else self._reader(spark)
         if self._pieces:
             count = offsets.records_text(sum(piece.length for piece in self._pieces))
             logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
         if spark is None or reader == "driver" or not self._pieces:
             return self.table()
-        self._explain(self._connection)
+        self._check_losses(self._connection)
         settings = self._connection.settings
-        if settings.reader == "spark":  # "auto" has asked
+        if settings.reader == "spark":  # "auto" has checked already.
             check_can_use_spark(spark, settings)
         if reader == "spark":
             return read_in_spark(spark, settings, self._pieces)
@@ -435,7 +425,7 @@ class Reading:
         return "spark" if can_use_spark(spark, settings) else "executors"
 
     def verify(self) -> None:
-        """SourceChanged unless the topics are those that were planned: what was read is theirs."""
+        """Raise SourceChanged if a planned topic was deleted or recreated."""
         if self._pieces:
             ids = Client(self._connection).topic_ids(piece.topic for piece in self._pieces)
             error = offsets.other_topic(self._pieces, ids, self._connection.name, self._window_id)
@@ -448,40 +438,44 @@ class Reading:
         stall_timeout_s = self._connection.settings.stall_timeout_s
         consumer = self._connection.consumer
         try:
-            return read_in_driver(consumer, self._pieces, stall_timeout_s, self._explain_aside)
+            return read_in_driver(
+                consumer, self._pieces, stall_timeout_s, self._check_losses_separately
+            )
         except (OffsetOutOfRangeError, LogTruncationError):
-            self._explain_aside()
+            self._check_losses_separately()
             raise
         except Undecodable as error:
-            raise self._found_alone(type(error), error.args) from None
+            raise self._locate(type(error), error.args) from None
         except UnsupportedCodecError as error:
             raise self._explained(error) from None
 
-    def _found_alone(self, kind: type[Undecodable], places: Sequence[Range]) -> Undecodable:
-        """Which of the places it is: each but the last is read alone, by a consumer of its own."""
+    def _locate(self, kind: type[Undecodable], places: Sequence[Range]) -> Undecodable:
+        """Find the range with the bad records, by reading each candidate with a new consumer."""
         for place in places[:-1]:
-            aside = Connection(self._connection.settings, self._connection.name)
+            separate = Connection(self._connection.settings, self._connection.name)
             try:
-                for _ in fetch_ranges(aside.consumer, [place], aside.settings.stall_timeout_s):
+                for _ in fetch_ranges(
+                    separate.consumer, [place], separate.settings.stall_timeout_s
+                ):
                     pass
             except Undecodable as found:
                 return found
             finally:
-                aside.drop()
+                separate.drop()
         return kind(places[-1])
 
-    def _explain_aside(self) -> None:
-        """`explain` on a connection of its own: the reading one may still be of use."""
-        aside = Connection(self._connection.settings, self._connection.name)
+    def _check_losses_separately(self) -> None:
+        """Check for losses on a second connection, so that the read in progress is undisturbed."""
+        separate = Connection(self._connection.settings, self._connection.name)
         try:
-            self._explain(aside)
+            self._check_losses(separate)
         finally:
-            aside.drop()
+            separate.drop()
 
-    def _explain(self, connection: Connection) -> None:
+    def _check_losses(self, connection: Connection) -> None:
         """Raise SourceChanged if the brokers no longer have what was planned."""
-        look = Client(connection).look_at(piece.topic for piece in self._pieces)
+        snapshot = Client(connection).look_at(piece.topic for piece in self._pieces)
         name = self._connection.name
-        error = offsets.lost_before_reading(self._pieces, look, name, self._window_id)
+        error = offsets.lost_before_reading(self._pieces, snapshot, name, self._window_id)
         if error is not None:
             raise error

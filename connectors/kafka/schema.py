@@ -1,4 +1,7 @@
-"""The schema of JSON values: parsed from DDL, checked, and as Spark and pyarrow have it."""
+"""Parse and validate the schema of JSON values, and convert it for Spark and pyarrow.
+
+A schema is kept in the form of `StructType.jsonValue()`, which needs no Spark session.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,10 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# A schema as SQL writes it, "id bigint not null, tags array<string>": into the form that Spark's
-# own schemas have as JSON. Without Spark, whose parser needs a session and heeds its settings.
+# Parsing DDL
+#
+# `StructType.fromDDL` is not used, even if there is a session. It needs a JVM, and its result
+# depends on settings such as spark.sql.timestampType, so a replay could accept different records.
 
 # Backquoted name, word, text in quotes, punctuation.
 _TOKEN = re.compile(
@@ -47,58 +52,58 @@ _DECIMALS = ("decimal", "dec", "numeric")
 
 
 def parse_ddl(text: str) -> dict[str, Any]:
-    """Columns, or struct<…>, as a struct in Spark's JSON. ValueError says what is wrong where."""
-    words = _Words(text)
-    if [word.lower() for word in words.next(2)] == ["struct", "<"]:
-        found = _type(words)
+    """Parse a column list or struct<...>. A ValueError says what is wrong and where."""
+    tokens = _Tokens(text)
+    if [token.lower() for token in tokens.peek(2)] == ["struct", "<"]:
+        found = _type(tokens)
     else:
-        found = _struct(words, _END)
-    words.expect(_END)
+        found = _struct(tokens, _END)
+    tokens.expect(_END)
     struct: dict[str, Any] = found
     return struct
 
 
-class _Words:
-    """The text's words, one after the other."""
+class _Tokens:
+    """A cursor over the tokens of a DDL string."""
 
     def __init__(self, text: str) -> None:
-        self._words = list(_split(text))
+        self._tokens = list(_split(text))
         self._at = 0
 
-    def next(self, count: int) -> list[str]:
-        """The next ones, as they stand; they are not taken."""
-        return [word for word, _ in self._words[self._at : self._at + count]]
+    def peek(self, count: int) -> list[str]:
+        """Return the next tokens without consuming them."""
+        return [token for token, _ in self._tokens[self._at : self._at + count]]
 
     def take(self) -> str:
-        """The next one."""
-        word, _ = self._words[self._at]
-        self._at = min(self._at + 1, len(self._words) - 1)
-        return word
+        """Consume and return the next token."""
+        token, _ = self._tokens[self._at]
+        self._at = min(self._at + 1, len(self._tokens) - 1)
+        return token
 
-    def takes(self, *wanted: str) -> bool:
-        """Take these words if they come next."""
-        come = [word.lower() for word in self.next(len(wanted))] == list(wanted)
-        if come:
+    def accept(self, *wanted: str) -> bool:
+        """Consume these tokens if they come next."""
+        matches = [token.lower() for token in self.peek(len(wanted))] == list(wanted)
+        if matches:
             self._at += len(wanted)
-        return come
+        return matches
 
     def expect(self, wanted: str) -> None:
-        """Take this word, or ValueError."""
-        if not self.takes(wanted):
+        """Consume this token, or raise ValueError."""
+        if not self.accept(wanted):
             raise ValueError(f"Expected {wanted or 'the end'}{self.place()}")
 
     def place(self) -> str:
-        """Where the next word stands, for messages."""
-        word, at = self._words[self._at]
-        return f" at character {at + 1}, but found {word}" if word else " at the end"
+        """Describe the next token and its position, for messages."""
+        token, at = self._tokens[self._at]
+        return f" at character {at + 1}, but found {token}" if token else " at the end"
 
     def name(self) -> str:
-        """A column's name."""
-        word, _ = self._words[self._at]
-        if word == _END or word in "<>(),:" or word[0] in "'\"":
+        """Consume and return a column name."""
+        token, _ = self._tokens[self._at]
+        if token == _END or token in "<>(),:" or token[0] in "'\"":
             raise ValueError(f"Expected a column name{self.place()}")
         self.take()
-        return word[1:-1].replace("``", "`") if word[0] == "`" else word
+        return token[1:-1].replace("``", "`") if token[0] == "`" else token
 
 
 def _split(text: str) -> Iterator[tuple[str, int]]:
@@ -113,69 +118,66 @@ def _split(text: str) -> Iterator[tuple[str, int]]:
     yield _END, end
 
 
-def _struct(words: _Words, end: str) -> dict[str, Any]:
-    fields = [_field(words)]
-    while words.takes(","):
-        fields.append(_field(words))
+def _struct(tokens: _Tokens, end: str) -> dict[str, Any]:
+    fields = [_field(tokens)]
+    while tokens.accept(","):
+        fields.append(_field(tokens))
     if end:
-        words.expect(end)
+        tokens.expect(end)
     return {"type": "struct", "fields": fields}
 
 
-def _field(words: _Words) -> dict[str, Any]:
-    name = words.name()
-    words.takes(":")
-    kind = _type(words)
-    nullable = not words.takes("not", "null")
-    if words.takes("comment"):
-        words.take()
+def _field(tokens: _Tokens) -> dict[str, Any]:
+    name = tokens.name()
+    tokens.accept(":")
+    kind = _type(tokens)
+    nullable = not tokens.accept("not", "null")
+    if tokens.accept("comment"):
+        tokens.take()
     return {"name": name, "type": kind, "nullable": nullable, "metadata": {}}
 
 
-def _type(words: _Words) -> Any:
-    place = words.place()
-    word = words.take().lower()
-    if word in _DECIMALS:
-        return _decimal(words)
-    if word == "array":
-        words.expect("<")
-        element = _type(words)
-        words.expect(">")
+def _type(tokens: _Tokens) -> Any:
+    place = tokens.place()
+    token = tokens.take().lower()
+    if token in _DECIMALS:
+        return _decimal(tokens)
+    if token == "array":
+        tokens.expect("<")
+        element = _type(tokens)
+        tokens.expect(">")
         return {"type": "array", "elementType": element, "containsNull": True}
-    if word == "map":
-        return _map(words)
-    if word == "struct":
-        words.expect("<")
-        return _struct(words, ">")
-    if word not in _NAMES:
+    if token == "map":
+        return _map(tokens)
+    if token == "struct":
+        tokens.expect("<")
+        return _struct(tokens, ">")
+    if token not in _NAMES:
         raise ValueError(f"Expected a type{place}. {_TYPES}")
-    return _NAMES[word]
+    return _NAMES[token]
 
 
-def _map(words: _Words) -> dict[str, Any]:
-    words.expect("<")
-    key = _type(words)
-    words.expect(",")
-    value = _type(words)
-    words.expect(">")
+def _map(tokens: _Tokens) -> dict[str, Any]:
+    tokens.expect("<")
+    key = _type(tokens)
+    tokens.expect(",")
+    value = _type(tokens)
+    tokens.expect(">")
     return {"type": "map", "keyType": key, "valueType": value, "valueContainsNull": True}
 
 
-def _decimal(words: _Words) -> str:
+def _decimal(tokens: _Tokens) -> str:
     digits, scale = "10", "0"
-    if words.takes("("):
-        digits = words.take()
-        if words.takes(","):
-            scale = words.take()
-        words.expect(")")
+    if tokens.accept("("):
+        digits = tokens.take()
+        if tokens.accept(","):
+            scale = tokens.take()
+        tokens.expect(")")
     return f"decimal({digits},{scale})"
 
 
 # ----------------------------------------------------------------------------
-# The schema of JSON values: checked, and as Spark and pyarrow have it.
-#
-# Inside, a schema is a struct in the JSON of Spark's own schemas: a pipeline that runs without
-# Spark has one too.
+# Validation and conversion
 
 _ARROW = {
     "boolean": pyarrow.bool_(),
@@ -193,7 +195,7 @@ _ARROW = {
 }
 _DECIMAL = re.compile(r"decimal\((\d+), ?(\d+)\)", re.ASCII)
 DECIMAL_DIGITS_MAX = 38
-# A schema is read by functions that call themselves.
+# Schemas are processed recursively.
 DEPTH_MAX = 50
 _TYPES = (
     "Supported types: boolean, tinyint, smallint, int, bigint, float, double, decimal (up to 38"
@@ -202,8 +204,7 @@ _TYPES = (
 
 
 def schema_of(value: Any) -> dict[str, Any]:
-    """The struct of a StructType or of DDL text. BadArgument for anything else, for types that JSON
-    has no form for, and for names that differ in case only."""
+    """Return the validated schema of a StructType or DDL string, or raise BadArgument."""
     try:
         return _struct_of(_given(value), "", 1)
     except ValueError as error:
@@ -228,7 +229,7 @@ def _struct_of(kind: Any, path: str, depth: int) -> dict[str, Any]:
     for field in kind["fields"]:
         name = field["name"]
         if name.lower() in folded:
-            # Spark finds neither of the two, unless a setting of the session says otherwise.
+            # Spark can resolve neither name, unless the session is case-sensitive.
             other = folded[name.lower()]
             raise ValueError(
                 f"Columns {path}{name} and {path}{other} have the same name, ignoring case."
@@ -273,7 +274,7 @@ def _checked_name(kind: str, path: str) -> str:
 
 
 def arrow_type(kind: Any) -> pyarrow.DataType:
-    """Values of this type as pyarrow has them."""
+    """Return the equivalent pyarrow type."""
     if isinstance(kind, str):
         match = _DECIMAL.fullmatch(kind)
         return _ARROW[kind] if match is None else pyarrow.decimal128(int(match[1]), int(match[2]))
@@ -287,19 +288,23 @@ def arrow_type(kind: Any) -> pyarrow.DataType:
 
 
 def spark_type(kind: Any) -> StructType:
-    """The struct as Spark has it, everything nullable, as from_json does: Spark does not hand over
-    as Arrow what may not be null inside of something that is null (a tombstone)."""
+    """Return the StructType with every field nullable, as from_json does.
+
+    Spark cannot convert a non-nullable field inside a null struct (a tombstone) to Arrow.
+    """
     from pyspark.sql.types import StructType
 
-    return StructType.fromJson(_open(kind))
+    return StructType.fromJson(_nullable(kind))
 
 
-def _open(kind: Any) -> Any:
+def _nullable(kind: Any) -> Any:
     if isinstance(kind, str):
         return kind
     if kind["type"] == "array":
-        return {**kind, "elementType": _open(kind["elementType"]), "containsNull": True}
+        return {**kind, "elementType": _nullable(kind["elementType"]), "containsNull": True}
     if kind["type"] == "map":
-        return {**kind, "valueType": _open(kind["valueType"]), "valueContainsNull": True}
-    fields = [{**field, "type": _open(field["type"]), "nullable": True} for field in kind["fields"]]
+        return {**kind, "valueType": _nullable(kind["valueType"]), "valueContainsNull": True}
+    fields = [
+        {**field, "type": _nullable(field["type"]), "nullable": True} for field in kind["fields"]
+    ]
     return {**kind, "fields": fields}

@@ -1,6 +1,4 @@
-"""TLS and SASL of Kafka's clients: options, certificates, and a pre-flight check with clear
-errors.
-"""
+"""TLS and SASL: option checks, PEM files, and a pre-flight check that gives clear errors."""
 
 from __future__ import annotations
 
@@ -20,52 +18,52 @@ from connectors.kafka.fetch import Secret
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
-# What `client=` may say of security: kafka-python's own options, each of which has an effect.
+# Validating security options
 #
-# kafka-python takes a protocol in small letters for PLAINTEXT, and leaves aside what the protocol
-# does not use: who forgets `security_protocol` beside `ssl_cafile` sends all in the clear, and is
-# not told. Here it is refused. Only names are ever shown, and no value of an option.
+# kafka-python treats a lower-case protocol as PLAINTEXT and ignores options that the protocol does
+# not use, so `ssl_cafile` without `security_protocol` would silently send everything unencrypted.
+# Such options are refused. Errors show their names, never their values.
 
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 MECHANISMS = (*WITH_PASSWORD, "GSSAPI", "OAUTHBEARER", "AWS_MSK_IAM")
-# What names a file.
+# Options that name a file.
 FILES = ("ssl_cafile", "ssl_certfile", "ssl_keyfile", "ssl_crlfile")
 _TEXTS = ("ssl_ciphers", "ssl_password")
 _PROXIES = ("http", "socks5", "socks5h")
 
 
 def security_protocol(client: Mapping[str, Any]) -> str:
-    """What is spoken."""
+    """Return the security protocol, PLAINTEXT by default."""
     return str(client.get("security_protocol", PROTOCOLS[0]))
 
 
 def is_tls(client: Mapping[str, Any]) -> bool:
-    """Whether it is over TLS."""
+    """Tell whether the protocol uses TLS."""
     return security_protocol(client).endswith("SSL")
 
 
 def is_sasl(client: Mapping[str, Any]) -> bool:
-    """Whether it asks for a name."""
+    """Tell whether the protocol uses SASL."""
     return security_protocol(client).startswith("SASL")
 
 
-def shows_certificate(client: Mapping[str, Any]) -> bool:
-    """Whether it may show a certificate of its own: what a context has, it does not tell."""
+def may_have_certificate(client: Mapping[str, Any]) -> bool:
+    """Tell whether the client may have a certificate. An SSLContext does not reveal that."""
     return client.get("ssl_certfile") is not None or client.get("ssl_context") is not None
 
 
 def check_security(client: Mapping[str, Any], reader: str) -> None:
-    """BadArgument unless every option of security has an effect, with this reader."""
+    """Raise BadArgument unless every security option is valid and has an effect."""
     if security_protocol(client) not in PROTOCOLS:
         _refuse("security_protocol", f"Set security_protocol to one of {', '.join(PROTOCOLS)}")
     for start, uses, wanted in (
         ("ssl_", is_tls(client), "SSL or SASL_SSL"),
         ("sasl_", is_sasl(client), "SASL_PLAINTEXT or SASL_SSL"),
     ):
-        idle = sorted(name for name in _given(client) if name.startswith(start) and not uses)
-        if idle:
-            _refuse(*idle, f"Set security_protocol to {wanted}, or these options have no effect")
+        ignored = sorted(name for name in _given(client) if name.startswith(start) and not uses)
+        if ignored:
+            _refuse(*ignored, f"Set security_protocol to {wanted}, or these options have no effect")
     _check_tls(client, reader)
     if is_sasl(client):
         _check_sasl(client)
@@ -73,10 +71,10 @@ def check_security(client: Mapping[str, Any], reader: str) -> None:
 
 
 def _check_tls(client: Mapping[str, Any], reader: str) -> None:
-    made = client.get("ssl_context")
+    context = client.get("ssl_context")
     files = [name for name in (*FILES, *_TEXTS, "ssl_check_hostname") if name in _given(client)]
-    if made is not None:
-        if not isinstance(made, ssl.SSLContext):
+    if context is not None:
+        if not isinstance(context, ssl.SSLContext):
             _refuse("ssl_context", "Pass an ssl.SSLContext")
         if files:
             _refuse(
@@ -98,10 +96,11 @@ def _check_tls(client: Mapping[str, Any], reader: str) -> None:
     if not isinstance(client.get("ssl_check_hostname", True), bool):
         _refuse("ssl_check_hostname", "Set ssl_check_hostname to True or False")
     if client.get("ssl_certfile") is None:
-        idle = [name for name in ("ssl_keyfile", "ssl_password") if name in _given(client)]
-        if idle:
+        ignored = [name for name in ("ssl_keyfile", "ssl_password") if name in _given(client)]
+        if ignored:
             _refuse(
-                *idle, "These options have no effect without ssl_certfile. Set it, or remove them"
+                *ignored,
+                "These options have no effect without ssl_certfile. Set it, or remove them",
             )
 
 
@@ -124,50 +123,50 @@ def _check_proxy(client: Mapping[str, Any]) -> None:
         if url is None:
             continue
         try:
-            fine = urlsplit(url).scheme in _PROXIES and bool(urlsplit(url).hostname)
+            valid = urlsplit(url).scheme in _PROXIES and bool(urlsplit(url).hostname)
         except (ValueError, TypeError, AttributeError):
-            fine = False
-        if not fine:
+            valid = False
+        if not valid:
             _refuse(
                 name, f"Set {name} to SCHEME://HOST:PORT. Supported schemes: {', '.join(_PROXIES)}"
             )
 
 
 def _given(client: Mapping[str, Any]) -> list[str]:
-    """Names of options that say something: None is kafka-python's own value of most."""
+    """List the options that are set. None is kafka-python's default for most."""
     return [name for name, value in client.items() if value is not None]
 
 
 def _refuse(*names_and_allowed: str) -> NoReturn:
-    """The last one is what is allowed."""
+    """Raise BadArgument for these option names. The last argument is the remedy."""
     *names, allowed = names_and_allowed
     raise BadArgument(argument="client", value=names, allowed=allowed)
 
 
 # ----------------------------------------------------------------------------
-# What files of TLS hold: certificates, keys and revocations as PEM. Pure but for reading files.
+# PEM files
 
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
 _CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE")
 _KEY = "PRIVATE KEY"
 _REVOCATIONS = ("X509 CRL",)
-# A bundle of all authorities that there are has a quarter of this.
+# A bundle of all public CAs is about a quarter of this size.
 _FILE_BYTES_MAX = 2**20
 
 
 def pem_blocks(text: str, *labels: str) -> list[str]:
-    """Those with one of the labels, in order, without what stands around them."""
+    """Return the PEM blocks that have one of the labels, in order."""
     return [found[0] for found in _BLOCK.finditer(text) if found[1] in labels]
 
 
 def key_block(text: str) -> str | None:
-    """The first private key, of whatever form."""
+    """Return the first private key, in any format."""
     found = (match for match in _BLOCK.finditer(text) if match[1].endswith(_KEY))
     return next((match[0] for match in found), None)
 
 
 def decode_block(block: str) -> bytes:
-    """What stands between the block's first line and its last, without its own headers."""
+    """Decode the base64 body of a PEM block."""
     return base64.b64decode("".join(line for line in block.splitlines()[1:-1] if ":" not in line))
 
 
@@ -177,8 +176,7 @@ def is_encrypted(key: str) -> bool:
 
 
 def texts_of_files(client: Mapping[str, Any]) -> dict[str, Any]:
-    """The texts of all files that the options of TLS name, and what is said beside them, as
-    `fetch.tls_context` takes it. BadArgument with the option and the file."""
+    """Read the TLS files and return the argument of `fetch.tls_context`, or raise BadArgument."""
     chain, key = _certificate(client)
     return {
         "check_hostname": client.get("ssl_check_hostname", True),
@@ -199,9 +197,9 @@ def _certificate(client: Mapping[str, Any]) -> tuple[str | None, Secret | None]:
     key = key_block(_read(client, option))
     if key is None:
         alternative = "" if option == "ssl_keyfile" else " too, or set ssl_keyfile"
-        raise _unfit(client, option, f"Pass a PEM file with a private key{alternative}")
+        raise _bad_file(client, option, f"Pass a PEM file with a private key{alternative}")
     if is_encrypted(key) and not client.get("ssl_password"):
-        raise _unfit(client, option, "This key is encrypted. Set ssl_password in client=")
+        raise _bad_file(client, option, "This key is encrypted. Set ssl_password in client=")
     return chain, Secret(key)
 
 
@@ -212,7 +210,7 @@ def _joined(
         return None
     found = pem_blocks(_read(client, option), *labels)
     if not found:
-        raise _unfit(client, option, f"Pass a PEM file with a {what}")
+        raise _bad_file(client, option, f"Pass a PEM file with a {what}")
     return "\n".join(found) + "\n"
 
 
@@ -222,10 +220,10 @@ def _read(client: Mapping[str, Any], option: str) -> str:
             return file.read(_FILE_BYTES_MAX).decode("latin-1")
     except OSError as error:
         allowed = f"The file cannot be read ({error.strerror}). Check its path and permissions"
-        raise _unfit(client, option, allowed) from None
+        raise _bad_file(client, option, allowed) from None
 
 
-def _unfit(client: Mapping[str, Any], option: str, allowed: str) -> BadArgument:
+def _bad_file(client: Mapping[str, Any], option: str, allowed: str) -> BadArgument:
     return BadArgument(argument=option, value=str(client[option]), allowed=allowed)
 
 
@@ -234,14 +232,14 @@ def _secret(value: Any) -> Secret | None:
 
 
 # ----------------------------------------------------------------------------
-# What a failure of TLS means for a person, and what helps. Pure.
+# Explaining TLS failures
 
-# OpenSSL's numbers of what is wrong with a certificate.
+# OpenSSL's certificate verification codes.
 _UNKNOWN = (2, 18, 19, 20, 21, 27)
 _NOT_YET, _EXPIRED, _REVOKED, _NO_LIST, _LIST_EXPIRED = 9, 10, 23, 3, 12
 _NAME = (62, 64)
-# What the other side says, in OpenSSL's words, when it wants or does not like our certificate.
-_DISLIKED = (
+# TLS alerts by which a broker demands or rejects a client certificate.
+_CLIENT_CERTIFICATE_ALERTS = (
     "CERTIFICATE_REQUIRED",
     "BAD_CERTIFICATE",
     "UNKNOWN_CA",
@@ -261,8 +259,7 @@ _HELP = {
 
 
 class TlsFailure(Exception):
-    """No other try makes it better. `server`; `reason`; `remedy`; `refused`: whether it was the
-    broker who did not trust us."""
+    """A permanent TLS failure. `refused` is True if the broker rejected the client."""
 
     def __init__(self, server: str, reason: str, remedy: str, refused: bool) -> None:
         super().__init__(reason)
@@ -272,19 +269,18 @@ class TlsFailure(Exception):
         self.refused = refused
 
 
-def tls_failure(server: str, error: OSError, shows_one: bool) -> TlsFailure | None:
-    """What a failed connection says for good; None if another try may do better. `shows_one`:
-    whether the client has a certificate."""
+def tls_failure(server: str, error: OSError, has_certificate: bool) -> TlsFailure | None:
+    """Return the permanent failure behind a connection error, or None if a retry may succeed."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return TlsFailure(server, error.verify_message, _help(error.verify_code), False)
-    said = str(getattr(error, "reason", "") or "")
-    if not any(word in said for word in _DISLIKED):
+    alert = str(getattr(error, "reason", "") or "")
+    if not any(word in alert for word in _CLIENT_CERTIFICATE_ALERTS):
         return None
-    if not shows_one:
-        reason = f"the broker requires a client certificate ({said})"
+    if not has_certificate:
+        reason = f"the broker requires a client certificate ({alert})"
         remedy = "Set ssl_certfile and ssl_keyfile in client="
     else:
-        reason = f"the broker rejected the client certificate ({said})"
+        reason = f"the broker rejected the client certificate ({alert})"
         remedy = "Set ssl_certfile and ssl_keyfile in client= to a certificate that it trusts"
     return TlsFailure(server, reason, remedy, True)
 
@@ -301,27 +297,27 @@ def _help(code: int) -> str:
 
 
 # ----------------------------------------------------------------------------
-# A knock at the brokers' door before kafka-python comes: one short connection that says what is
-# wrong with a log-in.
+# Pre-flight check
 #
-# kafka-python tries again for as long as it may when TLS fails, and says only that it could not
-# bootstrap; and it drops the brokers' answer to a wrong password, which comes together with the end
-# of the connection.
+# One short connection reports authentication and TLS errors before kafka-python connects.
+# kafka-python 3.0.12 retries a failed handshake until its timeout and then says only that it could
+# not bootstrap. It also drops the response to a wrong password, which arrives as the connection
+# closes.
 
 # Host, port.
 Address: TypeAlias = tuple[str, int]
 
-# How many of the brokers' own addresses are tried beside those that were given: they are of one
-# kind, and a start should not wait for a large cluster.
+# How many advertised brokers are checked. They are usually configured alike, and a large cluster
+# should not slow down the start.
 BROKERS_MAX = 3
 _BROKER_S_MAX = 2.0
 _BYTES = 64 * 1024
-# Versions of questions that all brokers since 1.0 understand.
+# Request versions that every broker since Kafka 1.0 supports.
 _METADATA, _HANDSHAKE, _AUTHENTICATE = 1, 1, 1
 
 
 class Connector:
-    """One connection. `options` are a client's, made `ready`."""
+    """One blocking connection to a broker. `options` come from `fetch.prepare_options`."""
 
     def __init__(self, address: Address, options: Mapping[str, Any], timeout_s: float) -> None:
         from kafka.protocol.parser import KafkaProtocol
@@ -341,59 +337,63 @@ class Connector:
         return context.wrap_socket(self._socket, server_hostname=self._host.rstrip("."))
 
     def log_in(self) -> None:
-        """As the mechanism wants it. What kafka-python raises: SaslAuthenticationFailedError …"""
+        """Authenticate with SASL, raising kafka-python's errors on failure."""
         from kafka import errors
         from kafka.net.sasl import get_sasl_mechanism
         from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
         name = self._options["sasl_mechanism"]
-        answer = self._ask(SaslHandshakeRequest(mechanism=name), _HANDSHAKE)
-        if answer.error_code:
-            known = ", ".join(sorted(answer.mechanisms))
-            told = f"{name} is not enabled on this listener. Enabled mechanisms: {known or 'none'}"
-            raise errors.UnsupportedSaslMechanismError(told)
+        response = self._request(SaslHandshakeRequest(mechanism=name), _HANDSHAKE)
+        if response.error_code:
+            known = ", ".join(sorted(response.mechanisms))
+            problem = (
+                f"{name} is not enabled on this listener. Enabled mechanisms: {known or 'none'}"
+            )
+            raise errors.UnsupportedSaslMechanismError(problem)
         mechanism = get_sasl_mechanism(name)(host=self._host, **self._options)
         while not mechanism.is_done():
-            answer = self._ask(SaslAuthenticateRequest(mechanism.auth_bytes()), _AUTHENTICATE)
-            if answer.error_code:
-                raise errors.SaslAuthenticationFailedError(str(answer.error_message))
+            response = self._request(SaslAuthenticateRequest(mechanism.auth_bytes()), _AUTHENTICATE)
+            if response.error_code:
+                raise errors.SaslAuthenticationFailedError(str(response.error_message))
             try:
-                mechanism.receive(answer.auth_bytes)
+                mechanism.receive(response.auth_bytes)
             except (ValueError, KeyError):
-                told = "the broker could not prove that it knows the password"
-                raise errors.SaslAuthenticationFailedError(told) from None
+                problem = "the broker could not prove that it knows the password"
+                raise errors.SaslAuthenticationFailedError(problem) from None
 
     def brokers(self) -> list[Address]:
-        """The addresses by which brokers want to be reached: an answer to a question, too."""
+        """Return the advertised addresses, which also proves that the broker answers requests."""
         from kafka.protocol.metadata import MetadataRequest
 
-        answer = self._ask(MetadataRequest(topics=[]), _METADATA)
-        return [(broker.host, broker.port) for broker in answer.brokers]
+        response = self._request(MetadataRequest(topics=[]), _METADATA)
+        return [(broker.host, broker.port) for broker in response.brokers]
 
-    def _ask(self, request: Any, version: int) -> Any:
+    def _request(self, request: Any, version: int) -> Any:
         request.API_VERSION = version
         self._protocol.send_request(request)
-        # What the other side has said before it closed can still be read.
+        # A response or alert sent before the broker closed the connection can still be read.
         with suppress(ConnectionError):
             self._socket.sendall(self._protocol.send_bytes())
         while data := self._socket.recv(_BYTES):
-            for _, answer in self._protocol.receive_bytes(data):
-                return answer
+            for _, response in self._protocol.receive_bytes(data):
+                return response
         raise ConnectionResetError("the broker closed the connection without a response")
 
     def close(self) -> None:
-        """Let go of it."""
+        """Close the socket."""
         with suppress(OSError):
             self._socket.close()
 
 
 def preflight(
-    servers: Sequence[str], options: Mapping[str, Any], timeout_s: float, *, shows_one: bool
+    servers: Sequence[str], options: Mapping[str, Any], timeout_s: float, *, has_certificate: bool
 ) -> tuple[str | None, list[str]]:
-    """The first of the servers that lets us in, and where those brokers that it names first want to
-    be reached and are not, with the reason. None through a proxy, where nobody knocks. `options`
-    are a client's, made `ready`; `shows_one`: whether there may be a certificate of ours among
-    them. Raises Distrusted, what kafka-python raises for a log-in, OSError for what may pass."""
+    """Return the first server that accepts the client, and any unreachable advertised brokers.
+
+    With a proxy the check is skipped, and the server is None. `options` come from
+    `fetch.prepare_options`. Raises TlsFailure, kafka-python's authentication errors, or OSError for
+    a failure that may be transient.
+    """
     from kafka import KafkaConsumer
 
     given = {**KafkaConsumer.DEFAULT_CONFIG, **options}
@@ -403,47 +403,48 @@ def preflight(
     addresses = [_address(server) for server in servers]
     for server, address in zip(servers, addresses, strict=True):
         try:
-            brokers = _try(address, given, timeout_s / len(addresses), shows_one)
-        except Exception as error:  # noqa: BLE001 (the worst one is raised below)
+            brokers = _check_broker(address, given, timeout_s / len(addresses), has_certificate)
+        except Exception as error:  # noqa: BLE001 (the most serious one is raised below)
             failures.append(error)
         else:
             others = [one for one in brokers if one not in addresses]
-            return server, _try_others(others, given, shows_one)
+            return server, _check_advertised(others, given, has_certificate)
     raise _worst(failures)
 
 
-def _try(
-    address: Address, options: Mapping[str, Any], timeout_s: float, shows_one: bool
+def _check_broker(
+    address: Address, options: Mapping[str, Any], timeout_s: float, has_certificate: bool
 ) -> list[Address]:
     try:
-        with closing(Connector(address, options, timeout_s)) as door:
+        with closing(Connector(address, options, timeout_s)) as connection:
             if is_sasl(options):
-                door.log_in()
-            return door.brokers()
+                connection.log_in()
+            return connection.brokers()
     except (ssl.SSLError, ConnectionError) as error:
-        told = tls_failure(f"{address[0]}:{address[1]}", error, shows_one)
-        if told is None:
+        problem = tls_failure(f"{address[0]}:{address[1]}", error, has_certificate)
+        if problem is None:
             raise
-        raise told from None
+        raise problem from None
 
 
-def _try_others(brokers: list[Address], options: Mapping[str, Any], shows_one: bool) -> list[str]:
-    """Those that are not reached, with the reason. A broker that is down is nothing new; one whose
-    certificate is for another name will never do."""
+def _check_advertised(
+    brokers: list[Address], options: Mapping[str, Any], has_certificate: bool
+) -> list[str]:
+    """List the unreachable brokers with reasons. Only permanent failures are raised."""
     unreached = []
     until_s = time.monotonic() + _BROKER_S_MAX
     for address in brokers[:BROKERS_MAX]:
         try:
-            _try(address, options, max(0.1, until_s - time.monotonic()), shows_one)
+            _check_broker(address, options, max(0.1, until_s - time.monotonic()), has_certificate)
         except OSError as error:
             unreached.append(f"{address[0]}:{address[1]} ({error})")
     return unreached
 
 
 def _worst(failures: list[Exception]) -> Exception:
-    """One that no other try makes better goes first."""
-    definite = [one for one in failures if not isinstance(one, OSError)]
-    return (definite or failures)[0]
+    """Prefer a permanent failure to a transient one."""
+    permanent = [one for one in failures if not isinstance(one, OSError)]
+    return (permanent or failures)[0]
 
 
 def _address(server: str) -> Address:

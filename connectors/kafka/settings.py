@@ -1,4 +1,4 @@
-"""KafkaInput's arguments, checked: servers, topics, start, stop, decoding."""
+"""Validate KafkaInput's arguments. Errors never show a value that may be secret."""
 
 from __future__ import annotations
 
@@ -13,23 +13,21 @@ import pyarrow
 
 from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
-from connectors.kafka.offsets import Look, Offsets, PartitionLook, Position, TopicPosition
+from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
 from connectors.kafka.schema import arrow_type, schema_of
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
-# What a KafkaInput may be told. BadArgument names the argument, its value and what is allowed; a
-# value that may be secret is never shown.
+# Single arguments
 
 _TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 _PORT = re.compile(r"[0-9]{1,5}")
 _PORT_MAX = 65535
-# Kafka finds no moment before it: the few numbers below 0 that it takes are words, as -1 for "the
-# end".
+# Kafka gives negative timestamps special meanings, such as -1 for the end of a partition.
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-# What the promises rest on; the input sets them.
-_OURS = frozenset(
+# The input sets these options itself, because its guarantees depend on them.
+_RESERVED_OPTIONS = frozenset(
     {
         "allow_auto_create_topics", "auto_offset_reset", "bootstrap_servers", "consumer_timeout_ms",
         "enable_auto_commit", "group_id", "group_instance_id", "isolation_level",
@@ -39,10 +37,10 @@ _OURS = frozenset(
 
 
 def check_servers(value: Any) -> tuple[str, ...]:
-    """HOST:PORT, several with commas between them, or a list of them."""
+    """Accept HOST:PORT, several separated by commas, or a list."""
     given = value.split(",") if isinstance(value, str) else value
-    fine = isinstance(given, Sequence) and bool(given)
-    if not fine or not all(isinstance(one, str) and _is_server(one.strip()) for one in given):
+    valid = isinstance(given, Sequence) and bool(given)
+    if not valid or not all(isinstance(one, str) and _is_server(one.strip()) for one in given):
         allowed = "Pass HOST:PORT, or a list of such addresses"
         shown = re.sub(r"[^/,'\"]*@", "***@", value if isinstance(value, str) else repr(value))
         raise BadArgument(argument="bootstrap_servers", value=shown, allowed=allowed)
@@ -51,21 +49,21 @@ def check_servers(value: Any) -> tuple[str, ...]:
 
 def _is_server(text: str) -> bool:
     host, _, port = text.rpartition(":")
-    # Without a name and password before the host: they would be shown.
-    fine = bool(host) and "@" not in host and "/" not in host
-    return fine and _PORT.fullmatch(port) is not None and 1 <= int(port) <= _PORT_MAX
+    # Refuse credentials before the host, because addresses appear in messages.
+    valid = bool(host) and "@" not in host and "/" not in host
+    return valid and _PORT.fullmatch(port) is not None and 1 <= int(port) <= _PORT_MAX
 
 
 def check_topics(topics: Any, pattern: Any) -> tuple[tuple[str, ...], re.Pattern[str] | None]:
-    """Names, or a regular expression that matches whole names; one of the two."""
+    """Accept either topic names or a regular expression."""
     if (topics is None) == (pattern is None):
         allowed = "Pass exactly one of topics=[NAME, ...] and pattern=REGEX"
         raise BadArgument(argument="topics", value=topics, allowed=allowed)
     if pattern is not None:
         return (), _compiled(pattern)
     given = [topics] if isinstance(topics, str) else topics
-    fine = isinstance(given, Sequence) and len(given) > 0
-    if not fine or not all(isinstance(one, str) and _TOPIC.fullmatch(one) for one in given):
+    valid = isinstance(given, Sequence) and len(given) > 0
+    if not valid or not all(isinstance(one, str) and _TOPIC.fullmatch(one) for one in given):
         allowed = (
             "Pass one or more topic names of up to 249 letters, digits, dots, underscores and"
             " hyphens"
@@ -75,7 +73,7 @@ def check_topics(topics: Any, pattern: Any) -> tuple[tuple[str, ...], re.Pattern
 
 
 def _compiled(pattern: Any) -> re.Pattern[str]:
-    # One for bytes would match no name, and only say so once there are names.
+    # A bytes pattern would fail only later, when it meets the first topic name.
     if isinstance(getattr(pattern, "pattern", pattern), str):
         with suppress(re.error):
             return re.compile(pattern)
@@ -83,8 +81,8 @@ def _compiled(pattern: Any) -> re.Pattern[str]:
     raise BadArgument(argument="pattern", value=pattern, allowed=allowed)
 
 
-def check_moment_or_offsets(argument: str, value: Any, allowed: str) -> datetime | Offsets:
-    """A moment with its time zone, or offsets by topic and partition."""
+def check_timestamp_or_offsets(argument: str, value: Any, allowed: str) -> datetime | Offsets:
+    """Accept a datetime with a time zone, or offsets by topic and partition."""
     if isinstance(value, datetime) and value.tzinfo is not None:
         if value < _EPOCH:
             allowed = "Kafka cannot look up timestamps before 1970. Pass a later one"
@@ -104,7 +102,7 @@ def _are_offsets(item: tuple[Any, Any]) -> bool:
 
 
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
-    """One of the choices."""
+    """Accept one of the choices."""
     if value not in choices:
         allowed = f"Supported values: {', '.join(map(repr, choices))}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
@@ -112,7 +110,7 @@ def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
 
 
 def check_number(argument: str, value: Any, low: float, high: float) -> float:
-    """A number between two; a whole one where `low` is whole."""
+    """Accept a number from `low` to `high`. It must be an int if `low` is one."""
     kind = int if isinstance(low, int) else int | float
     if isinstance(value, bool) or not isinstance(value, kind) or not low <= value <= high:
         what = "a whole number" if isinstance(low, int) else "a number of seconds"
@@ -122,35 +120,35 @@ def check_number(argument: str, value: Any, low: float, high: float) -> float:
 
 
 def check_client(value: Any) -> dict[str, Any]:
-    """Options in kafka-python's own names. Only names are ever shown."""
+    """Accept kafka-python options, except those that the input sets itself."""
     if value is None:
         return {}
     if not isinstance(value, Mapping) or not all(isinstance(name, str) for name in value):
         allowed = "Pass a dict of kafka-python options, such as {'security_protocol': 'SASL_SSL'}"
         raise BadArgument(argument="client", value=type(value).__name__, allowed=allowed)
-    ours = sorted(_OURS & value.keys())
-    if ours:
+    reserved = sorted(_RESERVED_OPTIONS & value.keys())
+    if reserved:
         allowed = (
             "Remove these options. The input sets them itself, because its guarantees depend on"
             " them"
         )
-        raise BadArgument(argument="client", value=ours, allowed=allowed)
+        raise BadArgument(argument="client", value=reserved, allowed=allowed)
     return dict(value)
 
 
 # ----------------------------------------------------------------------------
-# What becomes of keys and values: the arguments, checked, and the columns they lead to.
+# Decoding options
 
 BYTES, UTF8, JSON = "bytes", "utf8", "json"
-# As JSON says it, too.
+# The same reason that `json_values` gives.
 NOT_UTF8 = " is not UTF-8"
 _FAIL, _SET_ASIDE = "fail", "set_aside"
-# More in one window are seldom bad records, and mostly a schema that is not the topic's.
+# More rejects than this usually mean a wrong schema.
 MAX_REJECTS = 100
 # More than any window has.
 _MAX_REJECTS_MAX = 2**31 - 1
 
-# A record that is set aside, as it is in the topic, and why.
+# A rejected record is kept unchanged, together with the reason.
 REJECTS = pyarrow.schema(
     [
         *(SCHEMA.field(name) for name in ("topic", "partition", "offset")),
@@ -163,8 +161,7 @@ REJECTS = pyarrow.schema(
 
 @dataclass(frozen=True, slots=True)
 class Decoding:
-    """`key` is BYTES or UTF8, `value` these or JSON, and then `schema` a struct in Spark's JSON.
-    `max_rejects`: how many of one window are set aside at most."""
+    """How keys and values are decoded. `schema` is set only if `value` is JSON."""
 
     key: str = BYTES
     value: str = BYTES
@@ -179,7 +176,7 @@ class Decoding:
 
     @property
     def rows(self) -> pyarrow.Schema:
-        """The columns of what could be decoded."""
+        """The schema of the decoded rows."""
         types = {"key": self._type(self.key), "value": self._type(self.value)}
         return pyarrow.schema(
             [field.with_type(types.get(field.name, field.type)) for field in SCHEMA]
@@ -194,7 +191,7 @@ class Decoding:
 def checked_decoding(
     key: Any, value: Any, schema: Any, on_bad_record: Any, max_rejects: Any = MAX_REJECTS
 ) -> Decoding:
-    """What the arguments say, or BadArgument."""
+    """Validate the decoding arguments, or raise BadArgument."""
     key = check_choice("key", key, (BYTES, UTF8))
     value = check_choice("value", value, (BYTES, UTF8, JSON))
     what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
@@ -214,22 +211,22 @@ def checked_decoding(
 
 
 # ----------------------------------------------------------------------------
-# What a KafkaInput was told, checked.
+# All settings
 
 READERS = ("auto", "driver", "executors", "spark")
 FALLBACKS = ("earliest", "latest")
-# A plan of some 700 ranges, far below what the log takes.
+# This gives a plan of about 700 ranges, far below the log's limit.
 MAX_RECORDS_PER_WINDOW_MAX = 64 * 2**20
 STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
 
-# "earliest", "latest", "group", a moment, or offsets.
+# "earliest", "latest", "group", a timestamp, or offsets.
 Start: TypeAlias = "str | datetime | Offsets"
 Stop: TypeAlias = "datetime | Offsets | None"
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The checked arguments. `client` holds secrets: it is in no repr."""
+    """The validated arguments. `client` holds secrets, so it is left out of the repr."""
 
     servers: tuple[str, ...]
     topics: tuple[str, ...]
@@ -246,7 +243,7 @@ class Settings:
 
     @property
     def place(self) -> str:
-        """Which topics are read, for people. Not where: a cluster is known by its id."""
+        """The input's identity. This text is stored in the log and must not change."""
         if self.pattern is not None:
             return f"topics like {self.pattern.pattern}"
         return f"topic{'s' if len(self.topics) > 1 else ''} {', '.join(self.topics)}"
@@ -257,7 +254,7 @@ class Settings:
         return topic in self.topics if pattern is None else pattern.fullmatch(topic) is not None
 
     def clash(self, other: Settings) -> str | None:
-        """Why the other one cannot be beside this one; None if it can."""
+        """Say what to change if the two inputs would overwrite each other's group offsets."""
         group, same = self.group_id, self._shared(other)
         if group is None or group != other.group_id or same is None:
             return None
@@ -269,7 +266,7 @@ class Settings:
         )
 
     def _shared(self, other: Settings) -> str | None:
-        """What both read, or may read; None if nothing."""
+        """Name a topic that both inputs may read, if there is one."""
         both = [name for name in self.topics if other.reads(name)]
         both += [name for name in other.topics if self.reads(name)]
         if not both and self.pattern is not None and other.pattern is not None:
@@ -297,7 +294,7 @@ def checked_settings(
     client: Any,
     decoding: Decoding,
 ) -> Settings:
-    """The settings, or BadArgument."""
+    """Validate all arguments, or raise BadArgument."""
     names, compiled = check_topics(topics, pattern)
     group = _group(group_id)
     reads_by = check_choice("reader", reader, READERS)
@@ -333,7 +330,7 @@ def _client(value: Any, reader: str) -> dict[str, Any]:
 def _check_names(
     argument: str, value: Any, names: tuple[str, ...], pattern: re.Pattern[str] | None
 ) -> None:
-    """Offsets of a topic that is not read would mean nothing."""
+    """Refuse offsets for a topic that the input does not read."""
     for topic in value if isinstance(value, Mapping) else ():
         known = topic in names if pattern is None else pattern.fullmatch(str(topic))
         if not known:
@@ -358,55 +355,53 @@ def _start(value: Any, group_id: str | None) -> Start:
         "Pass 'earliest', 'latest', 'group', a datetime with a time zone,"
         " or {topic: {partition: offset}}"
     )
-    return check_moment_or_offsets("start", value, allowed)
+    return check_timestamp_or_offsets("start", value, allowed)
 
 
 def _stop(value: Any) -> Stop:
     if value is None:
         return None
     allowed = "Pass a datetime with a time zone, or {topic: {partition: offset}}"
-    return check_moment_or_offsets("stop_at", value, allowed)
+    return check_timestamp_or_offsets("stop_at", value, allowed)
 
 
 # ----------------------------------------------------------------------------
-# Where the first window starts. Pure: what has to be asked for is handed in.
+# The start of the first window
 
 
-def first_position(settings: Settings, look: Look, asked: Offsets) -> Position:
-    """The first offset of every partition that is there. `asked` are the offsets that belong to the
-    moment `start`, or that the group has committed."""
+def first_position(settings: Settings, snapshot: Snapshot, asked: Offsets) -> Position:
+    """Resolve `start` for every partition. `asked` holds the offsets of its timestamp or group."""
     start = settings.start
     if isinstance(start, str) and start != "group":
-        return _position(look, {}, start)
+        return _position(snapshot, {}, start)
     if isinstance(start, datetime):
-        # Nothing that young is there yet: what comes is younger.
-        return _position(look, asked, "latest")
+        # A partition with only older records starts at its end.
+        return _position(snapshot, asked, "latest")
     if start == "group":
-        return _position(look, asked, settings.fallback)
+        return _position(snapshot, asked, settings.fallback)
     assert not isinstance(start, str)
-    _check(settings, start, look)
-    return _position(look, start, settings.fallback)
+    _check(settings, start, snapshot)
+    return _position(snapshot, start, settings.fallback)
 
 
-def milliseconds(moment: datetime) -> int:
-    """A moment as Kafka counts: milliseconds since 1970, rounded up, so that nothing older is
-    taken for it."""
-    return -int(-moment.timestamp() * 1000 // 1)
+def milliseconds(timestamp: datetime) -> int:
+    """Convert to milliseconds since 1970, rounding up so that no older record matches."""
+    return -int(-timestamp.timestamp() * 1000 // 1)
 
 
-def _check(settings: Settings, offsets: Offsets, look: Look) -> None:
+def _check(settings: Settings, offsets: Offsets, snapshot: Snapshot) -> None:
     for topic, partitions in offsets.items():
-        if topic in settings.topics and topic not in look.topics:
-            continue  # TopicMissing, if a second look says so too
-        there = len(look.topics[topic].partitions) if topic in look.topics else 0
-        wrong = [number for number in partitions if number >= there]
-        if wrong or not there:
-            allowed = f"Pass offsets of existing partitions only: topic {topic} has {there}"
+        if topic in settings.topics and topic not in snapshot.topics:
+            continue  # TopicMissing, if a second snapshot confirms it
+        count = len(snapshot.topics[topic].partitions) if topic in snapshot.topics else 0
+        wrong = [number for number in partitions if number >= count]
+        if wrong or not count:
+            allowed = f"Pass offsets of existing partitions only: topic {topic} has {count}"
             raise BadArgument(argument="start", value={topic: wrong}, allowed=allowed)
 
 
-def _position(look: Look, given: Offsets, otherwise: str) -> Position:
-    def at(topic: str, number: int, partition: PartitionLook) -> int:
+def _position(snapshot: Snapshot, given: Offsets, otherwise: str) -> Position:
+    def at(topic: str, number: int, partition: PartitionSnapshot) -> int:
         end = partition.earliest if otherwise == "earliest" else partition.stable
         return given.get(topic, {}).get(number, end)
 
@@ -414,6 +409,6 @@ def _position(look: Look, given: Offsets, otherwise: str) -> Position:
         name: TopicPosition(
             topic.id, tuple(at(name, n, partition) for n, partition in enumerate(topic.partitions))
         )
-        for name, topic in look.topics.items()
+        for name, topic in snapshot.topics.items()
     }
-    return Position(look.cluster, topics)
+    return Position(snapshot.cluster, topics)

@@ -28,7 +28,7 @@ def test_there_is_an_example_for_each_protocol(monkeypatch: pytest.MonkeyPatch) 
     password = secrets.token_urlsafe()
     monkeypatch.setenv("KAFKA_PASSWORD", password)
     page = module_of("kafka.md")
-    made = [page.plaintext, page.sasl, page.tls, page.mutual, page.tls_and_name]
+    made = [page.plaintext, page.sasl, page.tls, page.mutual, page.sasl_over_tls]
     assert {security_protocol(one._settings.client) for one in made} == set(PROTOCOLS)
     assert password not in repr([vars(one) for one in made])
 

@@ -34,5 +34,5 @@ def how(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Look for the cause of a silent read sooner than production does."""
+    """Snapshot for the cause of a silent read sooner than production does."""
     monkeypatch.setattr("connectors.kafka.fetch.QUIET_S", 0.5)

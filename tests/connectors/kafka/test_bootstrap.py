@@ -16,7 +16,7 @@ from tests.connectors.kafka.world import Broker
 from windowed.testing.services.daemon import free_port
 
 
-def test_a_server_that_hangs_is_passed_by(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_hanging_server_is_skipped(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     """It takes connections and says nothing. kafka-python would wait for it, until all is over."""
     topic = broker.create()
     broker.send(topic, b"one")
@@ -35,7 +35,7 @@ def test_a_server_that_hangs_is_passed_by(broker: Broker, monkeypatch: pytest.Mo
     assert timeouts[:3] == [10, 10, 10]
 
 
-def test_an_address_that_leads_nowhere_is_told(
+def test_an_unreachable_advertised_address_is_reported(
     broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Brokers advertise it: what was given as bootstrap_servers is right, and that is not."""

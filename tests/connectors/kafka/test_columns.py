@@ -1,4 +1,4 @@
-"""Columns of packets, against what kafka-python makes of the same bytes."""
+"""Columns of batches, against what kafka-python makes of the same bytes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from connectors.kafka.fetch import parse_columns, to_chunks
 
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 FAR = 2**62
-# Where the header of a packet has its base offset, attributes and times.
+# Where the header of a batch has its base offset, attributes and times.
 BASE, ATTRIBUTES, TIMES = 0, 21, 27
 SENT_MS = 1_700_000_000_000
 
@@ -48,7 +48,7 @@ def of_ours(data: bytearray, start: int = 0, end: int = FAR) -> pyarrow.RecordBa
 
 
 def two_records(one: bytes, other: bytes) -> bytearray:
-    """A packet of two, byte by byte."""
+    """A batch of two, byte by byte."""
     body = DefaultRecordBatch.HEADER_STRUCT.size
     data = packed([(0, None, b"", [])])[:body] + one + other
     struct.pack_into(">i", data, body - 4, 2)
@@ -70,7 +70,7 @@ def test_all_records_are_there_as_kafka_python_has_them(codec: str, records: Any
     base=st.integers(0, 2**61),
 )
 def test_only_the_range_is_taken(records: Any, gaps: list[int], bounds: Any, base: int) -> None:
-    """Of a packet with holes, as compaction leaves it, far behind in a topic."""
+    """Of a batch with holes, as compaction leaves it, far behind in a topic."""
     offsets = [sum(gaps[:at]) for at in range(len(records))]
     data = packed(records, offsets=offsets)
     struct.pack_into(">q", data, BASE, base)
@@ -82,7 +82,7 @@ def test_only_the_range_is_taken(records: Any, gaps: list[int], bounds: Any, bas
     assert len(found.keys) == len(found.values) == len(found.headers) == len(expected)
 
 
-def test_where_the_broker_sets_the_time_it_is_the_packets() -> None:
+def test_where_the_broker_sets_the_time_it_is_the_batchs() -> None:
     """Log-append time: what records say of themselves does not count."""
     data = packed([(SENT_MS + at, None, b"", []) for at in range(20)])
     struct.pack_into(">h", data, ATTRIBUTES, 0x08)
@@ -131,7 +131,7 @@ ODD = {
 
 @pytest.mark.parametrize("start", [0, 1])
 @pytest.mark.parametrize("odd", ODD)
-def test_what_is_odd_is_left_to_kafka_python(odd: str, start: int) -> None:
+def test_a_malformed_batch_is_left_to_kafka_python(odd: str, start: int) -> None:
     """Also in a record that is not wanted, as far as that is looked at: none is taken for
     another."""
     found = of_ours(two_records(*ODD[odd]), start)
@@ -155,7 +155,7 @@ def test_what_is_not_odd_is_taken() -> None:
 @pytest.mark.parametrize(
     "cut", [lambda data: data[:-1], lambda data: data + b"\0"], ids=["short", "long"]
 )
-def test_a_packet_of_another_length_is_left_to_kafka_python(cut: Any) -> None:
+def test_a_batch_of_another_length_is_left_to_kafka_python(cut: Any) -> None:
     """Which refuses it."""
     data = cut(packed([(SENT_MS, None, b"value", [])] * 20))
     assert parse_columns(DefaultRecordBatch(data), 0, FAR) is None
@@ -163,7 +163,7 @@ def test_a_packet_of_another_length_is_left_to_kafka_python(cut: Any) -> None:
         list(DefaultRecordBatch(data))
 
 
-def test_a_packet_without_records_has_none() -> None:
+def test_a_batch_without_records_has_none() -> None:
     """As compaction leaves one."""
     data = packed([(SENT_MS, None, b"", [])])[: DefaultRecordBatch.HEADER_STRUCT.size]
     struct.pack_into(">i", data, len(data) - 4, 0)
@@ -173,5 +173,5 @@ def test_a_packet_without_records_has_none() -> None:
 
 
 def test_what_kafka_python_no_longer_has_inside_is_not_needed() -> None:
-    """Another version's packets come one by one."""
+    """Another version's batches come one by one."""
     assert parse_columns(object(), 0, FAR) is None

@@ -208,12 +208,12 @@ def test_a_bad_record_is_an_error_that_names_it(broker: Broker, how: dict[str, A
         with pytest.raises(Exception, match="value is not UTF-8") as caught:
             source.read(window.plans["source"], ()).select("offset").where("offset > 5").toArrow()
         error = caught.value
-        told = error if isinstance(error, BadRecord) else source.explain(error)
-        place = (told.values["topic"], told.values["partition"], told.values["offset"])
+        reported = error if isinstance(error, BadRecord) else source.explain(error)
+        place = (reported.values["topic"], reported.values["partition"], reported.values["offset"])
         assert place == (topic, 1, 2)
-        assert told.values["reason"] == "value is not UTF-8"
-        assert "on_bad_record='set_aside'" in str(told)
-        assert f"skip MODULE:PIPELINE 1 source --part {topic}:1@2-3 --reason WHY" in str(told)
+        assert reported.values["reason"] == "value is not UTF-8"
+        assert "on_bad_record='set_aside'" in str(reported)
+        assert f"skip MODULE:PIPELINE 1 source --part {topic}:1@2-3 --reason WHY" in str(reported)
         assert source.explain(ValueError("something else")) is None
 
 
@@ -248,7 +248,7 @@ def test_what_tasks_read_is_read_once(broker: Broker, spark: SparkSession, reade
         ("on_bad_record", {"on_bad_record": "set_aside"}),
     ],
 )
-def test_what_cannot_be_decoded_so_is_a_bad_argument(argument: str, more: dict[str, Any]) -> None:
+def test_invalid_decoding_options_are_refused(argument: str, more: dict[str, Any]) -> None:
     """Found on construction."""
     with pytest.raises(BadArgument, match=f"^{argument}="):
         KafkaInput("a:1", ["t"], **more)

@@ -50,7 +50,7 @@ def test_rows_are_as_in_sparks_own_source(broker: Broker, how: dict[str, Any]) -
 
 
 @readers("driver")
-def test_the_brokers_time_is_told_as_such(broker: Broker, how: dict[str, Any]) -> None:
+def test_log_append_time_is_the_brokers_timestamp(broker: Broker, how: dict[str, Any]) -> None:
     """LogAppendTime: type 1, and not what the producer says."""
     topic = broker.create(message_timestamp_type="LogAppendTime")
     broker.send(topic, *numbered(3), timestamp_ms=5)

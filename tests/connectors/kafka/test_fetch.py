@@ -1,4 +1,4 @@
-"""Records of ranges, one reading after the other with one consumer; in packets, and one by one as
+"""Records of ranges, one reading after the other with one consumer; in batches, and one by one as
 an unknown kafka-python gives them."""
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from kafka import KafkaProducer
 from connectors.kafka import fetch
 from connectors.kafka.client import Connection, consumer_options
 from connectors.kafka.fetch import (
+    Batch,
     Columns,
-    Packet,
     Range,
     Undecodable,
     fetch_ranges,
@@ -28,13 +28,13 @@ from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.world import Broker, numbered
 
 
-@pytest.fixture(params=["in packets", "one by one"])
+@pytest.fixture(params=["in batches", "one by one"])
 def opener(
     request: pytest.FixtureRequest, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> Callable[[], Any]:
     """Makes a consumer."""
     if request.param == "one by one":
-        monkeypatch.setattr(fetch, "keep_packets", lambda _: None)
+        monkeypatch.setattr(fetch, "keep_batches", lambda _: None)
     options = consumer_options(settings_of(bootstrap_servers=broker.bootstrap))
     return lambda: closing(open_consumer(options))
 
@@ -88,7 +88,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
             assert not gc.isenabled()
             found = poll(**given)
             records = [record for some in found.values() for record in some]
-            unpacked.append(sum(not isinstance(record.value, Packet) for record in records))
+            unpacked.append(sum(not isinstance(record.value, Batch) for record in records))
             return found
 
         monkeypatch.setattr(consumer, "poll", counted)
@@ -103,7 +103,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
 
 
 @pytest.mark.parametrize("where", ["driver", "task"])
-def test_this_kafka_python_gives_packets(broker: Broker, where: str) -> None:
+def test_this_kafka_python_gives_batchs(broker: Broker, where: str) -> None:
     """Many records come as columns, few one by one; markers and aborted records not at all."""
     topic = broker.create()
     for count, commit in ((40, True), (30, False), (5, True)):
@@ -118,10 +118,10 @@ def test_this_kafka_python_gives_packets(broker: Broker, where: str) -> None:
 
 
 @pytest.mark.parametrize("before", [3, 30])
-def test_a_header_that_cannot_be_unpacked_is_told_with_its_place(
+def test_a_header_that_cannot_be_unpacked_is_reported_with_its_position(
     broker: Broker, opener: Callable[[], Any], before: int
 ) -> None:
-    """Behind others of its packet, whose range may end before it. One by one, kafka-python does not
+    """Behind others of its batch, whose range may end before it. One by one, kafka-python does not
     say of which partition."""
     topic = broker.create(2)
     headers = [(Latin("stra\xdfe"), b"")]

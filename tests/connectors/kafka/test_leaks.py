@@ -62,20 +62,20 @@ def test_a_word_is_found_in_every_form() -> None:
 
 @pytest.mark.spark
 @pytest.mark.soak
-def test_no_secret_is_in_what_a_run_leaves_or_says(
+def test_no_secret_is_in_any_output_of_a_job(
     broker: Broker, kafka: KafkaService, listeners: Listeners, spark_jars: str, tmp_path: Path
 ) -> None:
     """With every reader: plans, window log, event log, output, logs at DEBUG, errors."""
     topic = broker.create()
     broker.send(topic, *numbered(5))
-    said, words = told(kafka, listeners, topic, spark_jars, tmp_path)
-    assert said.count("failed as it should") == 4, said[-3000:]
-    assert "did not fail" not in said
+    message, words = reported(kafka, listeners, topic, spark_jars, tmp_path)
+    assert message.count("failed as it should") == 4, message[-3000:]
+    assert "did not fail" not in message
     for cause in ("AccessDenied", "BadArgument", "SaslAuthenticationException"):
-        assert cause in said
-    assert "TypeError" not in said
+        assert cause in message
+    assert "TypeError" not in message
     for shown in ("(a log-in)", "kafka.protocol.parser", "ConsumerConfig values", "Relation"):
-        assert shown in said
+        assert shown in message
     events = b"".join(
         path.read_bytes() for path in (tmp_path / "events").rglob("*") if path.is_file()
     )
@@ -83,11 +83,11 @@ def test_no_secret_is_in_what_a_run_leaves_or_says(
     assert topic.encode() in events
     files = [path for path in tmp_path.rglob("*") if path.is_file()]
     leaks = {str(path): found_in(path.read_bytes(), words) for path in files}
-    leaks["output"] = found_in(said.encode(), words)
+    leaks["output"] = found_in(message.encode(), words)
     assert not {place: found for place, found in leaks.items() if found}
 
 
-def told(
+def reported(
     kafka: KafkaService, listeners: Listeners, topic: str, jars: str, folder: Path
 ) -> tuple[str, list[str]]:
     """What the job says, and the words that are secret in it."""
@@ -120,10 +120,10 @@ def told(
         timeout=300,
         env=os.environ | {"PYTHONWARNINGS": "default"},
     )
-    said = done.stdout + done.stderr
-    assert done.returncode == 0, said[-3000:]
+    message = done.stdout + done.stderr
+    assert done.returncode == 0, message[-3000:]
     secret = [client["sasl_plain_password"], wrong, password]
-    return said, [*secret, *lines_of(key), *lines_of(listeners.person.key)]
+    return message, [*secret, *lines_of(key), *lines_of(listeners.person.key)]
 
 
 @pytest.mark.spark

@@ -33,11 +33,11 @@ from windowlog.errors import BadArgument, SourceChanged
 
 def caught(kind: type[Exception], work: Callable[[], Any], *words: object) -> list[str]:
     """The commands of the error, whose message has the words."""
-    with pytest.raises(kind) as told:
+    with pytest.raises(kind) as reported:
         work()
-    text = str(told.value)
+    text = str(reported.value)
     assert [word for word in words if str(word) not in text] == [], text
-    return commands(told.value)
+    return commands(reported.value)
 
 
 def test_removed_records_of_a_plan_are_a_loss_of_exactly_these(broker: Broker) -> None:
@@ -47,8 +47,13 @@ def test_removed_records_of_a_plan_are_a_loss_of_exactly_these(broker: Broker) -
     world = KafkaWorld(broker, topic)
     world.plan_and_die()
     broker.delete_records(topic, 4)
-    told = f"offsets 0 to 10 of topic {topic}", "partition 0", "earliest 4, latest 10", "4 records"
-    (skip,) = caught(SourceChanged, world.run, *told)
+    reported = (
+        f"offsets 0 to 10 of topic {topic}",
+        "partition 0",
+        "earliest 4, latest 10",
+        "4 records",
+    )
+    (skip,) = caught(SourceChanged, world.run, *reported)
     assert f" 1 topic --part {topic}:0@0-4 " in skip
     assert world.command(skip) == 0
     broker.delete_records(topic, 6)
@@ -84,17 +89,17 @@ def test_a_plan_that_is_wholly_gone_is_skipped_as_a_part(broker: Broker) -> None
     world = KafkaWorld(broker, topic, max_records_per_window=5)
     world.plan_and_die()
     broker.delete_records(topic, 7)
-    told = "offsets 0 to 5", "earliest 7, latest 10", "5 records"
-    (skip,) = caught(SourceChanged, world.run, *told)
+    reported = "offsets 0 to 5", "earliest 7, latest 10", "5 records"
+    (skip,) = caught(SourceChanged, world.run, *reported)
     assert f"--part {topic}:0@0 " in skip
     assert world.command(skip) == 0
     # Behind it two more were never planned.
-    told = (
+    reported = (
         "the next offset to read is 5",
         "earliest available is 7 (latest 10)",
         "at most 2 records",
     )
-    reset, over = caught(OffsetsLost, world.run, topic, "partition 0", *told)
+    reset, over = caught(OffsetsLost, world.run, topic, "partition 0", *reported)
     assert over.endswith(" topic --to beginning")
     assert world.command(reset) == 0
     world.run()
@@ -113,7 +118,7 @@ def test_records_removed_by_retention_before_they_were_planned_are_a_loss(broker
     assert reset.endswith(f" topic --to {topic}:0@3")
 
 
-def test_all_partitions_with_a_loss_are_told_at_once(broker: Broker) -> None:
+def test_all_partitions_with_a_loss_are_reported_at_once(broker: Broker) -> None:
     """Of several topics, in a plan and before one: one command gets past all of them."""
     one, two = sorted([broker.create(2), broker.create(2)])
     places = [(one, 0), (one, 1), (two, 0), (two, 1)]
@@ -123,8 +128,12 @@ def test_all_partitions_with_a_loss_are_told_at_once(broker: Broker) -> None:
     world.plan_and_die()
     for topic, partition in places[1:]:
         broker.delete_records(topic, 2, partition)
-    told = f"part {one}:1@0 is not", f"{two}:0@0 to 5, earliest 2, latest 5", "In total: at most 6"
-    (skip,) = caught(SourceChanged, world.run, *told)
+    reported = (
+        f"part {one}:1@0 is not",
+        f"{two}:0@0 to 5, earliest 2, latest 5",
+        "In total: at most 6",
+    )
+    (skip,) = caught(SourceChanged, world.run, *reported)
     parts = [word for word in shlex.split(skip) if "@" in word]
     assert parts == [f"{one}:1@0-2", f"{two}:0@0-2", f"{two}:1@0-2"]
     assert world.command(skip) == 0
@@ -149,7 +158,7 @@ def test_all_partitions_with_a_loss_are_told_at_once(broker: Broker) -> None:
     assert len(world.values()) == 14 + 3 + 2 + 3 + 5
 
 
-def test_several_places_are_reached_at_once_and_each_once(broker: Broker) -> None:
+def test_a_reset_accepts_several_distinct_targets(broker: Broker) -> None:
     """What they cost is added up; of two for one partition nobody knows which is meant."""
     one, two = broker.create(2), broker.create()
     for topic, partition in ((one, 0), (one, 1), (two, 0)):
@@ -178,14 +187,14 @@ def test_a_recreated_topic_is_another_one(broker: Broker, count: int, way: str) 
     broker.recreate(topic)
     new = numbered(count, start=100)
     broker.send(topic, *new)
-    told = (
+    reported = (
         topic,
         old,
         broker.topic_id(topic),
         f"{topic}:0 from offset 3",
         f"{topic}:0 from 0 to {count}",
     )
-    resets = caught(TopicRecreated, world.run, *told)
+    resets = caught(TopicRecreated, world.run, *reported)
     assert world.values() == numbered(3)
     assert world.command(next(line for line in resets if line.endswith(f"{topic}@{way}"))) == 0
     broker.send(topic, b"later")
@@ -200,8 +209,8 @@ def test_a_topic_recreated_with_fewer_partitions_is_another_one(broker: Broker) 
     world = KafkaWorld(broker, topic)
     world.run()
     broker.recreate(topic, 1)
-    told = f"{topic}:2 from offset 1", f"The new topic has {topic}:0 from 0 to 0."
-    assert len(caught(TopicRecreated, world.run, *told)) == 2
+    reported = f"{topic}:2 from offset 1", f"The new topic has {topic}:0 from 0 to 0."
+    assert len(caught(TopicRecreated, world.run, *reported)) == 2
 
 
 @readers("driver", "spark")
@@ -228,8 +237,8 @@ def test_a_topic_recreated_after_it_was_planned_gives_no_row(broker: Broker, cou
     world.plan_and_die()
     broker.recreate(topic)
     broker.send(topic, *numbered(count, start=100))
-    told = "offsets 0 to 3", "a topic of that name with id", "3 records are gone"
-    (skip,) = caught(SourceChanged, world.run, *told)
+    reported = "offsets 0 to 3", "a topic of that name with id", "3 records are gone"
+    (skip,) = caught(SourceChanged, world.run, *reported)
     assert world.values() == []
     assert f"--part {topic} " in skip
     assert world.command(skip) == 0
@@ -272,7 +281,7 @@ def test_a_topic_that_is_not_there_is_an_error_and_is_not_created(broker: Broker
     assert world.values() == [b"one"]
 
 
-def test_names_of_pieces_that_are_not_there_are_refused(
+def test_a_skip_outside_the_plan_is_refused(
     broker: Broker, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A skip is recorded only for what the plan has."""
@@ -283,7 +292,7 @@ def test_names_of_pieces_that_are_not_there_are_refused(
     for part in (f"{topic}:0@10-20", f"{topic}:1@0-5", f"{topic}:0@5-5", "other", f"{topic}:0@5"):
         words = f"skip {shlex.quote(world.locator)} 1 topic --part {part} --reason why"
         assert world.command(words) != 0
-    assert "that is no part of window 1" in capsys.readouterr().err
+    assert "window 1 has no part" in capsys.readouterr().err
 
 
 def test_offsets_beyond_the_end_are_reported_as_truncation(broker: Broker) -> None:

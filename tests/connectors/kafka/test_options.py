@@ -31,21 +31,21 @@ from windowlog.errors import BadArgument
     ],
     ids=repr,
 )
-def test_an_option_that_serves_nothing_is_named(broker: Broker, client: dict[str, Any]) -> None:
+def test_an_unusable_client_option_is_named(broker: Broker, client: dict[str, Any]) -> None:
     """At once: no error of Python's, no waiting for what cannot come, and none that is passing."""
     topic = broker.create()
     broker.send(topic, b"one")
-    told = r"client=.*" + next(iter(client))
-    with running(broker, topic, client=client) as run, pytest.raises(BadArgument, match=told):
+    reported = r"client=.*" + next(iter(client))
+    with running(broker, topic, client=client) as run, pytest.raises(BadArgument, match=reported):
         run.drain()
 
 
 def test_a_broker_before_topic_ids_is_refused(broker: Broker) -> None:
     """Another topic of the same name could not be told from it."""
     topic = broker.create()
-    told = r"bootstrap_servers=.*Kafka 2\.8"
+    reported = r"bootstrap_servers=.*Kafka 2\.8"
     old = {"api_version": (2, 0)}
-    with running(broker, topic, client=old) as run, pytest.raises(BadArgument, match=told):
+    with running(broker, topic, client=old) as run, pytest.raises(BadArgument, match=reported):
         run.plan()
 
 
@@ -73,7 +73,7 @@ class Latin(str):
         return super().encode("latin-1")
 
 
-def test_a_header_that_kafka_python_cannot_read_is_said(
+def test_a_header_that_kafka_python_cannot_read_is_reported(
     broker: Broker, how: dict[str, Any]
 ) -> None:
     """At once, as no other try helps: where it is, which reader can, and the skip that lets the
@@ -91,13 +91,15 @@ def test_a_header_that_kafka_python_cannot_read_is_said(
         with pytest.raises(Exception, match=f"{topic}") as caught:
             run.rows(window)
         assert isinstance(run.input, KafkaInput)
-        told = run.input.explain(caught.value) or caught.value
-        assert isinstance(told, HeaderUnreadable)
-        assert not told.passing
-        assert f"topic {topic}, partition 1: kafka-python cannot continue at offset 2" in str(told)
-        assert "reader='spark'" in str(told)
+        reported = run.input.explain(caught.value) or caught.value
+        assert isinstance(reported, HeaderUnreadable)
+        assert not reported.passing
+        assert f"topic {topic}, partition 1: kafka-python cannot continue at offset 2" in str(
+            reported
+        )
+        assert "reader='spark'" in str(reported)
         part = f"{topic}:1@2-3"
-        assert f" --part {part} " in str(told)
+        assert f" --part {part} " in str(reported)
         assert sorted(map(str, values(run.rows(skipping(window, part))))) == [
             str(value) for value in numbered(6)
         ]

@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 
 from connectors.kafka.offsets import (
     RANGE_RECORDS_MAX,
-    Look,
     OffsetRange,
-    PartitionLook,
+    PartitionSnapshot,
     Position,
-    TopicLook,
+    Snapshot,
     TopicPosition,
+    TopicSnapshot,
     cut_range,
     plan_ranges,
     position_from_json,
@@ -36,10 +36,10 @@ from windowlog.errors import BadArgument
 BIG = 10**9
 
 
-def look(*ends: int, name: str = "t", topic_id: str = "A", earliest: int = 0) -> Look:
+def look(*ends: int, name: str = "t", topic_id: str = "A", earliest: int = 0) -> Snapshot:
     """One topic whose partitions end there, nothing of it open."""
-    partitions = tuple(PartitionLook(earliest, end, end) for end in ends)
-    return Look("C", {name: TopicLook(topic_id, partitions)})
+    partitions = tuple(PartitionSnapshot(earliest, end, end) for end in ends)
+    return Snapshot("C", {name: TopicSnapshot(topic_id, partitions)})
 
 
 def at(*offsets: int, name: str = "t", topic_id: str = "A") -> Position:
@@ -118,7 +118,7 @@ def test_a_new_partition_begins_at_offset_0_even_where_that_is_gone() -> None:
 def test_a_new_topic_begins_at_its_earliest_offset() -> None:
     """It may be older than the pipeline: what it has lost was never ours."""
     new = look(9, earliest=4, name="u", topic_id="B")
-    both = Look("C", {**look(2).topics, **new.topics})
+    both = Snapshot("C", {**look(2).topics, **new.topics})
     pieces, position = plan_ranges(at(2), both, BIG)
     assert [(piece.topic, piece.start, piece.end) for piece in pieces] == [("u", 4, 9)]
     assert position.topics["u"] == TopicPosition("B", (9,))
@@ -131,7 +131,7 @@ def test_a_position_without_topics_belongs_to_no_cluster() -> None:
     assert (len(pieces), position) == (1, at(3))
 
 
-def test_a_topic_that_is_no_longer_read_keeps_its_place() -> None:
+def test_a_topic_that_is_no_longer_read_keeps_its_position() -> None:
     """If it is named again, it goes on there."""
     _, position = plan_ranges(at(2), look(3, name="u", topic_id="B"), BIG)
     assert position.topics["t"] == TopicPosition("A", (2,))
@@ -179,9 +179,11 @@ def test_each_start_says_where_each_partition_starts(
     start: object, fallback: str, expected: tuple[int, int]
 ) -> None:
     """Group and time have answered for partition 0 alone. The stable end is 8, the latest 9."""
-    partitions = (PartitionLook(3, 8, 9), PartitionLook(3, 8, 9))
+    partitions = (PartitionSnapshot(3, 8, 9), PartitionSnapshot(3, 8, 9))
     settings = settings_of(start=start, fallback=fallback)
-    found = first_position(settings, Look("C", {"t": TopicLook("A", partitions)}), {"t": {0: 5}})
+    found = first_position(
+        settings, Snapshot("C", {"t": TopicSnapshot("A", partitions)}), {"t": {0: 5}}
+    )
     assert found == at(*expected)
 
 

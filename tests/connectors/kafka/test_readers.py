@@ -190,7 +190,7 @@ def test_a_reader_that_needs_spark_is_refused_without_it(reader: str) -> None:
 
 
 @pytest.mark.spark
-def test_sparks_source_is_refused_where_it_is_not(
+def test_the_spark_reader_needs_its_package(
     broker: Broker, spark: SparkSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With the package that has it, in the version of this Spark. A format that is nowhere stands
@@ -208,22 +208,22 @@ def test_sparks_source_is_refused_where_it_is_not(
 def test_options_that_sparks_client_does_not_have_are_refused_with_its_reader() -> None:
     """Only their names are told."""
     client = {"socket_options": [HIDDEN]}
-    with pytest.raises(BadArgument, match="socket_options") as told:
+    with pytest.raises(BadArgument, match="socket_options") as reported:
         KafkaInput("a:1", ["t"], reader="spark", client=client)
-    assert HIDDEN not in str(told.value)
+    assert HIDDEN not in str(reported.value)
 
 
 def test_options_that_kafka_python_does_not_have_are_refused(broker: Broker) -> None:
     """When it is connected first."""
     topic = broker.create()
     with running(broker, topic, client={"socket_option": HIDDEN}) as run:
-        with pytest.raises(BadArgument, match="socket_option") as told:
+        with pytest.raises(BadArgument, match="socket_option") as reported:
             run.plan()
-        assert HIDDEN not in str(told.value)
+        assert HIDDEN not in str(reported.value)
 
 
 @pytest.mark.spark
-def test_a_task_that_comes_no_further_fails(broker: Broker, spark: SparkSession) -> None:
+def test_a_stalled_task_fails(broker: Broker, spark: SparkSession) -> None:
     """What is planned beyond the end does not come: no row is made of what does."""
     topic = broker.create()
     broker.send(topic, *numbered(3))
@@ -236,9 +236,7 @@ def test_a_task_that_comes_no_further_fails(broker: Broker, spark: SparkSession)
 
 
 @readers("driver", "spark")
-def test_a_time_that_no_row_can_hold_is_told_with_its_place(
-    broker: Broker, how: dict[str, Any]
-) -> None:
+def test_a_timestamp_out_of_range_is_a_bad_record(broker: Broker, how: dict[str, Any]) -> None:
     """As of producers that send nanoseconds. The skip of just this record lets the rest go on."""
     topic = broker.create(message_timestamp_after_max_ms=str(2**63 - 1))
     broker.send(topic, b"before")
@@ -249,9 +247,9 @@ def test_a_time_that_no_row_can_hold_is_told_with_its_place(
         with pytest.raises(Exception, match=f"{topic}.*{10**18}") as caught:
             run.rows(window)
         assert isinstance(run.input, KafkaInput)
-        told = run.input.explain(caught.value) or caught.value
-        assert isinstance(told, BadRecord)
-        assert f"topic {topic}, partition 0, offset 1: has " in str(told)
-        assert f"--part {topic}:0@1-2 " in str(told)
-        assert "set_aside" not in str(told)
+        reported = run.input.explain(caught.value) or caught.value
+        assert isinstance(reported, BadRecord)
+        assert f"topic {topic}, partition 0, offset 1: has " in str(reported)
+        assert f"--part {topic}:0@1-2 " in str(reported)
+        assert "set_aside" not in str(reported)
         assert values(run.rows(skipping(window, f"{topic}:0@1-2"))) == [b"before", b"after"]

@@ -18,11 +18,13 @@ from tests.listeners import MECHANISMS, Listeners
 from windowed.testing.services import KafkaService
 from windowlog.errors import BadArgument, KitError
 
-Told = Callable[..., str]
+Reported = Callable[..., str]
 
 
 @pytest.fixture
-def told(kafka: KafkaService, listeners: Listeners, caplog: pytest.LogCaptureFixture) -> Told:
+def reported(
+    kafka: KafkaService, listeners: Listeners, caplog: pytest.LogCaptureFixture
+) -> Reported:
     """What is said of a log-in at a listener, with some options changed; no secret is."""
 
     def refusal(
@@ -47,62 +49,66 @@ def told(kafka: KafkaService, listeners: Listeners, caplog: pytest.LogCaptureFix
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-def test_a_wrong_password_is_said(told: Told, listeners: Listeners, mechanism: str) -> None:
+def test_a_wrong_password_is_reported(
+    reported: Reported, listeners: Listeners, mechanism: str
+) -> None:
     """At once, as the broker says it: kafka-python loses its answer."""
     client = listeners.client("SECRET", mechanism)
     for name in ("sasl_plain_password", "sasl_plain_username"):
-        said = told(AccessDenied, "SECRET", **client | {name: secrets.token_urlsafe()})
-        assert "invalid" in said.lower()
-        assert "Correct the credentials in client=" in said
+        message = reported(AccessDenied, "SECRET", **client | {name: secrets.token_urlsafe()})
+        assert "invalid" in message.lower()
+        assert "Correct the credentials in client=" in message
 
 
-def test_a_mechanism_that_is_not_taken_is_said(
-    told: Told, listeners: Listeners, kafka: KafkaService
+def test_a_disabled_mechanism_is_reported(
+    reported: Reported, listeners: Listeners, kafka: KafkaService
 ) -> None:
     """With those that are; and so is a listener that asks for no name."""
     user = {"sasl_mechanism": "AWS_MSK_IAM"}
-    assert ", ".join(sorted(MECHANISMS)) in told(AccessDenied, "SECRET", **user)
+    assert ", ".join(sorted(MECHANISMS)) in reported(AccessDenied, "SECRET", **user)
     asking = listeners.client("BOTH")
-    assert "Enabled mechanisms: none" in told(AccessDenied, "TLS", **asking)
+    assert "Enabled mechanisms: none" in reported(AccessDenied, "TLS", **asking)
 
 
-def test_an_unknown_authority_is_said(told: Told, tmp_path: Path) -> None:
+def test_an_unknown_authority_is_reported(reported: Reported, tmp_path: Path) -> None:
     """One that signed nothing here, or none beside the system's own."""
     other = Authority(tmp_path / "other")
     for ca_file in (str(other.file), None):
-        said = told(BrokerNotTrusted, "BOTH", ssl_cafile=ca_file)
-        assert "ssl_cafile in client=" in said
-        assert "No credentials or requests were sent" in said
+        message = reported(BrokerNotTrusted, "BOTH", ssl_cafile=ca_file)
+        assert "ssl_cafile in client=" in message
+        assert "No credentials or requests were sent" in message
 
 
-def test_an_expired_certificate_is_said(told: Told) -> None:
+def test_an_expired_certificate_is_reported(reported: Reported) -> None:
     """It has ended with the second in which it was made."""
-    said = told(BrokerNotTrusted, "EXPIRED")
-    assert "certificate has expired. Renew the broker's certificate" in said
+    message = reported(BrokerNotTrusted, "EXPIRED")
+    assert "certificate has expired. Renew the broker's certificate" in message
 
 
-def test_another_name_is_said(told: Told) -> None:
+def test_a_wrong_host_name_is_reported(reported: Reported) -> None:
     """The given one, and the one by which the broker wants to be called, which is met later."""
     for host in ("127.0.0.1", "localhost"):
-        said = told(BrokerNotTrusted, "ELSEWHERE", host=host)
-        assert "not valid for '127.0.0.1'" in said
-        assert "advertised.listeners" in said
+        message = reported(BrokerNotTrusted, "ELSEWHERE", host=host)
+        assert "not valid for '127.0.0.1'" in message
+        assert "advertised.listeners" in message
 
 
-def test_a_revoked_certificate_is_said(told: Told, listeners: Listeners) -> None:
+def test_a_revoked_certificate_is_reported(reported: Reported, listeners: Listeners) -> None:
     """By the list in ssl_crlfile."""
     listed = str(listeners.authority.revocations(listeners.here))
-    assert "certificate revoked" in told(BrokerNotTrusted, "TLS", ssl_crlfile=listed)
+    assert "certificate revoked" in reported(BrokerNotTrusted, "TLS", ssl_crlfile=listed)
 
 
-def test_a_certificate_of_ours_is_wanted(told: Told, tmp_path: Path) -> None:
+def test_a_missing_or_rejected_client_certificate_is_reported(
+    reported: Reported, tmp_path: Path
+) -> None:
     """None is shown, or one that the broker does not know."""
-    said = told(AccessDenied, "MUTUAL", ssl_certfile=None, ssl_keyfile=None)
-    assert "requires a client certificate" in said
-    assert "ssl_certfile and ssl_keyfile in client=" in said
+    message = reported(AccessDenied, "MUTUAL", ssl_certfile=None, ssl_keyfile=None)
+    assert "requires a client certificate" in message
+    assert "ssl_certfile and ssl_keyfile in client=" in message
     stranger = Authority(tmp_path / "other").issue()
     files = {"ssl_certfile": str(stranger.certificate), "ssl_keyfile": str(stranger.key)}
-    assert "rejected the client certificate" in told(AccessDenied, "MUTUAL", **files)
+    assert "rejected the client certificate" in reported(AccessDenied, "MUTUAL", **files)
 
 
 @pytest.mark.parametrize(
@@ -126,9 +132,7 @@ def test_another_protocol_is_a_likely_reason(
     source.close()
 
 
-def test_files_that_do_not_serve_are_named(
-    told: Told, listeners: Listeners, tmp_path: Path
-) -> None:
+def test_unusable_files_are_named(reported: Reported, listeners: Listeners, tmp_path: Path) -> None:
     """Each with the option and the file, before anything is sent."""
     password = secrets.token_urlsafe()
     person = listeners.person
@@ -148,4 +152,4 @@ def test_files_that_do_not_serve_are_named(
         ({"ssl_keyfile": other}, "ssl_certfile, ssl_keyfile, ssl_password.*MISMATCH"),
     ]
     for changed, pattern in cases:
-        assert re.search(pattern, told(BadArgument, "MUTUAL", **changed)), changed
+        assert re.search(pattern, reported(BadArgument, "MUTUAL", **changed)), changed

@@ -102,20 +102,20 @@ def test_five_records_with_one_undecodable_are_four_rows_and_one_reject(
 
 
 @readers("driver", "spark")
-def test_a_bad_record_stops_the_window_and_a_skip_or_set_aside_lets_it_go_on(
+def test_a_bad_record_stops_the_window_until_it_is_skipped(
     broker: Broker, tmp_path: Path, how: dict[str, Any]
 ) -> None:
     """Nothing is held, now and at the next run; then the rest is, without any other row."""
     world = World(broker, tmp_path, how)
     broker.send(world.topic, *FIVE)
     for _ in range(2 if how["spark"] is None else 1):
-        with pytest.raises(BadRecord) as told:
+        with pytest.raises(BadRecord) as reported:
             world.run()
         text = f"topic {world.topic}, partition 0, offset 2: value.id is a string, not int"
-        assert f"Input orders: {text}" in str(told.value)
+        assert f"Input orders: {text}" in str(reported.value)
         assert world.good() == []
         assert world.ask("SELECT window_id FROM window_ledger") == [(0,)]
-    [skip] = commands(told.value)
+    [skip] = commands(reported.value)
     assert main([*shlex.split(skip), "--apply"]) == 0
     assert list(world.run()) == [1]
     assert world.good() == [1, 2, 4, 5]
@@ -133,9 +133,9 @@ def test_more_than_max_rejects_stop_the_window(
     world = World(broker, tmp_path, how, **options)
     broker.send(world.topic, FIVE[0], b"x", b"y", FIVE[2], FIVE[4], *FIVE)
     for _ in range(2):
-        with pytest.raises(TooManySetAside) as told:
+        with pytest.raises(TooManySetAside) as reported:
             world.run()
-        text = str(told.value)
+        text = str(reported.value)
         assert "Input orders: 3 records of window 1 cannot be decoded" in text
         assert "more than max_rejects=2" in text
         for offset in (1, 2):
@@ -168,7 +168,7 @@ def test_without_spark_it_is_the_same(broker: Broker, tmp_path: Path) -> None:
     assert [row["offset"] for row in frames["orders_rejects"].to_pylist()] == [2]
 
 
-def test_an_own_loop_has_the_second_frame(broker: Broker) -> None:
+def test_a_custom_loop_has_the_rejects_frame(broker: Broker) -> None:
     """Under the same name."""
     topic = broker.create()
     broker.send(topic, *FIVE)

@@ -36,7 +36,7 @@ def records(*sizes: int) -> list[Any]:
     return [SimpleNamespace(**common, offset=at, value=b"x" * n) for at, n in enumerate(sizes)]
 
 
-def test_packets_that_are_more_than_a_column_takes_are_all_there() -> None:
+def test_batchs_that_are_more_than_a_column_takes_are_all_there() -> None:
     """Of one fetch, well compressed: Arrow joins 2 GiB of a column, and makes two of more."""
     found = list(to_chunks([columns_of(20, 60 * MIB, first) for first in (0, 20)], "t", 0))
     offsets = [offset for chunk in found for offset in chunk.column("offset").to_pylist()]
@@ -50,7 +50,7 @@ def test_records_one_by_one_are_all_there(monkeypatch: pytest.MonkeyPatch) -> No
     assert [chunk.column("offset").to_pylist() for chunk in found] == [[0, 1, 2], [3], [4, 5]]
 
 
-def test_small_packets_and_records_are_one_chunk() -> None:
+def test_small_batchs_and_records_are_one_chunk() -> None:
     """Small ones are joined: each chunk costs time."""
     some = [columns_of(3, 10, 0), *records(1, 2), columns_of(3, 10, 3)]
     [chunk] = to_chunks(some, "t", 0)
@@ -59,8 +59,10 @@ def test_small_packets_and_records_are_one_chunk() -> None:
 
 @pytest.mark.parametrize(("first", "since"), [(2**63 - 1, 5), (-(2**63), -5)])
 @pytest.mark.parametrize("way", [of_ours, of_kafka_python])
-def test_a_time_beyond_64_bits_is_told_with_its_place(way: Any, first: int, since: int) -> None:
-    """A packet's time and what a record adds to it may be more than fits."""
+def test_a_time_beyond_64_bits_is_reported_with_its_position(
+    way: Any, first: int, since: int
+) -> None:
+    """A batch's time and what a record adds to it may be more than fits."""
     data = packed([(0, None, b"one", []), (since, None, b"two", [])])
     struct.pack_into(">q", data, TIMES, first)
     with pytest.raises(Unreadable, match="t:3@0 has the timestamp"):

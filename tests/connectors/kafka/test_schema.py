@@ -66,12 +66,12 @@ def test_ddl_means_what_it_means_to_spark(spark: SparkSession, text: str) -> Non
         ({"a": "int"}, "Pass a StructType, or DDL"),
     ],
 )
-def test_anything_else_is_a_bad_argument_that_says_where(value: Any, allowed: str) -> None:
+def test_an_invalid_schema_is_refused_with_its_position(value: Any, allowed: str) -> None:
     """Found on construction."""
-    with pytest.raises(BadArgument) as told:
+    with pytest.raises(BadArgument) as reported:
         schema_of(value)
-    assert str(told.value).startswith("schema=")
-    assert allowed in str(told.value)
+    assert str(reported.value).startswith("schema=")
+    assert allowed in str(reported.value)
 
 
 def test_types_that_json_has_no_form_for_are_refused() -> None:

@@ -82,7 +82,7 @@ def read(broker: Broker, kafka: KafkaService, topic: str) -> Reads:
     ],
     indirect=["how"],
 )
-def test_every_way_in_gives_the_same_rows(
+def test_every_protocol_gives_the_same_rows(
     broker: Broker,
     kafka: KafkaService,
     listeners: Listeners,
@@ -126,7 +126,7 @@ def test_a_key_may_be_encrypted(
 
 
 @readers("driver", "spark")
-def test_a_name_need_not_be_the_certificates_where_that_is_said(
+def test_the_host_name_check_can_be_disabled(
     listeners: Listeners, read: Reads, rows: list[Row], how: dict[str, Any]
 ) -> None:
     """`ssl_check_hostname`."""
@@ -163,7 +163,7 @@ def test_tasks_need_no_files(
     "form",
     [pytest.param("EC PRIVATE KEY", marks=pytest.mark.soak), "ENCRYPTED PRIVATE KEY by PBES2"],
 )
-def test_a_key_that_java_does_not_read_is_said(
+def test_a_key_that_java_does_not_read_is_reported(
     broker: Broker,
     kafka: KafkaService,
     listeners: Listeners,
@@ -228,7 +228,7 @@ def test_ciphers_and_revocations_have_an_effect(
             read("TLS", client | {name: wrong})
 
 
-def test_another_certificate_in_the_same_files_is_taken(
+def test_renewed_certificate_files_are_used(
     broker: Broker, kafka: KafkaService, listeners: Listeners, topic: str, tmp_path: Path
 ) -> None:
     """When the next connection is made: files are not remembered."""

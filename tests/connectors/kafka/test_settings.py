@@ -78,7 +78,7 @@ def test_what_is_allowed_is_taken(more: dict[str, Any]) -> None:
     ],
     ids=repr,
 )  # fmt: skip
-def test_anything_else_is_a_bad_argument_by_name(argument: str, value: object) -> None:
+def test_an_invalid_argument_is_named(argument: str, value: object) -> None:
     """Found on construction, with what is allowed."""
     both = {"topics": None} if argument == "pattern" else {}
     with pytest.raises(BadArgument, match=argument):
@@ -106,9 +106,9 @@ def test_no_secret_is_shown() -> None:
         {"bootstrap_servers": f"kafka://me:{HIDDEN}@a:1"},
         {"bootstrap_servers": ["b:1", f"me:{HIDDEN}@a:1"]},
     ):
-        with pytest.raises(BadArgument) as told:
+        with pytest.raises(BadArgument) as reported:
             made(**wrong)
-        assert HIDDEN not in str(told.value)
+        assert HIDDEN not in str(reported.value)
 
 
 def test_an_identity_names_the_topics_and_not_the_addresses() -> None:
@@ -151,12 +151,12 @@ def test_an_option_of_security_without_an_effect_is_refused(
     name: str, client: dict[str, Any]
 ) -> None:
     """kafka-python would leave it aside, and send all in the clear."""
-    with pytest.raises(BadArgument, match=name) as told:
+    with pytest.raises(BadArgument, match=name) as reported:
         made(client=client, reader="driver")
-    assert HIDDEN not in str(told.value)
+    assert HIDDEN not in str(reported.value)
 
 
-def test_a_context_of_tls_is_for_the_driver_alone() -> None:
+def test_an_ssl_context_needs_the_driver_reader() -> None:
     """It cannot be sent, and goes before files."""
     client = TLS | {"ssl_context": ssl.create_default_context()}
     made(client=client, reader="driver")
@@ -182,14 +182,14 @@ def test_a_context_of_tls_is_for_the_driver_alone() -> None:
         ("sasl_oauth_token_provider", LOG_IN | {"sasl_oauth_token_provider": object()}),
     ],
 )
-def test_what_sparks_client_cannot_be_told_is_refused_with_its_reader(
+def test_the_spark_reader_refuses_unsupported_security_options(
     name: str, client: dict[str, Any]
 ) -> None:
     """By name, before anything is read."""
     made(client=client)
-    with pytest.raises(BadArgument, match=name) as told:
+    with pytest.raises(BadArgument, match=name) as reported:
         made(client=client, reader="spark")
-    assert HIDDEN not in str(told.value)
+    assert HIDDEN not in str(reported.value)
 
 
 def test_a_server_without_a_port_is_shown_in_one_pair_of_quotes() -> None:

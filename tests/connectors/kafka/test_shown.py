@@ -27,7 +27,7 @@ def test_show_sums_up_what_its_table_has_no_room_for(
     small, large = broker.create(2), broker.create(12)
     broker.send(small, *numbered(3), partition=1)
     broker.send(large, *numbered(1204), partition=7)
-    for topic, told in (
+    for topic, reported in (
         (small, f"{small}:0@0, {small}:1@3"),
         (large, f"{large}: 12 partitions, at most 1,204 records before it"),
     ):
@@ -35,7 +35,7 @@ def test_show_sums_up_what_its_table_has_no_room_for(
         world.run()
         assert main(["show", world.locator]) == 0
         shown = " ".join(re.sub("[│┃]", " ", capsys.readouterr().out).split())
-        assert told in shown
+        assert reported in shown
         assert "…" not in shown
         assert main(["show", world.locator, "--json"]) == 0
         [source] = json.loads(capsys.readouterr().out)["inputs"]
@@ -43,12 +43,12 @@ def test_show_sums_up_what_its_table_has_no_room_for(
         assert source["position"]["topics"][topic]["offsets"] == broker.ends(topic, parts)
 
 
-def test_many_topics_are_told_as_far_as_there_is_room() -> None:
+def test_many_topics_are_reported_as_far_as_there_is_room() -> None:
     """And how many there are."""
     topics = {f"t{number:02}": TopicPosition("id", (1000,)) for number in range(30)}
-    told = position_text(Position("c", topics))
-    assert told.startswith("t00: 1 partition, at most 1,000 records before it; t01: ")
-    assert told.endswith("; and 20 more topics")
+    reported = position_text(Position("c", topics))
+    assert reported.startswith("t00: 1 partition, at most 1,000 records before it; t01: ")
+    assert reported.endswith("; and 20 more topics")
     assert position_text(Position("c", {})) == "no topic yet"
 
 

@@ -58,7 +58,7 @@ def test_latest_is_before_an_open_transaction(broker: Broker) -> None:
             assert values(run.drain()) == [b"later"]
 
 
-def test_a_time_is_where_the_first_record_is_not_older(broker: Broker) -> None:
+def test_reading_starts_at_a_timestamp(broker: Broker) -> None:
     """A partition without one that young starts at its end."""
     topic = broker.create(2, retention_ms="-1")
     moment = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -93,7 +93,7 @@ def test_a_given_offset_that_is_not_there_is_an_error(
         assert "python -m windowed" not in str(caught.value)
 
 
-def test_a_group_is_where_it_had_come_to(broker: Broker) -> None:
+def test_reading_starts_at_the_offsets_of_a_group(broker: Broker) -> None:
     """A partition of which it has committed nothing starts at the fallback."""
     topic, group = broker.create(2), f"g-{secrets.token_hex(4)}"
     for partition in (0, 1):
@@ -190,9 +190,9 @@ def test_a_pattern_that_matches_nothing_waits_for_something(broker: Broker) -> N
     pattern looks like topics in which nothing is new."""
     stem = f"p-{secrets.token_hex(4)}"
     with running(broker, pattern=stem) as run:
-        with pytest.warns(NothingMatches, match=f"matches pattern='{stem}' yet") as told:
+        with pytest.warns(NothingMatches, match=f"matches pattern='{stem}' yet") as reported:
             run.hold(run.log(run.plan()))
-        assert len(told) == 1
+        assert len(reported) == 1
         with warnings.catch_warnings():
             warnings.simplefilter("error")
             run.plan()
@@ -226,7 +226,7 @@ def test_reading_stops_at_a_time(broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("start", ["latest", "moment"])
-def test_where_reading_stops_moves_no_start(broker: Broker, start: str) -> None:
+def test_stop_at_does_not_move_the_start(broker: Broker, start: str) -> None:
     """Though it stops before it would begin: what lies between is not read once it may go on."""
     topic = broker.create()
     broker.send(topic, *numbered(5))

@@ -24,7 +24,7 @@ DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 
 
 @pytest.mark.parametrize(("data", "expected"), GOOD, ids=lambda one: str(one)[:40])
-def test_what_is_right_is_taken_exactly(data: bytes, expected: dict[str, Any]) -> None:
+def test_valid_json_is_decoded_exactly(data: bytes, expected: dict[str, Any]) -> None:
     """With its type: 1 is not true, and 1.0 not 1."""
     found, why = DECODER(data)
     assert why is None
@@ -32,7 +32,7 @@ def test_what_is_right_is_taken_exactly(data: bytes, expected: dict[str, Any]) -
 
 
 @pytest.mark.parametrize(("data", "reason"), BAD, ids=lambda one: str(one)[:40])
-def test_what_is_not_of_the_schema_is_refused_with_its_place(data: bytes, reason: str) -> None:
+def test_invalid_json_is_rejected_with_a_reason(data: bytes, reason: str) -> None:
     """And without the value, which is not for logs."""
     found, why = DECODER(data)
     assert (found, f"value{why}") == (None, reason)

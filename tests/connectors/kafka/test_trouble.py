@@ -34,7 +34,7 @@ from connectors.kafka.errors import (
     ReadStalled,
 )
 from connectors.kafka.fetch import to_chunks
-from connectors.kafka.offsets import Look
+from connectors.kafka.offsets import Snapshot
 from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.reading import (
     BRIEF_RETRIES,
@@ -73,9 +73,9 @@ def test_a_broker_that_is_down_at_the_start_is_an_error() -> None:
     """Soon, with its address; it is passing, and nothing is logged."""
     nowhere = f"127.0.0.1:{free_port()}"
     source = KafkaInput(nowhere, ["t"])
-    with BRIEF_RETRIES.applied(), pytest.raises(BrokerUnavailable, match=nowhere) as told:
+    with BRIEF_RETRIES.applied(), pytest.raises(BrokerUnavailable, match=nowhere) as reported:
         source.bounds()
-    assert told.value.passing
+    assert reported.value.passing
     source.close()
 
 
@@ -114,7 +114,7 @@ def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
         run.hold(window)
 
 
-def test_a_read_that_comes_no_further_is_an_error(own: KafkaService, mine: Broker) -> None:
+def test_a_stalled_read_is_an_error(own: KafkaService, mine: Broker) -> None:
     """The broker hangs: partition, position and end are named; the next run replays."""
     topic = mine.create()
     sent = numbered(5)
@@ -122,8 +122,8 @@ def test_a_read_that_comes_no_further_is_an_error(own: KafkaService, mine: Broke
     with running(mine, topic, stall_timeout_s=2) as run:
         window = run.log(run.plan())
         own.broker.pause()
-        told = f"topic {topic}, partition 0: .* at offset 0 of 5"
-        with pytest.raises((ReadStalled, BrokerUnavailable), match=f"{told}|tried .* s"):
+        reported = f"topic {topic}, partition 0: .* at offset 0 of 5"
+        with pytest.raises((ReadStalled, BrokerUnavailable), match=f"{reported}|tried .* s"):
             run.rows(window)
         own.broker.resume()
         run.crash().start()
@@ -131,7 +131,7 @@ def test_a_read_that_comes_no_further_is_an_error(own: KafkaService, mine: Broke
             assert values(run.replay()) == sent
 
 
-def test_a_broker_that_answers_from_old_knowledge_is_asked_again(broker: Broker) -> None:
+def test_stale_metadata_is_not_a_loss(broker: Broker) -> None:
     """An end before the position, a topic of before: no loss, as a second look says otherwise; and
     nothing new."""
     topic = broker.create(2)
@@ -139,7 +139,7 @@ def test_a_broker_that_answers_from_old_knowledge_is_asked_again(broker: Broker)
     with running(broker, topic) as run:
         run.drain()
         now = run.input.bounds().detail
-        assert isinstance(now, Look)
+        assert isinstance(now, Snapshot)
         here = now.topics[topic]
         old_end = replace(here.partitions[0], stable=1, latest=1)
         for old in (
@@ -152,7 +152,7 @@ def test_a_broker_that_answers_from_old_knowledge_is_asked_again(broker: Broker)
 
 
 @pytest.mark.parametrize("start", ["latest", "offsets", "group", "moment"])
-def test_a_first_look_that_lacks_a_topic_pins_no_start(broker: Broker, start: str) -> None:
+def test_stale_metadata_does_not_change_the_start(broker: Broker, start: str) -> None:
     """A broker that has just come up does not know it yet. It starts where it was told, not later
     at its beginning, as topics that join do."""
     topic, group = broker.create(), f"g-{secrets.token_hex(4)}"
@@ -162,7 +162,7 @@ def test_a_first_look_that_lacks_a_topic_pins_no_start(broker: Broker, start: st
     chosen = where.get(start, datetime.now(UTC) + timedelta(minutes=1))
     with running(broker, topic, start=chosen, group_id=group) as run:
         now = run.input.bounds().detail
-        assert isinstance(now, Look)
+        assert isinstance(now, Snapshot)
         run.hold(run.log(run.plan(Bounds(replace(now, topics={})))))
         broker.send(topic, b"new")
         assert values(run.drain()) == [b"new"]
@@ -228,8 +228,13 @@ def test_a_partition_that_was_truncated_is_an_error(own: KafkaService, mine: Bro
     own.broker.start()
     mine.forget_producer()
     mine.send(topic, b"new", b"er")
-    told = f"topic {topic}, partition 0", "offset 5", "ends at 2 (earliest 0)", "at most 3 records"
-    go_on, again = caught(OffsetsTruncated, world.run, *told)
+    reported = (
+        f"topic {topic}, partition 0",
+        "offset 5",
+        "ends at 2 (earliest 0)",
+        "at most 3 records",
+    )
+    go_on, again = caught(OffsetsTruncated, world.run, *reported)
     assert (go_on.split()[-1], again.split()[-1]) == (f"{topic}:0@2", f"{topic}:0@beginning")
     assert world.command(again) == 0
     world.run()

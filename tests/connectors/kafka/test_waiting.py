@@ -30,7 +30,7 @@ def refused():
     raise ConnectionRefusedError("no")
 
 
-def test_a_wait_for_brokers_is_told_once(pauses, capsys):
+def test_a_wait_for_brokers_is_reported_once(pauses, capsys):
     """Otherwise a user who mistyped a port would see nothing for `stall_timeout_s`."""
     connection = Connection(settings_of(stall_timeout_s=10), "orders")
     for _ in range(2):
@@ -67,7 +67,7 @@ def test_the_error_reports_the_attempts_and_their_duration(pauses):
             connection.call("a read", partial(failing_after, seconds))
 
 
-def test_a_question_that_hangs_is_told_and_a_long_read_is_not(monkeypatch, capsys, caplog):
+def test_a_hanging_request_is_reported_and_a_long_read_is_not(monkeypatch, capsys, caplog):
     """A read may be slow because it is large, so it counts as waiting only after a failure."""
     monkeypatch.setattr("connectors.kafka.client.TOLD_S", 0.05)
     connection = Connection(settings_of(stall_timeout_s=60), "orders")
