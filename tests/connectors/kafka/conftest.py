@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.connectors.kafka.broker import Broker
 from tests.connectors.kafka.reading import READERS, variant
-from tests.connectors.kafka.world import Broker
 from windowed.testing.services import KafkaService
 
 if TYPE_CHECKING:

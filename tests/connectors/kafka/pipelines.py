@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow
 
 from connectors import KafkaInput
-from tests.connectors.kafka.world import Broker
+from tests.connectors.kafka.broker import Broker
 from windowed import Pipeline
 from windowed.commands.app import main
 from windowed.testing import ListSink, ListStore

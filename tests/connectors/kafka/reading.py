@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from connectors import KafkaInput
-from tests.connectors.kafka.world import Broker
+from connectors.kafka.settings import Decoding, Settings, checked_settings
+from tests.connectors.kafka.broker import Broker
 from windowed.testing.input_contract import NAME, InputRun
 from windowlog.retry import RetryPolicy
 from windowlog.values import Skip
@@ -101,3 +102,22 @@ def readers(*quick: str) -> Any:
     """Run a test that takes `how` with these readers, and with the others only in `make soak`."""
     variants = [variant(name, quick=name in quick) for name in READERS]
     return pytest.mark.parametrize("how", variants, indirect=True)
+
+
+def settings_of(**more: Any) -> Settings:
+    """The settings of an input, most of them the same each time."""
+    given: dict[str, Any] = {
+        "bootstrap_servers": "a:1",
+        "topics": ["t"],
+        "pattern": None,
+        "start": "earliest",
+        "fallback": "earliest",
+        "stop_at": None,
+        "max_records_per_window": 10,
+        "group_id": "g",
+        "reader": "auto",
+        "stall_timeout_s": 60,
+        "client": None,
+        "decoding": Decoding(),
+    }
+    return checked_settings(**(given | more))

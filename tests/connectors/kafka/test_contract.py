@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from connectors import KafkaInput
-from tests.connectors.kafka.world import Broker
+from tests.connectors.kafka.broker import Broker
 from tests.listeners import Listeners
 from windowed.testing import InputContract
 from windowed.testing.services import KafkaService

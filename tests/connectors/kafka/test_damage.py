@@ -1,4 +1,4 @@
-"""Records that a broker's disk has changed, and such that nobody here can unpack."""
+"""Corrupt records and missing codecs."""
 
 from __future__ import annotations
 
@@ -11,14 +11,8 @@ from kafka import KafkaProducer
 
 from connectors import KafkaInput
 from connectors.kafka.errors import CodecMissing, RecordsDamaged
-from tests.connectors.kafka.reading import (
-    READERS,
-    running,
-    skipping,
-    values,
-    variant,
-)
-from tests.connectors.kafka.world import Broker
+from tests.connectors.kafka.broker import Broker
+from tests.connectors.kafka.reading import READERS, running, skipping, values, variant
 from windowed.testing.services import KafkaService
 
 
@@ -73,7 +67,7 @@ def test_corrupt_records_are_reported_with_their_offsets(
         assert f" --part {topic}:1@{2 * count}-{4 * count} " in str(reported)
         just = skipping(window, f"{topic}:1@{2 * count}-{3 * count}")
         left = [*fine[0], *fine[1], *sent[: 2 * count], *sent[3 * count :]]
-        assert sorted(map(bytes, values(run.rows(just)))) == sorted(left)  # type: ignore[arg-type]
+        assert sorted(map(bytes, values(run.rows(just)))) == sorted(left)
 
 
 @pytest.mark.parametrize(("how", "count"), variants("driver"), indirect=["how"])

@@ -11,16 +11,11 @@ import pyarrow
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.errors import BadRecord
+from connectors.kafka.errors import BadRecord, TooManySetAside
 from connectors.kafka.fetch import SCHEMA
+from tests.connectors.kafka.broker import Broker
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD
-from tests.connectors.kafka.reading import (
-    Row,
-    ordered,
-    readers,
-    running,
-)
-from tests.connectors.kafka.world import Broker
+from tests.connectors.kafka.reading import Row, ordered, readers, running
 from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument
 
@@ -72,7 +67,7 @@ def values_of(rows: list[Row]) -> list[Any]:
 
 def both(run: InputRun) -> tuple[list[Row], list[Row]]:
     """The next window's rows and rejects, not held."""
-    rows, rejects = run.input.read_aside(run.plan(), ())  # type: ignore[attr-defined]
+    rows, rejects = run.input.read_aside(run.plan(), ())
     return as_rows(rows), as_rows(rejects)
 
 
@@ -145,7 +140,7 @@ def test_columns_are_the_same_by_each_reader(broker: Broker, spark: SparkSession
         with running(broker, topic, spark=spark, reader=reader, key="utf8", **JSON, **ASIDE) as run:
             for _ in range(2):
                 plan = run.plan()
-                rows, rejects = run.input.read_aside(plan, ())  # type: ignore[attr-defined]
+                rows, rejects = run.input.read_aside(plan, ())
                 found.append((rows.schema, rejects.schema))
                 run.hold(run.log(plan))
     assert all(one == found[0] for one in found)
@@ -252,3 +247,21 @@ def test_invalid_decoding_options_are_refused(argument: str, more: dict[str, Any
     """Found on construction."""
     with pytest.raises(BadArgument, match=f"^{argument}="):
         KafkaInput("a:1", ["t"], **more)
+
+
+@pytest.mark.spark
+def test_rejects_of_tasks_are_counted_and_limited(broker: Broker, spark: SparkSession) -> None:
+    topic = broker.create()
+    broker.send(topic, b"fine", b"\xff", b"\xfe", b"\xfd")
+    options = {"value": "utf8", "max_rejects": 1, "max_records_per_window": 2, **ASIDE}
+    with running(broker, topic, spark=spark, reader="spark", **options) as run:
+        plan = run.plan()
+        run.input.read_aside(plan, ())
+        run.input.verify(plan, ())
+        assert run.input.set_aside_count() == 1
+        run.input.committed([(1, plan)])
+        plan = run.input.plan(plan.end, run.input.bounds())
+        run.input.read_aside(plan, ())
+        first = f"{topic}:0@2 value is not UTF-8; {topic}:0@3 value"
+        with pytest.raises(TooManySetAside, match=f"2 records of window 2 .*{first}"):
+            run.input.verify(plan, ())

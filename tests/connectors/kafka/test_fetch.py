@@ -23,9 +23,9 @@ from connectors.kafka.fetch import (
     parse_columns,
     to_chunks,
 )
-from tests.connectors.kafka.test_options import Latin
-from tests.connectors.kafka.test_planning import settings_of
-from tests.connectors.kafka.world import Broker, numbered
+from tests.connectors.kafka.broker import Broker, numbered
+from tests.connectors.kafka.reading import settings_of
+from tests.connectors.kafka.test_client_options import Latin
 
 
 @pytest.fixture(params=["in batches", "one by one"])

@@ -17,9 +17,8 @@ import pytest
 
 from connectors import KafkaInput
 from connectors.kafka.read import java_options
-from tests.connectors.kafka import job_that_tells_all
-from tests.connectors.kafka.reading import READERS
-from tests.connectors.kafka.world import Broker, numbered
+from tests.connectors.kafka import verbose_job
+from tests.connectors.kafka.broker import Broker, numbered
 from tests.listeners import Listeners
 from windowed.testing.services import KafkaService
 
@@ -112,7 +111,7 @@ def reported(
         ],
     }
     done = subprocess.run(
-        [sys.executable, "-m", job_that_tells_all.__name__],
+        [sys.executable, "-m", verbose_job.__name__],
         input=json.dumps(given),
         capture_output=True,
         text=True,
@@ -127,7 +126,7 @@ def reported(
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("reader", READERS)
+@pytest.mark.parametrize("reader", ["executors", "spark"])
 def test_no_secret_is_in_python_logs_plans_or_files(
     broker, kafka, listeners, spark, tmp_path, caplog, capsys, reader
 ):
@@ -137,7 +136,7 @@ def test_no_secret_is_in_python_logs_plans_or_files(
     client = listeners.client("BOTH", "PLAIN") | listeners.certificate()
     source = KafkaInput(kafka.address("BOTH"), topic, client=client, reader=reader)
     with caplog.at_level(logging.DEBUG), caplog.at_level(logging.DEBUG, "py4j"):
-        job_that_tells_all.run(spark, tmp_path / reader, source)
+        verbose_job.run(spark, tmp_path / reader, source)
     output = "".join([caplog.text, *capsys.readouterr(), repr(vars(source))])
     for expected in ("(a log-in)", "kafka.protocol.parser", "py4j", "Physical Plan"):
         assert expected in output

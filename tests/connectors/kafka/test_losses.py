@@ -1,5 +1,4 @@
-"""What is gone is an error that says what, how much, and the command that gets past it; the command
-is run, and the pipeline goes on."""
+"""Lost records raise an error with a command, and that command lets the pipeline continue."""
 
 from __future__ import annotations
 
@@ -20,14 +19,9 @@ from connectors.kafka.errors import (
     TopicRecreated,
 )
 from connectors.kafka.offsets import ranges_of, to_part
+from tests.connectors.kafka.broker import Broker, numbered, until
 from tests.connectors.kafka.pipelines import KafkaWorld, commands
-from tests.connectors.kafka.reading import (
-    readers,
-    running,
-    skipping,
-    values,
-)
-from tests.connectors.kafka.world import Broker, numbered, until
+from tests.connectors.kafka.reading import readers, running, skipping, values
 from windowlog.errors import BadArgument, SourceChanged
 
 
@@ -167,7 +161,7 @@ def test_a_reset_accepts_several_distinct_targets(broker: Broker) -> None:
         run.drain()
         seek = run.input.seek(f"{one}:0@1, {one}:1@beginning,{two}@end", run.after)
         assert (seek.again, seek.passed_over) == (9, 0)
-        topics: Any = seek.end["topics"]  # type: ignore[index, call-overload]
+        topics: Any = seek.end["topics"]
         assert [topics[one]["offsets"], topics[two]["offsets"]] == [[1, 0], [5]]
         twice = f"{one}:0@1,{one}:0@2", f"{one}@end,{one}:0@2"
         for wrong in ("end,end", f"{one}:0@1,", ",", *twice):

@@ -11,7 +11,7 @@ import pytest
 
 from connectors import KafkaInput
 from jdbc_sink import JdbcSink, accumulate
-from tests.connectors.kafka.world import Broker
+from tests.connectors.kafka.broker import Broker
 from windowed import Pipeline
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise, product
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -24,13 +23,8 @@ from connectors.kafka.offsets import (
     position_to_json,
     share_limit,
 )
-from connectors.kafka.settings import (
-    Decoding,
-    Settings,
-    checked_settings,
-    first_position,
-    milliseconds,
-)
+from connectors.kafka.settings import first_position, milliseconds
+from tests.connectors.kafka.reading import settings_of
 from windowlog.errors import BadArgument
 
 BIG = 10**9
@@ -199,22 +193,3 @@ def test_a_moment_is_never_rounded_down() -> None:
     assert milliseconds(moment) == 981158400000
     assert milliseconds(moment + timedelta(microseconds=1)) == 981158400001
     assert milliseconds(moment + timedelta(milliseconds=1)) == 981158400001
-
-
-def settings_of(**more: Any) -> Settings:
-    """The settings of an input, most of them the same each time."""
-    given: dict[str, Any] = {
-        "bootstrap_servers": "a:1",
-        "topics": ["t"],
-        "pattern": None,
-        "start": "earliest",
-        "fallback": "earliest",
-        "stop_at": None,
-        "max_records_per_window": 10,
-        "group_id": "g",
-        "reader": "auto",
-        "stall_timeout_s": 60,
-        "client": None,
-        "decoding": Decoding(),
-    }
-    return checked_settings(**(given | more))

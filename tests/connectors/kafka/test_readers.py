@@ -21,14 +21,8 @@ from connectors.kafka.client import consumer_options
 from connectors.kafka.errors import BadRecord
 from connectors.kafka.fetch import SCHEMA, to_chunks
 from connectors.kafka.offsets import OffsetRange
-from tests.connectors.kafka.reading import (
-    readers,
-    running,
-    skipping,
-    values,
-)
-from tests.connectors.kafka.test_planning import settings_of
-from tests.connectors.kafka.world import Broker, numbered
+from tests.connectors.kafka.broker import Broker, numbered
+from tests.connectors.kafka.reading import readers, running, settings_of, skipping, values
 from windowlog import WindowLog
 from windowlog.contracts import InputContext
 from windowlog.errors import BadArgument
@@ -144,7 +138,7 @@ def plan_of(frame: object) -> str:
     """All that Spark tells of how it would be read."""
     out = io.StringIO()
     with contextlib.redirect_stdout(out):
-        frame.explain(extended=True)  # type: ignore[attr-defined]
+        frame.explain(extended=True)
     return out.getvalue()
 
 
@@ -162,7 +156,7 @@ def test_tasks_get_the_log_in_with_the_code_and_nobody_sees_it() -> None:
     one = executors_source.source_with(options, 60.0)
     assert HIDDEN not in f"{vars(one)!r} {one!r} {one.name()}"
     reader = one({"tasks": "[]"}).reader(None)
-    sent: bytes = cloudpickle.dumps(reader)  # type: ignore[no-untyped-call]
+    sent: bytes = cloudpickle.dumps(reader)
     again = pickle.loads(sent)
     assert again._consumer["sasl_plain_password"] == HIDDEN
     assert executors_source.source_with(dict(options), 60.0) is one

@@ -12,9 +12,9 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.errors import BadRecord, TooManySetAside
 from jdbc_sink import JdbcSink, append
+from tests.connectors.kafka.broker import Broker
 from tests.connectors.kafka.pipelines import RUNNING, Died, commands
 from tests.connectors.kafka.reading import readers
-from tests.connectors.kafka.world import Broker
 from windowed import Pipeline, Summary
 from windowed.commands.app import main
 from windowed.testing import ListSink
@@ -123,7 +123,7 @@ def test_a_bad_record_stops_the_window_until_it_is_skipped(
     assert main(["verify", shlex.split(skip)[1]]) == 0
 
 
-@readers("driver", "spark")
+@readers("driver")
 def test_more_than_max_rejects_stop_the_window(
     broker: Broker, tmp_path: Path, how: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -1,4 +1,4 @@
-"""Every way into the brokers, with every reader: the rows are those that come without security."""
+"""Every security protocol gives the same rows as a plaintext connection."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.read import can_use_spark, check_can_use_spark
 from tests.authority import Authority
+from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.reading import (
     READERS,
     Row,
@@ -20,11 +21,10 @@ from tests.connectors.kafka.reading import (
     ordered,
     readers,
     running,
+    settings_of,
     variant,
 )
-from tests.connectors.kafka.test_planning import settings_of
 from tests.connectors.kafka.test_readers import plan_of
-from tests.connectors.kafka.world import Broker, numbered
 from tests.listeners import Listeners
 from windowed.testing.services import KafkaService
 from windowlog.errors import BadArgument
@@ -40,6 +40,8 @@ WAYS = [
     ("MUTUAL", ""),
     ("BOTH", "SCRAM-SHA-512"),
 ]
+# Other tests here and in test_leaks.py take Spark's source through PLAIN, TLS and mutual TLS.
+SPARK_WAYS = [("SECRET", "SCRAM-SHA-256"), ("BOTH", "SCRAM-SHA-512")]
 
 
 @pytest.fixture(scope="module")
@@ -76,7 +78,7 @@ def read(broker: Broker, kafka: KafkaService, topic: str) -> Reads:
 @pytest.mark.parametrize(
     ("how", "listener", "mechanism"),
     [
-        variant(name, *way, quick=name != "executors" or way[0] == "BOTH")
+        variant(name, *way, quick=name == "driver" or (name == "spark" and way in SPARK_WAYS))
         for name in READERS
         for way in WAYS
     ],

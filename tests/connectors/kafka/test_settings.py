@@ -1,4 +1,4 @@
-"""What a KafkaInput may be told, and what nobody is shown."""
+"""Validation of KafkaInput's arguments, without showing secrets."""
 
 from __future__ import annotations
 

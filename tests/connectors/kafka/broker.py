@@ -1,5 +1,4 @@
-"""Topics of one broker, and what happens to them: made by kafka-python's own clients, not by the
-code under test."""
+"""Create, fill and damage topics with kafka-python's own clients, not the code under test."""
 
 from __future__ import annotations
 
@@ -56,6 +55,8 @@ class Broker:
 
     def delete(self, topic: str) -> None:
         """The topic goes, surely."""
+        # The producer would keep asking for the deleted topic's metadata.
+        self.forget_producer()
         self.admin.delete_topics([topic])
         until(lambda: self.admin.describe_topics([topic])[0]["error_code"] != 0)
 

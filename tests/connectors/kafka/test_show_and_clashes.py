@@ -1,4 +1,4 @@
-"""What a person is shown of positions, and inputs that cannot be beside each other."""
+"""Positions in `show`, and inputs that cannot share a pipeline."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 
 from connectors import KafkaInput
 from connectors.kafka.offsets import Position, TopicPosition, position_text
+from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.pipelines import KafkaWorld
-from tests.connectors.kafka.world import Broker, numbered
 from windowed import Pipeline
 from windowed.commands.app import main
 from windowed.testing import ListSink

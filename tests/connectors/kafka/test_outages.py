@@ -1,15 +1,17 @@
-"""Brokers that are down, come back, hang, say no, or are not the same any more."""
+"""Brokers that are down, hang, restart, deny access or were replaced."""
 
 from __future__ import annotations
 
 import os
 import secrets
 import shutil
+import socket
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -26,6 +28,7 @@ from kafka.admin import (
 )
 
 from connectors import KafkaInput
+from connectors.kafka.client import Connection
 from connectors.kafka.errors import (
     AccessDenied,
     BrokerUnavailable,
@@ -35,16 +38,12 @@ from connectors.kafka.errors import (
 )
 from connectors.kafka.fetch import to_chunks
 from connectors.kafka.offsets import Snapshot
+from connectors.kafka.security import Connector
+from tests.connectors.kafka.broker import Broker, numbered, until
 from tests.connectors.kafka.pipelines import KafkaWorld
-from tests.connectors.kafka.reading import (
-    BRIEF_RETRIES,
-    noise,
-    running,
-    values,
-)
+from tests.connectors.kafka.reading import BRIEF_RETRIES, noise, running, settings_of, values
 from tests.connectors.kafka.test_losses import caught
-from tests.connectors.kafka.test_starts import commit
-from tests.connectors.kafka.world import Broker, numbered, until
+from tests.connectors.kafka.test_start_and_stop import commit
 from tests.machine import need_java
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
@@ -278,3 +277,42 @@ def test_without_kafka_python_it_says_what_to_install(tmp_path: Path) -> None:
         check=False,
     )
     assert "pip install 'windowed-connectors[kafka]'. Nothing was changed. [KF1]" in done.stderr
+
+
+def test_a_hanging_server_is_skipped(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It takes connections and says nothing. kafka-python would wait for it, until all is over."""
+    topic = broker.create()
+    broker.send(topic, b"one")
+    with closing(socket.create_server(("127.0.0.1", 0), backlog=100)) as mute:
+        connect, timeouts = socket.create_connection, []
+
+        def impatient(address, timeout_s):
+            timeouts.append(timeout_s)
+            return connect(address, 0.1 if address == mute.getsockname() else timeout_s)
+
+        monkeypatch.setattr(socket, "create_connection", impatient)
+        hanging = [f"127.0.0.1:{mute.getsockname()[1]}"] * 2
+        servers = [*hanging, broker.bootstrap]
+        with running(broker, topic, bootstrap_servers=servers, stall_timeout_s=30) as run:
+            assert values(run.drain()) == [b"one"]
+    assert timeouts[:3] == [10, 10, 10]
+
+
+def test_an_unreachable_advertised_address_is_reported(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Brokers advertise it: what was given as bootstrap_servers is right, and that is not."""
+    nowhere = free_port()
+    monkeypatch.setattr(Connector, "brokers", lambda _: [("127.0.0.1", nowhere)])
+    settings = settings_of(bootstrap_servers=broker.bootstrap)
+    connection = Connection(settings, "topic")
+
+    def fail() -> None:
+        assert connection.admin
+        raise ConnectionResetError
+
+    with (
+        BRIEF_RETRIES.applied(),
+        pytest.raises(BrokerUnavailable, match=rf"127.0.0.1:{nowhere} \(.*advertised.listeners"),
+    ):
+        connection.call("a read", fail)

@@ -1,4 +1,4 @@
-"""JSON by a schema, without a broker: each case by itself, and what travels to tasks."""
+"""Strict JSON decoding, without a broker."""
 
 from __future__ import annotations
 
@@ -100,12 +100,12 @@ def test_a_decimal_is_the_same_number_or_none(
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
     for module in (json_values,):
-        cloudpickle.register_pickle_by_value(module)  # type: ignore[no-untyped-call]
+        cloudpickle.register_pickle_by_value(module)
     try:
-        sent: bytes = cloudpickle.dumps(DECODER)  # type: ignore[no-untyped-call]
+        sent: bytes = cloudpickle.dumps(DECODER)
     finally:
         for module in (json_values,):
-            cloudpickle.unregister_pickle_by_value(module)  # type: ignore[no-untyped-call]
+            cloudpickle.unregister_pickle_by_value(module)
     (tmp_path / "decoder").write_bytes(sent)
     code = (
         "import pickle, sys; sys.modules['connectors'] = None\n"

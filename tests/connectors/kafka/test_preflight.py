@@ -1,4 +1,4 @@
-"""Log-ins that fail: what is wrong is named, and what helps, soon, and no secret."""
+"""Authentication and TLS failures name their cause and remedy, and show no secret."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ranges end by offset, not by count: every kind of gap, read by every reader, row by row."""
+"""Ranges are read up to their end offset, whatever gaps they contain."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from kafka import KafkaProducer
 
+from tests.connectors.kafka.broker import Broker, begin, numbered, until
 from tests.connectors.kafka.reading import (
     expected,
     noise,
@@ -17,7 +18,6 @@ from tests.connectors.kafka.reading import (
     skipping,
     values,
 )
-from tests.connectors.kafka.world import Broker, begin, numbered, until
 
 
 @readers("driver", "spark")
@@ -105,7 +105,7 @@ def test_holes_at_the_start_and_at_the_end_of_a_range(broker: Broker, how: dict[
         assert values(run.rows(run.log(plan))) == [b"kept"]
 
 
-@readers("driver", "spark")
+@readers("driver")
 def test_an_aborted_run_longer_than_several_fetches(broker: Broker, how: dict[str, Any]) -> None:
     """1.5 MB without a row, in fetches of 100 kB; and inside it a window without rows."""
     topic = broker.create()

@@ -11,9 +11,8 @@ import pytest
 
 from connectors.kafka.client import Connection
 from connectors.kafka.errors import BrokerUnavailable
-from tests.connectors.kafka.reading import running
-from tests.connectors.kafka.test_planning import settings_of
-from tests.connectors.kafka.world import until
+from tests.connectors.kafka.broker import until
+from tests.connectors.kafka.reading import running, settings_of
 from windowlog.retry import RetryPolicy
 
 

@@ -1,4 +1,4 @@
-"""What kafka-python takes wrongly, and cannot read; and brokers that are too old."""
+"""Invalid client options, old brokers, and headers that kafka-python cannot read."""
 
 from __future__ import annotations
 
@@ -9,12 +9,8 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.errors import HeaderUnreadable
 from connectors.kafka.offsets import position_from_json
-from tests.connectors.kafka.reading import (
-    running,
-    skipping,
-    values,
-)
-from tests.connectors.kafka.world import Broker, numbered
+from tests.connectors.kafka.broker import Broker, numbered
+from tests.connectors.kafka.reading import readers, running, skipping, values
 from windowlog.errors import BadArgument
 
 
@@ -73,6 +69,7 @@ class Latin(str):
         return super().encode("latin-1")
 
 
+@readers("driver", "spark")
 def test_a_header_that_kafka_python_cannot_read_is_reported(
     broker: Broker, how: dict[str, Any]
 ) -> None:

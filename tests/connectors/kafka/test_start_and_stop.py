@@ -1,4 +1,4 @@
-"""Where windows start, what joins later, where reading stops, and what is told to the brokers."""
+"""Where reading starts and stops, new partitions and topics, and consumer groups."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from connectors.kafka.errors import (
     TransactionOpen,
 )
 from connectors.kafka.offsets import position_from_json
+from tests.connectors.kafka.broker import Broker, begin, numbered, until
 from tests.connectors.kafka.reading import running, values
-from tests.connectors.kafka.world import Broker, begin, numbered, until
 from windowlog.errors import BadArgument
 
 
@@ -280,7 +280,7 @@ def test_a_start_of_a_topic_that_is_not_read_is_a_bad_argument() -> None:
     """A typing mistake must not start somewhere else."""
     for argument in ("start", "stop_at"):
         with pytest.raises(BadArgument, match=argument):
-            KafkaInput("a:1", ["t"], **{argument: {"T": {0: 1}}})  # type: ignore[arg-type]
+            KafkaInput("a:1", ["t"], **{argument: {"T": {0: 1}}})
 
 
 def commit(broker: Broker, group: str, topic: str, partition: int, offset: int) -> None:
