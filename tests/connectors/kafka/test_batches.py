@@ -85,7 +85,7 @@ def test_only_the_range_is_taken(records: Any, gaps: list[int], bounds: Any, bas
     assert len(found.keys) == len(found.values) == len(found.headers) == len(expected)
 
 
-def test_where_the_broker_sets_the_time_it_is_the_batchs() -> None:
+def test_log_append_time_comes_from_the_batch() -> None:
     """Log-append time: what records say of themselves does not count."""
     data = packed([(SENT_MS + at, None, b"", []) for at in range(20)])
     struct.pack_into(">h", data, ATTRIBUTES, 0x08)
@@ -202,7 +202,7 @@ def records(*sizes: int) -> list[Any]:
     return [SimpleNamespace(**common, offset=at, value=b"x" * n) for at, n in enumerate(sizes)]
 
 
-def test_batchs_that_are_more_than_a_column_takes_are_all_there() -> None:
+def test_batches_beyond_the_arrow_limit_are_split() -> None:
     """Of one fetch, well compressed: Arrow joins 2 GiB of a column, and makes two of more."""
     found = list(to_chunks([columns_of(20, 60 * MIB, first) for first in (0, 20)], "t", 0))
     offsets = [offset for chunk in found for offset in chunk.column("offset").to_pylist()]
@@ -216,7 +216,7 @@ def test_records_one_by_one_are_all_there(monkeypatch: pytest.MonkeyPatch) -> No
     assert [chunk.column("offset").to_pylist() for chunk in found] == [[0, 1, 2], [3], [4, 5]]
 
 
-def test_small_batchs_and_records_are_one_chunk() -> None:
+def test_small_batches_and_records_are_one_chunk() -> None:
     """Small ones are joined: each chunk costs time."""
     some = [columns_of(3, 10, 0), *records(1, 2), columns_of(3, 10, 3)]
     [chunk] = to_chunks(some, "t", 0)

@@ -103,7 +103,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
 
 
 @pytest.mark.parametrize("where", ["driver", "task"])
-def test_this_kafka_python_gives_batchs(broker: Broker, where: str) -> None:
+def test_this_kafka_python_gives_batches(broker: Broker, where: str) -> None:
     """Many records come as columns, few one by one; markers and aborted records not at all."""
     topic = broker.create()
     for count, commit in ((40, True), (30, False), (5, True)):

@@ -188,7 +188,7 @@ def test_a_custom_loop_has_the_rejects_frame(broker: Broker) -> None:
 def test_a_transform_that_does_not_take_what_is_set_aside_is_refused() -> None:
     """On construction: it would be lost without a word."""
     source = KafkaInput("a:1", ["t"], value="utf8", on_bad_record="set_aside")
-    with pytest.raises(BadArgument, match=r"lines, lines_rejects as keyword arguments.*set aside"):
+    with pytest.raises(BadArgument, match=r"lines, lines_rejects as keyword arguments.*Rejected"):
         Pipeline(
             "lost",
             inputs={"lines": source},
