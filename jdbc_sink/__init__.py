@@ -1,6 +1,10 @@
-"""jdbc_sink: rows and ledger row in one SQL transaction."""
+"""A sink for SQL databases that commits a window's rows and its ledger row together."""
+
+import logging
 
 from jdbc_sink.modes import accumulate, append, call, replace_window, sql, upsert
 from jdbc_sink.sink import JdbcSink
 
 __all__ = ["JdbcSink", "accumulate", "append", "call", "replace_window", "sql", "upsert"]
+
+logging.getLogger(__name__).addHandler(logging.NullHandler())

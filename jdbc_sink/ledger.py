@@ -1,4 +1,4 @@
-"""The ledger: one row for each (pipeline, sink), and what it says after an unknown COMMIT."""
+"""The ledger table, which records the last window of each pipeline and sink."""
 
 from __future__ import annotations
 
@@ -18,23 +18,16 @@ if TYPE_CHECKING:
 
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases import Catalog
-    from jdbc_sink.databases.common import TableName
+    from jdbc_sink.databases.base import Database, TableName
     from windowlog.window import Window
 
 
 # ----------------------------------------------------------------------------
-# What an unknown COMMIT means, and a compare-and-set that moved no row: by reading the ledger back.
-# Pure.
-#
-#     the ledger says                                   then the window is
-#     n, our log, our target, our digest, our run id    held
-#     n-1, our log, our target, the digest before       not held: run it again
-#     anything else                                     another driver's: fenced
+# Resolving an unconfirmed commit
 
 
 class Verdict(Enum):
-    """What is known of a window after reading back."""
+    """The outcome of a commit according to the ledger."""
 
     HELD = "held"
     NOT_HELD = "not held"
@@ -44,10 +37,11 @@ class Verdict(Enum):
 def judge_commit(
     window: Window, run_id: str, identity: SinkIdentity, found: Held | None
 ) -> Verdict:
-    """What the ledger's row says of `window`, which the run `run_id` tried to hold in `identity`.
+    """Decide from the ledger row whether the run `run_id` committed the window.
 
-    Our digest alone is not enough: a driver that replays the same plan beside us has the same one,
-    and what it staged need not be what we staged."""
+    A matching digest is not enough. Another driver that replays the same plan has the same digest,
+    but may have staged different rows.
+    """
     if found is None or (found.log_id, found.identity) != (window.log_id, identity):
         return Verdict.FENCED
     if (found.window_id, found.digest, found.run_id) == (window.id, window.digest, run_id):
@@ -58,27 +52,27 @@ def judge_commit(
 
 
 # ----------------------------------------------------------------------------
-# The ledger: one row for each (pipeline, sink), which moves from window n-1 to n together with the
-# rows (I3).
-#
-# `advance` is one UPDATE with pipeline, sink, log id, old window, old digest, target and mode in
-# its WHERE; a row count of 1 is the only yes. The row is made before the first window, so that
-# every window is an UPDATE, and is never deleted.
+# The ledger table
 
-# What one window changes. DuckDB pays for each column that is set, also to the value it has.
+# The columns that a window changes. In DuckDB, setting a column costs time even if its value stays
+# the same.
 _ADVANCING = ("window_id", "digest", "run_id", "positions", "skips", "updated_at")
 
 
 class Ledger:
-    """The ledger table `name`, seen by one (pipeline, sink). Every method works inside the caller's
-    transaction; each raises LedgerUnsuitable where another table has that name.
+    """The ledger table as one sink of one pipeline sees it.
 
-    `updated_at` is the driver's clock in UTC, for people: nothing depends on it."""
+    The sink's row is inserted before the first window and never deleted, so every window is one
+    compare-and-set UPDATE in the transaction of its rows (I3). Nothing depends on `updated_at`.
 
-    def __init__(self, name: TableName, catalog: Catalog, pipeline: str, sink: str) -> None:
+    All methods run inside the caller's transaction. They raise LedgerUnsuitable if the table is not
+    a valid ledger.
+    """
+
+    def __init__(self, name: TableName, database: Database, pipeline: str, sink: str) -> None:
         self._key = {"of_pipeline": pipeline, "of_sink": sink}
         self._name = name
-        self._catalog = catalog
+        self._database = database
         self.table = table = sql.Table(
             name.name,
             sql.MetaData(),
@@ -96,7 +90,7 @@ class Ledger:
             schema=name.schema,
         )
         mine = (table.c.pipeline == _value("of_pipeline")) & (table.c.sink == _value("of_sink"))
-        # Built once: compiling the UPDATE anew for each window cost more than running it.
+        # Built once, because compiling the UPDATE costs more than running it.
         read = [column for column in table.c if column.name != "updated_at"]
         self._select = sql.select(*read).where(mine)
         at_old = sql.update(table).where(
@@ -104,7 +98,8 @@ class Ledger:
             table.c.log_id == _value("old_log_id"),
             table.c.window_id == _value("old_window_id", sql.BigInteger),
             table.c.digest == _value("old_digest"),
-            # Another table was decided on since (`adopt`): who writes to the old one is fenced.
+            # After `adopt` has changed the target, a driver that still writes the old one is
+            # fenced.
             table.c.target == _value("old_target"),
             table.c.mode == _value("old_mode"),
         )
@@ -113,12 +108,12 @@ class Ledger:
         self._advance = at_old.values({name: new[name] for name in _ADVANCING})
 
     def exists(self, connection: Connection) -> bool:
-        """Is there a ledger table?"""
-        if self._catalog.is_view(connection, self._name):
+        """Return whether the ledger table exists."""
+        if self._database.is_view(connection, self._name):
             raise self._unsuitable("it is a view")
-        if not self._catalog.is_table(connection, self._name):
+        if not self._database.is_table(connection, self._name):
             return False
-        found = self._catalog.columns(connection, self._name)
+        found = self._database.columns(connection, self._name)
         lacking = [column.name for column in self.table.columns if column.name not in found]
         if lacking:
             raise self._unsuitable(f"it has no column {', '.join(lacking)}")
@@ -128,16 +123,16 @@ class Ledger:
         return LedgerUnsuitable(table=str(self._name), sink=self._key["of_sink"], finding=finding)
 
     def create(self, connection: Connection) -> None:
-        """Create the table, unless it is there."""
+        """Create the table unless it exists."""
         if not self.exists(connection):
-            if not self._catalog.has_schema(connection, self._name):
+            if not self._database.has_schema(connection, self._name):
                 raise self._unsuitable(f"there is no schema {self._name.schema}: create it first")
             self.table.create(connection, checkfirst=False)
 
     def read(self, connection: Connection) -> Held | None:
-        """The row of this (pipeline, sink), None if there is no row or no table."""
-        # A killed predecessor's commit may still be under way. DuckDB's file is held by its process
-        # until that is over, and opening it waits; a server's row would have to be locked here.
+        """Return this sink's row, or None if the row or the table is missing."""
+        # A killed driver's commit may still be in flight. Connecting (DuckDB) or beginning the
+        # transaction (SQLite) has waited for it; see Database.begin.
         if not self.exists(connection):
             return None
         rows = connection.execute(self._select, self._key).mappings().all()
@@ -153,8 +148,10 @@ class Ledger:
             raise self._unsuitable(finding) from error
 
     def others_beside(self, connection: Connection, run_id: str) -> list[tuple[str, str, str, str]]:
-        """(pipeline, sink, target, mode) of sinks that work beside this one: of other pipelines,
-        and those of its own that held something in the run `run_id`."""
+        """Return (pipeline, sink, target, mode) of the other active sinks.
+
+        These are all sinks of other pipelines, and those of this pipeline that wrote in this run.
+        """
         table = self.table
         mine, ours = self._key["of_sink"], table.c.pipeline == self._key["of_pipeline"]
         query = sql.select(table.c.pipeline, table.c.sink, table.c.target, table.c.mode).where(
@@ -163,8 +160,7 @@ class Ledger:
         return [tuple(row) for row in connection.execute(query)]
 
     def others_at(self, connection: Connection, target: str, log_id: str) -> dict[str, int]:
-        """Sinks of the same log, other than this one, whose row names `target`, with their
-        window."""
+        """Return the last window of each other sink of this log that writes to `target`."""
         if not self.exists(connection):
             return {}
         table = self.table
@@ -177,18 +173,18 @@ class Ledger:
         return {row.sink: row.window_id for row in connection.execute(query.order_by(table.c.sink))}
 
     def insert(self, connection: Connection, held: Held) -> None:
-        """The first row. The database's own error if there is one already."""
+        """Insert this sink's row. The database raises IntegrityError if it exists."""
         key = {"pipeline": self._key["of_pipeline"], "sink": self._key["of_sink"]}
         connection.execute(sql.insert(self.table), {**key, **_row(held)})
 
     def move(self, connection: Connection, before: Held, after: Held) -> int:
-        """From `before` to `after`, as decided by a person: how many rows moved."""
+        """Replace `before` with `after` for `adopt`. Return the number of rows changed."""
         return self._update(connection, self._move, before, _row(after))
 
     def advance(
         self, connection: Connection, window: Window, identity: SinkIdentity, run_id: str
     ) -> int:
-        """From window n-1 to n of the same log: how many rows moved. Anything but 1 is a no."""
+        """Move from window n-1 to n. Return the number of rows changed; only 1 is a success."""
         after = Held(
             window.log_id,
             window.id,
@@ -218,8 +214,8 @@ class Ledger:
 
 
 def _value(name: str, kind: Any = sql.String) -> sql.BindParameter[Any]:
-    # Written into the statement by SQLAlchemy. DuckDB looks for pandas at each value that is bound,
-    # and where there is none these were half of a small window's time.
+    # SQLAlchemy inlines the value. DuckDB tries to import pandas for each bound value, which took
+    # half of a small window's time where pandas is not installed.
     return sql.bindparam(name, type_=kind, literal_execute=True)
 
 
@@ -237,7 +233,7 @@ def _row(held: Held) -> dict[str, Any]:
 
 
 def _held(row: Any) -> Held:
-    """ValueError for a row that a hand has changed into none."""
+    """Parse a ledger row. Raise ValueError if a manual edit has made it invalid."""
     positions = json.loads(row["positions"])
     numbers = isinstance(row["window_id"], int) and isinstance(row["skips"], int)
     if not (numbers and isinstance(positions, dict)):

@@ -1,16 +1,11 @@
-"""Write modes: append, upsert, accumulate, replace_window, and custom SQL; with their
-statements.
-"""
+"""The write modes and their SQL: append, upsert, accumulate, replace_window, sql and call."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
-
-from sqlalchemy import event
 
 from windowlog.errors import BadArgument
 
@@ -18,154 +13,57 @@ if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases import Types
+    from jdbc_sink.databases.base import Database
     from windowlog.window import Window
 
 
 # ----------------------------------------------------------------------------
-# Keeps people's own work inside the window's transaction: what would end it is refused before it
-# runs, as far as it is seen, and noticed afterwards.
+# SQL for modes without a key
 
-_CLOSERS = ("close", "invalidate", "detach")
-
-
-class Ended(Exception):
-    """Own work ended the transaction; or, with `prevented`, was kept from it."""
-
-    def __init__(self, *, prevented: bool) -> None:
-        super().__init__(prevented)
-        self.prevented = prevented
-
-
-class Hidden(Ended):
-    """Own work hid an error after which the database keeps nothing of the transaction, although it
-    answers its COMMIT with a yes."""
-
-    def __init__(self) -> None:
-        super().__init__(prevented=False)
-
-
-class EndRefused(Exception):
-    """What own work gets that tries to end the transaction."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            "This transaction belongs to the sink. Do not commit, roll back or close it."
-        )
-
-
-class Guard:
-    """Refuses commit, rollback and close of a SQLAlchemy connection.
-
-    `ends`: does this SQL text end a transaction? `lasts`: is the driver's connection still in the
-    same one? `aborted`: can nothing of it be kept any more?"""
-
-    def __init__(
-        self,
-        connection: Connection,
-        *,
-        ends: Callable[[str], bool],
-        lasts: Callable[[], bool],
-        aborted: Callable[[], bool] = lambda: False,
-    ) -> None:
-        self._connection = connection
-        self._ends = ends
-        self._lasts = lasts
-        self._aborted = aborted
-        self.tried = False
-
-    def _refuse(self, *_: Any) -> None:
-        self.tried = True
-        raise EndRefused
-
-    def _look(self, connection: Any, cursor: Any, statement: str, *_: Any) -> None:
-        if self._ends(statement):
-            self._refuse()
-
-    @contextmanager
-    def around(self) -> Iterator[None]:
-        """Guard what is done inside. Ended if it ended the transaction or tried to; anything else
-        that it raises passes."""
-        listeners: tuple[tuple[str, Any], ...] = (
-            ("commit", self._refuse),
-            ("rollback", self._refuse),
-            ("before_cursor_execute", self._look),
-        )
-        for name, listener in listeners:
-            event.listen(self._connection, name, listener)
-        for name in _CLOSERS:
-            # No event comes before them.
-            setattr(self._connection, name, self._refuse)
-        try:
-            yield
-        except Exception as error:
-            self._judge(error)
-            raise
-        finally:
-            for name, listener in listeners:
-                event.remove(self._connection, name, listener)
-            for name in _CLOSERS:
-                delattr(self._connection, name)
-        self._judge(None)
-
-    def _judge(self, error: Exception | None) -> None:
-        if not self._lasts():
-            raise Ended(prevented=False) from error
-        if self.tried or not self._connection.in_transaction():
-            raise Ended(prevented=True) from error
-        if error is None and self._aborted():
-            raise Hidden
-
-
-# ----------------------------------------------------------------------------
-# The SQL of the modes, the same for every database that has INSERT … ON CONFLICT. Pure.
-#
-# The target's rows are called `target`, the window's rows come from a relation. Names arrive
-# unquoted and are quoted here; table and relation arrive as SQL.
-
-# A column of our own beside the frame's; a frame that has it is refused.
+# A helper column. Frames must not use this name.
 RANK = "windowed_rank"
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """What a statement speaks of.
+    """The inputs for building a statement.
 
-    `columns` are the frame's, with the type of each in `kinds`. `repeats`: two rows of the
-    relation have one key."""
+    `table` and `source` are quoted SQL names. `columns` are the frame's unquoted columns, and
+    `kinds` their SQL types. `repeats` is true if rows of the source may share a key.
+    """
 
     table: str
     source: str
     columns: tuple[str, ...]
     kinds: Mapping[str, str]
     quote: Callable[[str], str]
-    types: Types
+    database: Database
     window_id: int
     repeats: bool = True
 
     def names(self, columns: Iterable[str]) -> str:
-        """Columns, quoted, with commas."""
+        """Return the columns as a quoted, comma-separated list."""
         return ", ".join(map(self.quote, columns))
 
     def ordered(self, relation: str, column: str) -> str:
-        """A column in a form that compares as its values do."""
+        """Return SQL for the column that sorts as it does in Spark."""
         name = self.quote(column) if not relation else f"{relation}.{self.quote(column)}"
-        return self.types.ordered(name, self.kinds[column])
+        return self.database.order_sql(name, self.kinds[column])
 
 
 def insert_sql(terms: Terms) -> str:
-    """Every row becomes a row."""
+    """Build the statement that inserts all rows."""
     names = terms.names(terms.columns)
     return f"INSERT INTO {terms.table} ({names}) SELECT {names} FROM {terms.source}"
 
 
 def delete_window_sql(terms: Terms, column: str) -> str:
-    """Take away what the window wrote before."""
+    """Build the statement that deletes the rows with this window's id."""
     return f"DELETE FROM {terms.table} WHERE {terms.quote(column)} = {int(terms.window_id)}"
 
 
 def insert_window_sql(terms: Terms, column: str) -> str:
-    """Every row becomes a row with the window's number in `column`."""
+    """Build the statement that inserts all rows with the window id in `column`."""
     names = terms.names(terms.columns)
     return (
         f"INSERT INTO {terms.table} ({names}, {terms.quote(column)})"
@@ -174,11 +72,14 @@ def insert_window_sql(terms: Terms, column: str) -> str:
 
 
 # ----------------------------------------------------------------------------
-# The SQL of the modes with a key: combined inside the window, then with the table's row. Pure.
+# SQL for modes with a key
+#
+# Rows are first combined within the window, then merged with the stored row (`target`) by INSERT …
+# ON CONFLICT.
 
 
 def repeated_key_sql(terms: Terms, keys: Sequence[str]) -> str:
-    """Answers with a row if two rows have one key."""
+    """Build a query that returns a row if any key occurs twice."""
     names = terms.names(keys)
     return f"SELECT 1 FROM {terms.source} GROUP BY {names} HAVING count(*) > 1 LIMIT 1"
 
@@ -195,7 +96,7 @@ def _ranked(terms: Terms, keys: Sequence[str], order_by: str | None, function: s
 def ambiguous_key_sql(
     terms: Terms, keys: Sequence[str], order_by: str | None, columns: Sequence[str]
 ) -> str:
-    """Answers with a key whose newest rows differ in `columns`."""
+    """Build a query that returns a key whose newest rows differ in `columns`."""
     source = f"{terms.source} WHERE true"
     if order_by is not None:
         source = f"{_ranked(terms, keys, order_by, 'rank()')} WHERE {RANK} = 1"
@@ -248,11 +149,11 @@ def _combined(terms: Terms, column: str, how: str | None) -> str:
         return name
     kind = terms.kinds[column]
     if how == "sum":
-        value = terms.types.total(name, kind)
+        value = terms.database.sum_sql(name, kind)
     elif how == "last":
         value = f"max(CASE WHEN {RANK} = 1 THEN {name} END)"
     else:
-        value = f"{how}({terms.types.ordered(name, kind)})"
+        value = f"{how}({terms.database.order_sql(name, kind)})"
     return f"{value} AS {name}"
 
 
@@ -263,7 +164,7 @@ def _merged(terms: Terms, column: str, how: str, order_by: str | None) -> str:
             return new
         return f"CASE WHEN {_not_older(terms, order_by)} THEN {new} ELSE {old} END"
     if how == "sum":
-        value = terms.types.plus(old, new, terms.kinds[column])
+        value = terms.database.add_sql(old, new, terms.kinds[column])
     else:
         sign = "<" if how == "min" else ">"
         wins = f"{terms.ordered('excluded', column)} {sign} {terms.ordered('target', column)}"
@@ -272,7 +173,7 @@ def _merged(terms: Terms, column: str, how: str, order_by: str | None) -> str:
 
 
 def _not_older(terms: Terms, order_by: str) -> str:
-    # So the outcome does not depend on where windows begin and end.
+    # Comparing with the stored row makes the result independent of window boundaries.
     old, new = terms.ordered("target", order_by), terms.ordered("excluded", order_by)
     return f"({old} IS NULL OR {new} >= {old})"
 
@@ -285,73 +186,70 @@ def _on_conflict(terms: Terms, keys: Sequence[str], values: Mapping[str, str]) -
 
 
 # ----------------------------------------------------------------------------
-# How the rows of a window take effect: what each mode needs of a frame, asks, and states. Made by
-# the functions of modes.py.
+# Mode classes
 
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """How rows take effect: this one is append, and what the others differ from. Made by the
-    functions below.
+    """How a window's rows change a table. The base class appends them.
 
-    `key`: columns that are never NULL in a frame, and unique in the table."""
+    The `key` columns must be unique in the table and never NULL in a frame.
+    """
 
     key: tuple[str, ...] = ()
 
     @property
     def makes_table(self) -> bool:
-        """Is a table that is not there made, and one that is there checked?"""
+        """Whether the sink creates and checks the table."""
         return True
 
     def describe(self) -> str:
-        """As the ledger remembers it."""
+        """Return the description that the ledger stores and compares. Never reword it."""
         return "append"
 
     def added(self) -> dict[str, str]:
-        """Columns of the table that are not the frame's: name -> SQL type."""
+        """Return the columns that the mode adds to the frame's, with their SQL types."""
         return {}
 
     def sums(self) -> tuple[str, ...]:
-        """Columns that grow, and so need room."""
+        """Return the columns that store sums and need a wider type."""
         return ()
 
-    def findings(self, kinds: Mapping[str, str], types: Types) -> Iterator[str]:
-        """What is wrong with a frame of these columns."""
+    def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
+        """Yield the reasons why a frame with these columns does not suit the mode."""
         yield from _missing(kinds, self.key)
 
-    def questions(self, terms: Terms) -> list[str]:
-        """Queries that answer with a key for which the window does not say what becomes of it.
-        Asked where keys repeat."""
+    def ambiguity_queries(self, terms: Terms) -> list[str]:
+        """Return queries that find a key with conflicting rows. They run only if keys repeat."""
         return []
 
-    def beforehand(self, terms: Terms) -> list[str]:
-        """What comes once, before the window's rows."""
+    def setup_statements(self, terms: Terms) -> list[str]:
+        """Return the statements that run once, before any rows are written."""
         return []
 
     def statements(self, terms: Terms) -> list[str]:
-        """What lets the rows of the relation take effect. The relation may be a part of the
-        window."""
+        """Return the statements that apply the source, which may be only part of the window."""
         return [insert_sql(terms)]
 
 
 @dataclass(frozen=True, slots=True)
 class Upsert(Mode):
-    """The newest row of each key."""
+    """Keeps the newest row of each key."""
 
     order_by: str | None = None
 
     def describe(self) -> str:
-        """As the ledger remembers it."""
+        """Return the description that the ledger stores."""
         order = "" if self.order_by is None else f", the greatest {self.order_by}"
         return f"upsert by {', '.join(self.key)}{order}"
 
-    def findings(self, kinds: Mapping[str, str], types: Types) -> Iterator[str]:
-        """Columns that are not there."""
+    def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
+        """Report columns that are missing or cannot be ordered."""
         yield from _missing(kinds, (*self.key, *_given(self.order_by)))
-        yield from _unordered(kinds, types, _given(self.order_by))
+        yield from _unordered(kinds, database, _given(self.order_by))
 
-    def questions(self, terms: Terms) -> list[str]:
-        """Several different rows, none of which is the greatest."""
+    def ambiguity_queries(self, terms: Terms) -> list[str]:
+        """Find a key whose newest rows differ."""
         return [ambiguous_key_sql(terms, self.key, self.order_by, terms.columns)]
 
     def statements(self, terms: Terms) -> list[str]:
@@ -361,37 +259,36 @@ class Upsert(Mode):
 
 @dataclass(frozen=True, slots=True)
 class Accumulate(Mode):
-    """One row for each key, which each window changes. `combine` gives for each other column how
-    two values become one: "sum", "min", "max" or "last"."""
+    """Aggregates by key. `combine` pairs each other column with "sum", "min", "max" or "last"."""
 
     combine: tuple[tuple[str, str], ...] = ()
     order_by: str | None = None
 
     def describe(self) -> str:
-        """As the ledger remembers it."""
+        """Return the description that the ledger stores."""
         columns = [f"{how} {column}" for column, how in sorted(self.combine)]
         order = "" if self.order_by is None else f", the last by {self.order_by}"
         return f"accumulate by {', '.join(self.key)}: {', '.join(columns)}{order}"
 
     def sums(self) -> tuple[str, ...]:
-        """What is added."""
+        """Return the columns given in `add`."""
         return tuple(column for column, how in self.combine if how == "sum")
 
-    def findings(self, kinds: Mapping[str, str], types: Types) -> Iterator[str]:
-        """Columns that are not there, too many, or cannot be added."""
+    def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
+        """Report columns that are missing, unused, or of the wrong type."""
         wanted = (*self.key, *(column for column, _ in self.combine))
         yield from _missing(kinds, wanted)
         for column in kinds:
             if column not in wanted:
                 yield f"column {column} is neither key nor accumulated"
         for column in self.sums():
-            if column in kinds and types.sum_type(kinds[column]) is None:
+            if column in kinds and database.sum_type(kinds[column]) is None:
                 yield f"column {column} is {kinds[column]}, which cannot be added"
         compared = [column for column, how in self.combine if how in ("min", "max")]
-        yield from _unordered(kinds, types, compared)
+        yield from _unordered(kinds, database, compared)
 
-    def questions(self, terms: Terms) -> list[str]:
-        """A key with several last values."""
+    def ambiguity_queries(self, terms: Terms) -> list[str]:
+        """Find a key whose newest rows differ in a `last` column."""
         lasts = [column for column, how in self.combine if how == "last"]
         if not lasts:
             return []
@@ -404,30 +301,30 @@ class Accumulate(Mode):
 
 @dataclass(frozen=True, slots=True)
 class ReplaceWindow(Mode):
-    """Each row becomes a row that carries its window's number."""
+    """Appends rows together with their window id."""
 
     column: str = "window_id"
 
     def describe(self) -> str:
-        """As the ledger remembers it."""
+        """Return the description that the ledger stores."""
         return f"replace_window in {self.column}"
 
     def added(self) -> dict[str, str]:
-        """The window's number."""
+        """Return the column for the window id."""
         return {self.column: "BIGINT"}
 
-    def findings(self, kinds: Mapping[str, str], types: Types) -> Iterator[str]:
-        """The column is ours."""
+    def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
+        """Report a frame column that has the name of the window id column."""
         for column in kinds:
             if column.lower() == self.column.lower():
                 yield f"column {column} is in the frame, but is reserved for the window id"
 
-    def beforehand(self, terms: Terms) -> list[str]:
-        """Take away what the window wrote before."""
+    def setup_statements(self, terms: Terms) -> list[str]:
+        """Delete earlier rows with this window's id."""
         return [delete_window_sql(terms, self.column)]
 
     def statements(self, terms: Terms) -> list[str]:
-        """Every row becomes a row with the window's number."""
+        """Insert all rows with the window id."""
         return [insert_window_sql(terms, self.column)]
 
 
@@ -441,35 +338,46 @@ def _missing(kinds: Mapping[str, str], wanted: Sequence[str]) -> Iterator[str]:
             yield f"the frame has no column {column}"
 
 
-def _unordered(kinds: Mapping[str, str], types: Types, compared: Sequence[str]) -> Iterator[str]:
+def _unordered(
+    kinds: Mapping[str, str], database: Database, compared: Sequence[str]
+) -> Iterator[str]:
     for column in compared:
-        if column in kinds and not types.has_order(kinds[column]):
+        if column in kinds and not database.has_order(kinds[column]):
             yield f"column {column} is {kinds[column]}, which cannot be ordered"
 
 
 # ----------------------------------------------------------------------------
-# What a window's rows do to the target: `append()`, `upsert(key)`, `accumulate(key, …)`,
-# `replace_window()`.
-#
-# Where several rows of a window have one key, they are combined first, by the same SQL on every
-# database: `accumulate` sums `add` and takes the least of `min` and the greatest of `max`; for
-# `upsert` and `last` equal rows are one, the greatest by `order_by` counts, and where that leaves
-# several different rows, the window is refused with the key.
+# Public constructors
 
 
 def append() -> Mode:
-    """Each row of a window becomes a row of the table."""
+    """Insert every row, including duplicates. This is the default mode.
+
+    Example:
+        >>> append().describe()
+        'append'
+    """
     return Mode()
 
 
 def upsert(key: Sequence[str], *, order_by: str | None = None) -> Mode:
-    """One row for each key: the newest.
+    """Keep the newest row of each key.
 
-    With `order_by`, the row with the greatest value in that column, in its window and across
-    windows, NULL being the least; equal ones count as newer when their window is. Without it, the
-    row of the latest window. Two different rows that are both the newest of their key in one
-    window are refused (AmbiguousKey), equal ones are one. NULL in a key is refused. BadArgument
-    unless key is a list of columns."""
+    Identical rows count as one. A window fails with AmbiguousKey if different rows tie for the
+    newest of a key, and with BadValue if a key is NULL.
+
+    Args:
+        key: The key columns.
+        order_by: The column whose greatest value marks the newest row, within and across windows.
+            NULL is the smallest value. On a tie, and by default, the later window wins.
+
+    Raises:
+        BadArgument: `key` is not a list of distinct columns, or it contains `order_by`.
+
+    Example:
+        >>> upsert(["account"], order_by="changed_at").describe()
+        'upsert by account, the greatest changed_at'
+    """
     keys = _keys(key)
     return Upsert(keys, _order(order_by, keys))
 
@@ -478,18 +386,30 @@ def accumulate(
     key: Sequence[str],
     *,
     add: Sequence[str] = (),
-    min: Sequence[str] = (),  # noqa: A002 (the words of the field)
+    min: Sequence[str] = (),  # noqa: A002 (named as in SQL)
     max: Sequence[str] = (),  # noqa: A002
     last: Sequence[str] = (),
     order_by: str | None = None,
 ) -> Mode:
-    """One row for each key: `add`ed columns grow by the window's sums, `min` and `max` keep the
-    least and greatest, `last` the value of the newest row.
+    """Keep one row of running aggregates for each key.
 
-    Rows of one window with the same key are combined first. NULL in a key is refused; NULL in
-    an added, least or greatest column counts as no value: NULL and 3 make 3, NULL and NULL stay
-    NULL. What is newest says `order_by`, as for `upsert`: a column of the frame that is kept in the
-    table as its greatest value. BadArgument unless key and at least one column are given."""
+    `add`, `min` and `max` ignore NULL. A NULL key or a sum that overflows fails the window.
+
+    Args:
+        key: The key columns.
+        add: Columns to sum.
+        min: Columns that keep their smallest value.
+        max: Columns that keep their greatest value.
+        last: Columns that keep the value of the newest row.
+        order_by: Decides which row is the newest, as in `upsert`. Its maximum is stored.
+
+    Raises:
+        BadArgument: No column is aggregated, one is named twice, or `order_by` lacks `last`.
+
+    Example:
+        >>> accumulate(["word"], add=["n"], max=["seen_at"]).describe()
+        'accumulate by word: sum n, max seen_at'
+    """
     keys = _keys(key)
     combine: list[tuple[str, str]] = []
     hows = (("add", add, "sum"), ("min", min, "min"), ("max", max, "max"), ("last", last, "last"))
@@ -515,9 +435,18 @@ def accumulate(
 
 
 def replace_window(*, column: str = "window_id") -> Mode:
-    """Each row becomes a row, with its window's number in `column`, which the sink fills and, in a
-    table that it makes, creates as BIGINT. A window that is written again replaces its own rows.
-    BadArgument unless column is a name."""
+    """Insert every row with its window id, replacing earlier rows that have the same id.
+
+    Args:
+        column: The column for the id, a BIGINT in a new table. Default: "window_id".
+
+    Raises:
+        BadArgument: `column` is not a name.
+
+    Example:
+        >>> replace_window(column="batch").describe()
+        'replace_window in batch'
+    """
     given: Any = column
     if not isinstance(given, str) or not given.strip():
         raise BadArgument(argument="column", value=column, allowed="Pass a column name")
@@ -551,34 +480,34 @@ def _order(order_by: str | None, keys: tuple[str, ...]) -> str | None:
 
 
 # ----------------------------------------------------------------------------
-# People's own statements as a mode: `sql(…)` and `call(…)`, inside the ledger's transaction.
+# Custom SQL and functions
 
 if TYPE_CHECKING:
     Effect = Callable[[Connection, pyarrow.Table, Window], object]
 
-# Calling such a function does nothing yet: the window would be held without its effect.
-_PUT_OFF = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+# Calling such a function does not run its body, so the window would be committed without its rows.
+_DEFERRED = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
 ROWS = "{rows}"
 WINDOW_ID = "{window_id}"
 
 
 @dataclass(frozen=True, slots=True)
 class OwnStatements(Mode):
-    """SQL of the user's, for a table of the user's."""
+    """Runs the user's SQL statements."""
 
     texts: tuple[str, ...] = ()
 
     @property
     def makes_table(self) -> bool:
-        """What the table must be like, only the user knows."""
+        """False, since the user creates the table."""
         return False
 
     def describe(self) -> str:
-        """As the ledger remembers it: that it is one's own. Which one may change."""
+        """Return a fixed description, so that the user's code may change between runs."""
         return "own sql"
 
     def statements(self, terms: Terms) -> list[str]:
-        """With the relation's name and the window's number put in."""
+        """Return the statements with their placeholders filled in."""
         return [
             text.replace(ROWS, terms.source).replace(WINDOW_ID, str(int(terms.window_id)))
             for text in self.texts
@@ -587,28 +516,35 @@ class OwnStatements(Mode):
 
 @dataclass(frozen=True, slots=True)
 class OwnFunction(Mode):
-    """A function of the user's."""
+    """Calls the user's function."""
 
     function: Effect | None = None
 
     @property
     def makes_table(self) -> bool:
-        """What the table must be like, only the user knows."""
+        """False, since the user creates the table."""
         return False
 
     def describe(self) -> str:
-        """As the ledger remembers it: that it is one's own. Which one may change."""
+        """Return a fixed description, so that the user's code may change between runs."""
         return "own function"
 
 
 def sql(*statements: str) -> Mode:
-    """Your own statements, for what the other modes cannot: `sql("MERGE INTO words USING {rows} AS
-    new ON …")`.
+    """Run your own statements once per window, in order, in the ledger's transaction.
 
-    They run once a window, in order, in one transaction with the ledger. `{rows}` stands for a
-    relation with the window's rows, and must be in one of them; `{window_id}` for the window's
-    number. The table must be there. A statement that would end the transaction is refused
-    (TransactionEnded). BadArgument for anything but text with `{rows}`."""
+    The table must exist. A statement that would end the transaction raises TransactionEnded.
+
+    Args:
+        statements: SQL in which `{rows}` stands for a relation with the window's rows, and
+            `{window_id}` for the window id.
+
+    Raises:
+        BadArgument: A statement is empty or not a string, or none contains `{rows}`.
+
+    Example:
+        >>> mode = sql("INSERT INTO totals SELECT {window_id}, sum(n) FROM {rows}")
+    """
     for text in statements:
         given: Any = text
         if not isinstance(given, str) or not given.strip():
@@ -624,31 +560,40 @@ def sql(*statements: str) -> Mode:
 
 
 def call(function: Effect) -> Mode:
-    """Your own function: `function(connection, rows, window)`, called once a window inside the
-    ledger's transaction.
+    """Call your own function once per window, in the ledger's transaction.
 
-    `connection` is a sqlalchemy.Connection that is in that transaction, `rows` a pyarrow.Table,
-    `window` says which window it is. What it raises rolls everything back. To commit, roll back
-    or close is refused (TransactionEnded); savepoints are allowed. It must not write anywhere else:
-    a window that is replayed would do that twice. The table must be there. BadArgument unless it
-    can be called, and does its work when it is: `async def` and functions with `yield` do not."""
+    The table must exist. An exception rolls the window back. Committing, rolling back or closing
+    raises TransactionEnded, but savepoints are allowed. Do not write anywhere else, because a
+    replay would repeat that write.
+
+    Args:
+        function: Takes a sqlalchemy.Connection, the rows as a pyarrow.Table, and the Window.
+
+    Raises:
+        BadArgument: `function` is not callable, is async, or is a generator function.
+
+    Example:
+        >>> def count(connection, rows, window):
+        ...     connection.exec_driver_sql("INSERT INTO sizes VALUES (?)", (rows.num_rows,))
+        >>> mode = call(count)
+    """
     if not callable(function):
         raise BadArgument(
             argument="function", value=function, allowed="Pass a function(connection, rows, window)"
         )
-    if any(puts_off(function) for puts_off in _PUT_OFF):
-        raise _put_off(function)
+    if any(defers(function) for defers in _DEFERRED):
+        raise _deferred_error(function)
     return OwnFunction((), function)
 
 
 def check_done(function: Effect, result: object) -> None:
-    """BadArgument if what the function returned says that its work is still to be done."""
+    """Raise BadArgument if the function returned an awaitable or a generator."""
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
         if inspect.iscoroutine(result):
             result.close()
-        raise _put_off(function)
+        raise _deferred_error(function)
 
 
-def _put_off(function: Effect) -> BadArgument:
+def _deferred_error(function: Effect) -> BadArgument:
     allowed = "Its body does not run when it is called. Pass a function without async and yield"
     return BadArgument(argument="function", value=function, allowed=allowed)

@@ -1,4 +1,4 @@
-"""Rows that a check or the database refuses, and the dead-letter table that takes them."""
+"""Finds rejected rows and writes them to the dead-letter table."""
 
 from __future__ import annotations
 
@@ -11,28 +11,27 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.common import is_text, json_values, sqlite_values, to_json
 from jdbc_sink.errors import DeadLettersUnsuitable, TooManyRejects
+from jdbc_sink.values import is_text, json_values, sqlite_values, to_json
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases import Catalog
-    from jdbc_sink.databases.common import TableName
+    from jdbc_sink.databases.base import Database, TableName
     from jdbc_sink.staging import Rows
     from windowlog.contracts import SinkContext
 
 
 # ----------------------------------------------------------------------------
-# Rows that a check or the database refuses, found one by one.
+# Finding rejected rows
 
-# The reason why these rows are refused; None if they are not.
+# Returns why the rows are rejected, or None.
 Refusal = Callable[[pyarrow.Table], str | None]
 
 
 @dataclass(frozen=True, slots=True)
 class Reject:
-    """A row of `table` that was refused, as JSON."""
+    """A row that was rejected for `table`, as JSON."""
 
     table: str
     reason: str
@@ -41,8 +40,7 @@ class Reject:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """A window's rows by table, and those that were refused. `sifted`: the database was asked about
-    each already."""
+    """A window's rows by table, and its rejects. `sifted` is true after the trial writes."""
 
     window_id: int
     rows: Mapping[str, Rows]
@@ -53,11 +51,12 @@ class Staged:
 def sift(
     rows: pyarrow.Table, refusal: Refusal, most: int
 ) -> tuple[pyarrow.Table, list[tuple[str, str]]]:
-    """The rows that are good together, in order, and (reason, row as JSON) of each other one.
+    """Return the accepted rows in order, and (reason, row as JSON) for each rejected row.
 
-    A row is bad if it is refused beside the good ones before it. Each is found by halving: about
-    log2(n) questions, and a database answers each by writing up to n rows in vain. Stops after
-    `most` + 1 bad ones."""
+    A database rejects a statement without naming the row, so each is found by bisection, in about
+    log2(n) trials of up to n rows. A row counts as rejected if it fails together with the accepted
+    rows before it. The search stops after `most` + 1 rejects.
+    """
     good, rest = rows.slice(0, 0), rows
     rejects: list[tuple[str, str]] = []
     while rest.num_rows and len(rejects) <= most:
@@ -83,8 +82,10 @@ def _together(first: pyarrow.Table, second: pyarrow.Table) -> pyarrow.Table:
 
 
 def row_json(row: pyarrow.Table) -> str:
-    """One row as a JSON object, in the form of jdbc_sink.databases.common. What that cannot hold is
-    text: "nan", bytes that are no UTF-8 by their codes, times out of range as numbers."""
+    """Return one row as a JSON object, in the format of `jdbc_sink.values`.
+
+    NaN becomes "nan", invalid UTF-8 is escaped, and times out of range become numbers.
+    """
     cells = (json_values(column.combine_chunks(), _readable)[0] for column in row.columns)
     return to_json(dict(zip(row.column_names, cells, strict=True)))
 
@@ -111,7 +112,7 @@ def _decoded(text: bytes) -> str:
 
 
 def check_count(rejects: list[Reject], limit: int, sink: str, window_id: int) -> None:
-    """TooManyRejects above the limit."""
+    """Raise TooManyRejects if the limit is exceeded."""
     if len(rejects) > limit:
         first = rejects[0]
         raise TooManyRejects(
@@ -125,17 +126,16 @@ def check_count(rejects: list[Reject], limit: int, sink: str, window_id: int) ->
 
 
 # ----------------------------------------------------------------------------
-# The dead-letter table: refused rows, written in the transaction of the window that they came with.
+# The dead-letter table
 
 
 class DeadLetters:
-    """The table `name`: pipeline, sink, window_id, target, reason, row (as JSON). Several sinks may
-    share it."""
+    """The table for rejected rows. Several sinks may share it."""
 
-    def __init__(self, name: TableName, most: int, catalog: Catalog) -> None:
+    def __init__(self, name: TableName, most: int, database: Database) -> None:
         self.most = most
         self._name = name
-        self._catalog = catalog
+        self._database = database
         self._table = sql.Table(
             name.name,
             sql.MetaData(),
@@ -149,17 +149,17 @@ class DeadLetters:
         )
 
     def prepare(self, connection: Connection, sink: str) -> None:
-        """Create the table, or see that it is one. DeadLettersUnsuitable if it is not."""
-        if self._catalog.is_view(connection, self._name):
+        """Create the table, or check it and raise DeadLettersUnsuitable."""
+        if self._database.is_view(connection, self._name):
             raise self._unsuitable(sink, "it is a view")
-        if not self._catalog.is_table(connection, self._name):
-            if not self._catalog.has_schema(connection, self._name):
+        if not self._database.is_table(connection, self._name):
+            if not self._database.has_schema(connection, self._name):
                 raise self._unsuitable(
                     sink, f"there is no schema {self._name.schema}: create it first"
                 )
             self._table.create(connection, checkfirst=False)
             return
-        found = self._catalog.columns(connection, self._name)
+        found = self._database.columns(connection, self._name)
         lacking = [column.name for column in self._table.columns if column.name not in found]
         if lacking:
             raise self._unsuitable(sink, f"it has no column {', '.join(lacking)}")
@@ -174,7 +174,7 @@ class DeadLetters:
         context: SinkContext,
         window_id: int,
     ) -> None:
-        """Write them."""
+        """Insert the rejects inside the window's transaction."""
         if rejects:
             known = {"pipeline": context.pipeline, "sink": context.sink, "window_id": window_id}
             rows = [

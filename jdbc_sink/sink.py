@@ -1,10 +1,9 @@
-"""JdbcSink: rows and ledger row in one SQL transaction."""
+"""JdbcSink and the validation of its arguments."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from contextlib import AbstractContextManager
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,34 +11,35 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.databases import database_of
-from jdbc_sink.databases.common import TableName
+from jdbc_sink.databases.base import TableName
 from jdbc_sink.ledger import Ledger
 from jdbc_sink.modes import Mode, append
 from jdbc_sink.rejects import DeadLetters, Staged
 from jdbc_sink.staging import Loads, folder_beside
 from jdbc_sink.tables import ADD_COLUMNS, FAIL, ONLY, Tables
-from jdbc_sink.transaction import Connections, Holding
+from jdbc_sink.transaction import Committer, Connections
 from windowlog.access.hdfs_path import HdfsPlace, parse_folder
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.contracts import Sink
 from windowlog.errors import BadArgument, PreviousFailure
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
-    from sqlalchemy import Connection, Engine
+    from sqlalchemy import Engine
 
     from windowlog.contracts import Output, Schema, SinkContext
     from windowlog.window import Window
 
 
 # ----------------------------------------------------------------------------
-# JdbcSink's arguments, checked: argument, value, what is allowed.
+# Argument validation
 
-_WORDS = {"evolve": (FAIL, ADD_COLUMNS), "load": ("auto", "driver", "executors")}
+_CHOICES = {"evolve": (FAIL, ADD_COLUMNS), "load": ("auto", "driver", "executors")}
 
 
 def checked_table_name(argument: str, value: Any) -> TableName:
-    """`name` or `schema.name`."""
+    """Parse `name` or `schema.name`."""
     parts = value.split(".") if isinstance(value, str) else []
     if len(parts) not in (1, 2) or not all(part.strip() and part.isprintable() for part in parts):
         raise BadArgument(
@@ -51,10 +51,9 @@ def checked_table_name(argument: str, value: Any) -> TableName:
 def checked_table_modes(
     table: Any, mode: Any, tables: Any, ledger: TableName
 ) -> dict[str, tuple[TableName, Mode]]:
-    """Tables and their modes, by the name that a frame comes with; ONLY for `table`."""
+    """Return each table and its mode by the name of its frame, which is ONLY for `table=`."""
     found = _table_modes(table, mode, tables)
     for name, _ in found.values():
-        # Rows and ledger in one table would end both.
         if str(name).lower() == str(ledger).lower():
             allowed = f"The ledger is stored in {ledger}. Choose another table or ledger_table="
             raise BadArgument(argument="table", value=str(name), allowed=allowed)
@@ -99,8 +98,7 @@ def _mode(argument: str, mode: Any) -> Mode:
 def dead_letter_table(
     value: Any, ledger: TableName, modes: Mapping[str, tuple[TableName, Mode]]
 ) -> TableName | None:
-    """The table for refused rows, if there is to be one. With people's own statements nobody knows
-    what a single row does."""
+    """Validate the `dead_letters` argument and return its table, if any."""
     if value is None:
         return None
     name = checked_table_name("dead_letters", value)
@@ -117,17 +115,17 @@ def dead_letter_table(
 def schemas_of(
     ledger: TableName, modes: Mapping[str, tuple[TableName, Mode]], letters: TableName | None
 ) -> frozenset[str | None]:
-    """Where a sink's tables are."""
+    """Return the schemas of all tables that the sink writes."""
     names = [ledger, *(name for name, _ in modes.values()), *([letters] if letters else [])]
     return frozenset(name.schema for name in names)
 
 
 def check_options(**given: Any) -> None:
-    """Words that are known, times from 0 (…_s), whole numbers from 1 (all others)."""
+    """Validate choices, durations (names that end in _s) and counts (all others)."""
     for argument, value in given.items():
-        if argument in _WORDS:
-            good = value in _WORDS[argument]
-            allowed = f"Supported values: {', '.join(map(repr, _WORDS[argument]))}"
+        if argument in _CHOICES:
+            good = value in _CHOICES[argument]
+            allowed = f"Supported values: {', '.join(map(repr, _CHOICES[argument]))}"
         elif argument.endswith("_s"):
             good = _is_number(value, int | float) and 0 <= value < 1e9
             allowed = "Pass a number of seconds, 0 or more"
@@ -143,7 +141,7 @@ def _is_number(value: Any, kind: Any) -> bool:
 
 
 def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
-    """The folder for spools, here or on HDFS; None: a temporary one."""
+    """Return the spool folder, local or on HDFS. None means a temporary folder."""
     allowed = (
         "Pass a folder that the driver and the executors share, or webhdfs://NAMENODE:9870/FOLDER"
     )
@@ -156,7 +154,7 @@ def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
         if not spool.path:
             raise BadArgument(argument="spool", value=spool.text, allowed=allowed)
         return _without_ticket(spool)
-    # A folder of that name here would be a mistake.
+    # Any other URL would silently become a local folder.
     other = isinstance(spool, str) and re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", spool)
     if not isinstance(spool, str | PathLike) or not str(spool).strip() or other:
         raise BadArgument(argument="spool", value=shown_place(spool), allowed=allowed)
@@ -172,40 +170,55 @@ def _without_ticket(place: HdfsPlace) -> HdfsPlace:
 
 
 # ----------------------------------------------------------------------------
-# JdbcSink: rows and ledger row in one SQL transaction.
+# The sink
 
 # Combining 5 million rows in one statement took 300 MB more than in five, and no less time.
 ROWS_PER_STATEMENT = 1_000_000
 
-# Each refused row is found by some twenty trials, each as long as the window: minutes for a hundred
-# of them in a large one. Who has more has another problem.
+# Finding one rejected row takes about twenty trial writes, so a hundred take minutes in a large
+# window. More rejects than this usually mean a wrong schema.
 MAX_REJECTS = 100
 
 
-class JdbcSink:
-    """Writes each window's rows into a table, in one transaction with the ledger row that says so.
+class JdbcSink(Sink):
+    """Writes each window to SQL tables, in one transaction with its ledger row.
 
-    Guarantee: exactly once, whatever the source and the transform do, in a pipeline with one sink.
+    In a pipeline with one sink, each window takes effect exactly once, whatever the input and the
+    transform do. See docs/sql.md for modes, types and database settings.
 
-    `database` is a URL (`duckdb:///counts.duckdb`, `jdbc:sqlite:counts.db`), a SQLAlchemy engine,
-    or your own open duckdb connection, which is used and never closed. `table` is `name` or
-    `schema.name`, created in `prepare` if it is not there; `mode` is what rows do to it:
-    `append()`, `upsert(key)`, `accumulate(key, …)`, `replace_window()`, `sql(…)`, `call(…)`.
-    Instead of both, `tables` is a dict of table -> mode, all filled in one transaction; the
-    transform then returns a dict of table -> frame for this sink. `evolve` says what becomes of
-    columns that a frame has and its table lacks: "fail", or "add_columns". `load` is how rows leave
-    Spark: "driver" fetches them as Arrow; with "executors" Spark's tasks write files into the
-    folder `spool`, which driver and executors share (by default `<file>.spool/` beside the database
-    file, else a temporary folder) or which is on HDFS (`webhdfs://namenode:9870/spool`), and the
-    driver's memory stays small; "auto" does so for windows
-    whose plans are large. The ledger is `ledger_table`, in the same database. But for append, a
-    window's rows take one statement for each `rows_per_statement`, all in one transaction.
-    `dead_letters` is a table for rows that a check or the database refuses, at most `max_rejects` a
-    window; without it a refused row stops the run. A DuckDB file is let go of before every wait and
-    at least every `release_s` seconds; other processes' locks are waited for `lock_wait_s` seconds.
-    Raises BadArgument for everything else."""
+    Args:
+        database: A URL (`duckdb:///counts.duckdb`, `jdbc:sqlite:counts.db`), a SQLAlchemy engine,
+            or your own open duckdb connection, which the sink never closes.
+        table: The target, as `name` or `schema.name`. It is created if it does not exist.
+        mode: How rows change the table: `append()` (the default), `upsert`, `accumulate`,
+            `replace_window`, `sql` or `call`.
+        tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
+            returns a dict with a frame for each. All are written in one transaction.
+        evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
+        load: How rows leave Spark. "driver" collects them as Arrow. "executors" writes them to
+            `spool`, which saves driver memory. "auto" (default) spools only large windows.
+        spool: A folder that driver and executors share, or `webhdfs://namenode:9870/spool`.
+            Default: `FILE.spool` beside the database file, or else a temporary folder.
+        ledger_table: The ledger table in the same database. Default: "window_ledger".
+        rows_per_statement: The most rows in one statement of `upsert`, `accumulate` or
+            `replace_window`. A window is still one transaction. Default: 1,000,000.
+        dead_letters: A table for rejected rows. By default, a rejected row stops the run.
+        max_rejects: The most dead letters in one window. Default: 100.
+        release_s: Seconds after which the sink disconnects between windows, so that others can
+            open a DuckDB file. It also disconnects whenever the run waits. Default: 5.
+        lock_wait_s: Seconds to wait for another connection's lock, unless the pipeline's
+            `RetryPolicy` sets `request_timeout_s`. Default: 10.
 
-    _holding: Holding | None = None
+    Raises:
+        BadArgument: An argument is invalid, or the database is not supported.
+
+    Example:
+        >>> from jdbc_sink import accumulate
+        >>> JdbcSink("sqlite:///:memory:", table="words", mode=accumulate(["word"], add=["n"]))
+        JdbcSink(':memory:', table='words')
+    """
+
+    _committer: Committer | None = None
     _staged: Staged | None = None
 
     def __init__(
@@ -231,106 +244,101 @@ class JdbcSink:
         check_options(rows_per_statement=rows_per_statement, max_rejects=max_rejects)
         self._database, engine, keep = database_of(database)
         letters = dead_letter_table(dead_letters, self._ledger_name, modes)
+        schemas = schemas_of(self._ledger_name, modes, letters)
         self._connections = Connections(
-            engine,
-            self._database.place,
-            schemas=schemas_of(self._ledger_name, modes, letters),
-            release_s=release_s,
-            lock_wait_s=lock_wait_s,
-            keep=keep,
+            engine, self._database, schemas, release_s=release_s, lock_wait_s=lock_wait_s, keep=keep
         )
         self._tables = Tables(
             modes, self._database, evolve=evolve, rows_per_statement=rows_per_statement
         )
-        catalog = self._database.catalog
-        self._letters = None if letters is None else DeadLetters(letters, max_rejects, catalog)
-        file = None if keep else engine.url.database
-        self._loads = Loads(load, spool_place(spool, file), file)
-        self._own = None if isinstance(database, str) else database
+        self.tables = self._tables.names
+        self._letters = (
+            None if letters is None else DeadLetters(letters, max_rejects, self._database)
+        )
+        file = engine.url.database if self._database.in_file and not keep else None
+        self._loads = Loads(load, spool_place(spool, file), file, None if keep else str(engine.url))
+        self._given = database
 
     def __repr__(self) -> str:
         word, _, names = self._tables.identity().target.partition(" ")
-        return f"JdbcSink({self._connections.database!r}, {word}={names!r})"
-
-    @property
-    def tables(self) -> tuple[str, ...]:
-        """The names under which frames are expected, if `tables=` was given; else empty."""
-        return self._tables.names
+        return f"JdbcSink({self._connections.name!r}, {word}={names!r})"
 
     def files(self) -> tuple[str, ...]:
-        """The database's file and one of a spool, where they are on this machine."""
+        """Return the database file and a sample spool file."""
         return self._loads.files()
 
     def identity(self) -> SinkIdentity:
-        """The tables and their modes. Not the database's place: the ledger stands in it, and moves
-        with it."""
+        """Return the tables and their modes.
+
+        The URL is left out because the ledger moves with the database. A database can therefore be
+        moved or restored elsewhere, and no password is ever stored.
+        """
         return self._tables.identity()
 
     def place(self) -> SinkPlace:
-        """Tables and ledger, and the database that both are in."""
-        database = self._connections.database
+        """Return where the tables and the ledger are, for messages."""
+        database = self._connections.name
         ledger = f"the ledger table {self._ledger_name} in {database}"
         return SinkPlace(f"{self.identity().target} in {database}", ledger)
 
     def open(self, context: SinkContext) -> None:
-        """Begin a run. The database is reached when it is first needed."""
-        self._database.refuse_open_transaction(self._own, context.sink)
+        """Begin a run. The sink connects when it first needs to."""
+        self._database.refuse_open_transaction(self._given, context.sink)
         self._connections.drop()
         self._staged = None
         self._sweeps = False
-        self._tables.forget(context.sink)
+        self._tables.reset(context.sink)
         self._loads.open((str(self._ledger_name), context.pipeline, context.sink), context.sink)
-        catalog = self._database.catalog
-        self._ledger = Ledger(self._ledger_name, catalog, context.pipeline, context.sink)
-        self._holding = Holding(
+        self._ledger = Ledger(self._ledger_name, self._database, context.pipeline, context.sink)
+        self._committer = Committer(
             context=context,
             connections=self._connections,
-            place=self._database.place,
+            database=self._database,
             ledger=self._ledger,
             tables=self._tables,
             letters=self._letters,
         )
 
     def held(self) -> Held | None:
-        """The ledger's row."""
+        """Return this sink's ledger row, or None."""
         if self._connections.missing:
             return None
-        with self._transaction(reads=True) as connection:
+        with self._connections.transaction(reads=True) as connection:
             return self._ledger.read(connection)
 
     def target(self) -> TargetState:
-        """Whether the tables exist, and which other sinks of this log fill it."""
+        """Return whether the tables exist, and which other sinks of this log fill them."""
         log_id = self._opened().context.log_id
         if self._connections.missing:
             return TargetState(exists=False)
-        with self._transaction(reads=True) as connection:
+        with self._connections.transaction(reads=True) as connection:
             others = self._ledger.others_at(connection, self.identity().target, log_id)
             exists = self._tables.exist(connection)
             return TargetState(exists, tuple(others), tuple(others.values()))
 
     def adopt(self, before: Held | None, after: Held) -> None:
-        """Create the ledger if need be, and make or move this sink's row."""
-        holding = self._usable()
-        evidence = f"the ledger of sink {holding.context.sink} is not at {before}"
+        """Create the ledger table if needed, and insert or move this sink's row."""
+        committer = self._usable()
+        evidence = f"the ledger of sink {committer.context.sink} is not at {before}"
         try:
-            with self._transaction() as connection:
+            with self._connections.transaction() as connection:
                 self._ledger.create(connection)
-            with self._transaction() as connection:
+            with self._connections.transaction() as connection:
                 if before is None:
                     self._ledger.insert(connection, after)
                 elif self._ledger.move(connection, before, after) != 1:
-                    raise holding.fenced(evidence)
+                    raise committer.fenced(evidence)
         except sql.exc.IntegrityError as error:
-            raise holding.fenced(evidence) from error
+            raise committer.fenced(evidence) from error
 
     def prepare(self, schema: Schema) -> None:
-        """Create the tables, or check them. Done once for a schema."""
-        holding = self._usable()
+        """Create or check the tables, once for each schema."""
+        committer = self._usable()
         if self._tables.is_prepared(schema):
             return
-        with self._transaction() as connection:
+        with self._connections.transaction() as connection:
             if self._letters is not None:
-                self._letters.prepare(connection, holding.context.sink)
+                self._letters.prepare(connection, committer.context.sink)
             ready = self._tables.prepare(connection, schema)
             held = self._ledger.read(connection)
         self._tables.ready = ready
@@ -339,30 +347,28 @@ class JdbcSink:
         self._sweeps = True
 
     def stage(self, window: Window, frame: Output) -> None:
-        """Fetch the rows into the driver or a spool, and look for what a table would refuse.
-        BadValue for NULL in a key."""
+        """Fetch the rows into the driver or a spool, and check their values."""
         self._usable()
         self._staged = self._tables.fetch(frame, window, self._loads, self._letters)
 
     def hold(self, window: Window) -> None:
-        """One transaction: the ledger's compare-and-set, then the rows."""
-        holding = self._usable()
+        """Advance the ledger and write the staged rows in one transaction."""
+        committer = self._usable()
         assert self._staged is not None, "stage() comes first"
         assert self._staged.window_id == window.id, "one window in flight"
-        holding.hold(window, self._staged)
+        committer.hold(window, self._staged)
         self._staged = None
         if self._loads.drop():
-            self._connections.settle()
+            self._connections.after_large_window()
         self._connections.release_if_due()
 
     def abandon(self, window: Window) -> None:
-        """Forget what was staged."""
+        """Discard the staged rows."""
         self._staged = None
         self._loads.drop()
 
     def committed(self, window_id: int) -> None:
-        """Rows are visible since the window was held. What a killed driver left of the first
-        window of this run can go now."""
+        """After the run's first window, delete the spools that a killed driver left for it."""
         if self._sweeps:
             self._sweeps = False
             self._loads.sweep(self._opened().context.log_id, window_id)
@@ -372,20 +378,17 @@ class JdbcSink:
         self._connections.release()
 
     def close(self) -> None:
-        """Let go of the database."""
+        """Delete this run's spools and disconnect."""
         self._staged = None
         self._loads.close()
         self._connections.close()
 
-    def _transaction(self, *, reads: bool = False) -> AbstractContextManager[Connection]:
-        return self._connections.transaction(reads=reads)
+    def _usable(self) -> Committer:
+        committer = self._opened()
+        if committer.failure is not None:
+            raise PreviousFailure(what=f"Sink {committer.context.sink}", reason=committer.failure)
+        return committer
 
-    def _usable(self) -> Holding:
-        holding = self._opened()
-        if holding.failure is not None:
-            raise PreviousFailure(what=f"Sink {holding.context.sink}", reason=holding.failure)
-        return holding
-
-    def _opened(self) -> Holding:
-        assert self._holding is not None, "open() comes first"
-        return self._holding
+    def _opened(self) -> Committer:
+        assert self._committer is not None, "open() comes first"
+        return self._committer

@@ -1,6 +1,4 @@
-"""How a window's rows leave Spark: through the driver, or through Parquet files that its tasks
-write.
-"""
+"""Fetches a window's rows from Spark: into the driver, or into a spool of Parquet files."""
 
 from __future__ import annotations
 
@@ -36,7 +34,7 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# A window's rows as Parquet files: exactly those that the tasks counted, each whole.
+# Reading a spool
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +47,10 @@ class SpoolFile:
 
 @dataclass(frozen=True, slots=True)
 class Spool:
-    """Rows in files, in order. Used like a pyarrow.Table, with a few of its rows in memory.
+    """Rows in Parquet files, with part of the interface of a pyarrow.Table.
 
-    `nulls` counts the NULLs of each column that has any."""
+    `nulls` counts the NULLs of each column that has any.
+    """
 
     files: tuple[SpoolFile, ...]
     schema: pyarrow.Schema
@@ -59,7 +58,7 @@ class Spool:
 
     @property
     def num_rows(self) -> int:
-        """How many."""
+        """The total number of rows."""
         return sum(file.rows for file in self.files)
 
     @property
@@ -70,16 +69,16 @@ class Spool:
     def to_batches(
         self, max_chunksize: int = 65_536, columns: Sequence[str] | None = None
     ) -> Iterator[pyarrow.RecordBatch]:
-        """All rows, or some of their columns, so many at once. OSError or pyarrow.ArrowInvalid for
-        a file that is gone or damaged."""
+        """Yield the rows in batches. A missing or damaged file raises OSError or ArrowInvalid."""
         for path in self.paths:
             with parquet.ParquetFile(path) as file:
                 yield from file.iter_batches(max_chunksize, columns=columns)
 
     def ends(self, column: str) -> pyarrow.Array | None:
-        """The least and the greatest value of each row group of a column of dates, or of times in
-        microseconds, as the files' own notes have them. None for other columns, and where a note
-        is missing."""
+        """Return each row group's minimum and maximum from the Parquet statistics.
+
+        Return None if they are missing, or the column is not a date or a microsecond timestamp.
+        """
         kind = self.schema.field(column).type
         if not (arrow.is_date32(kind) or (arrow.is_timestamp(kind) and kind.unit == "us")):
             return None
@@ -90,15 +89,15 @@ class Spool:
                 if [*file.schema.names][at] != column or len(file.schema.names) != len(self.schema):
                     return None  # a nested column has several in the file, and shifts the others
                 for group in range(file.num_row_groups):
-                    note = file.metadata.row_group(group).column(at).statistics
-                    if note is None or not (note.has_min_max or not note.num_values):
+                    stats = file.metadata.row_group(group).column(at).statistics
+                    if stats is None or not (stats.has_min_max or not stats.num_values):
                         return None
-                    found += [note.min_raw, note.max_raw] if note.has_min_max else []
+                    found += [stats.min_raw, stats.max_raw] if stats.has_min_max else []
         plain = pyarrow.int32() if arrow.is_date32(kind) else pyarrow.int64()
         return pyarrow.array(found, plain).view(kind)
 
     def parts(self, rows: int) -> list[Spool]:
-        """Whole files in groups of at most `rows`, or of one file."""
+        """Split into groups of whole files with at most `rows` rows, or with a single file."""
         groups: list[list[SpoolFile]] = []
         size = rows
         for file in self.files:
@@ -110,17 +109,19 @@ class Spool:
         return [Spool(tuple(group), self.schema) for group in groups]
 
     def read(self) -> pyarrow.Table:
-        """All rows in memory."""
+        """Read all rows into memory."""
         return pyarrow.Table.from_batches(self.to_batches(), self.schema)
 
 
 class Incomplete(Exception):
-    """Why a spool is not what its tasks counted, in words."""
+    """A spool does not match the manifest of its tasks."""
 
 
 def take_files(folder: Path, manifest: str, schema: pyarrow.Schema) -> Spool:
-    """The files that the tasks counted; what else is in the folder is debris. Incomplete unless
-    each is there, whole, with as many rows of this schema as were counted."""
+    """Return the files that the manifest lists, ignoring all others.
+
+    Raise Incomplete unless each is readable and has the expected schema and row count.
+    """
     try:
         listed = json.loads((folder / manifest).read_text(encoding="utf-8"))
     except FileNotFoundError as error:
@@ -147,21 +148,22 @@ def _check(path: Path, rows: int, schema: pyarrow.Schema) -> None:
 
 
 # ----------------------------------------------------------------------------
-# Where spools are, and when they go.
+# Local spool folders
 #
-# `PLACE/SINK/LOG.WINDOW.TOKEN/` belongs to one attempt of one driver at one window; SINK is a
-# digest of all that makes a ledger's row. What a killed driver left goes once its window is held:
-# until then it may be a living rival's, who could still hold it; afterwards the ledger refuses that
-# window for ever.
+# `SPOOL/SINK/LOG.WINDOW.TOKEN/` belongs to one attempt at one window. SINK is a digest of the
+# database, ledger table, pipeline and sink. Another driver's folder is deleted only after its
+# window is committed, because until then that driver may be alive and commit it.
 
 _DIGEST_DIGITS = 16
-# In the system's own folder for such, and readable for nobody else.
+# The prefix of private folders in the system's temporary directory.
 _TEMPORARY = "windowed-spool-"
 
 
 class SpoolFolders:
-    """Spool folders of one sink. `place` None: a temporary folder, made when it is first needed.
-    `owner` is all that tells the sink from others that use the same place."""
+    """The spool folders of one sink, under `place` or else in a temporary folder.
+
+    `owner` distinguishes the sink from others that use the same location.
+    """
 
     def __init__(self, place: Path | None, owner: Sequence[str]) -> None:
         self._temporary = place is None
@@ -171,30 +173,29 @@ class SpoolFolders:
 
     @property
     def place(self) -> str:
-        """Where they are, for messages."""
+        """The location, for messages."""
         return "a temporary folder" if self._place is None else str(self._place.absolute())
 
     def make(self, log_id: str, window_id: int) -> Path:
-        """A new folder, absolute. OSError if it cannot be made."""
+        """Create a folder for one attempt and return its absolute path."""
         if self._place is None or (self._temporary and not self._place.is_dir()):
             self._place = Path(tempfile.mkdtemp(prefix=_TEMPORARY))
         folder = self._place.absolute() / self.name / f"{log_id}.{window_id}.{uuid4().hex}"
-        # Never a temporary place: made anew, others could read in it.
+        # Do not recreate a temporary folder here, since it would be readable by others.
         folder.parent.mkdir(parents=not self._temporary, exist_ok=True)
         folder.mkdir()
         self._own.append(folder)
         return folder
 
     def drop(self) -> bool:
-        """Remove this sink's own folders: were there any?"""
+        """Delete the folders of this run. Return whether there were any."""
         own, self._own = self._own, []
         for folder in own:
             _remove(folder)
         return bool(own)
 
     def sweep(self, log_id: str, held: int) -> None:
-        """Remove what others left of windows up to `held`, which the ledger of log `log_id` holds,
-        and of other logs: nobody can hold those any more."""
+        """Delete the folders of windows up to `held` and of other logs. None can be committed."""
         for place in self._places():
             for folder in (place / self.name).glob("*.*.*"):
                 log, window, _ = folder.name.rsplit(".", 2)
@@ -203,14 +204,13 @@ class SpoolFolders:
                     self._leave(place)
 
     def _places(self) -> list[Path]:
-        """Where others may have left folders of this sink: each driver had a temporary one of its
-        own."""
+        """Return the locations to sweep. Each driver has its own temporary folder."""
         if self._temporary:
             return list(Path(tempfile.gettempdir()).glob(f"{_TEMPORARY}*"))
         return [] if self._place is None else [self._place.absolute()]
 
     def _leave(self, place: Path) -> None:
-        """Remove a temporary place in which nothing is left."""
+        """Delete another driver's temporary folder if it is empty."""
         if self._temporary and place != self._place:
             with suppress(OSError):
                 (place / self.name).rmdir()
@@ -242,35 +242,34 @@ def database_file(database: str | None) -> Path | None:
 
 
 def folder_beside(database: str | None) -> Path | None:
-    """The default place: beside a database file, None if there is none."""
+    """Return the default spool folder beside the database file, or None without a file."""
     path = database_file(database)
     return None if path is None else path.with_name(f"{path.name}.spool")
 
 
 def example_file(place: Path) -> Path:
-    """Such a path as a file of a spool has."""
+    """Return a sample path of a spool file."""
     return place.absolute() / "sink" / "log.1.attempt" / "rows.parquet"
 
 
 def _remove(folder: Path) -> None:
-    # A task that outlives its driver may write into it just now: what stays is swept later.
+    # A task that outlived its driver may still write here. A later sweep deletes the rest.
     shutil.rmtree(folder, ignore_errors=True)
 
 
 # ----------------------------------------------------------------------------
-# Spools on HDFS: tasks write a window's files there, the driver copies those that they counted to
-# its own disk, one piece after the other, and takes them from there as from any spool.
+# Spools on HDFS
 #
-# Folders are named as on a disk, and go at the same times.
+# Tasks write to HDFS, and the driver copies the listed files into a local spool. Folders are named
+# and deleted like local ones.
 
-# What the driver holds of a file at once.
+# The size of one read request.
 _PIECE_BYTES = 4 * 2**20
-_MISSING = "FileNotFoundException"
 
 
 @dataclass(frozen=True, slots=True)
 class HdfsSpool:
-    """The folder of one attempt at a window. `login` is what tasks reach it with."""
+    """The HDFS folder of one attempt at a window, with the tasks' login."""
 
     folder: str
     # It may hold a token.
@@ -278,17 +277,14 @@ class HdfsSpool:
     spools: HdfsSpools
 
     def fetch(self, target: Path, manifest: str) -> None:
-        """Copy the list of files, and exactly the files in it, into a folder of this machine.
-        Incomplete where one is not there; StorageFailed."""
+        """Copy the manifest and its files to a local folder. Raise Incomplete if one is missing."""
         self.spools.copy(f"{self.folder}/{manifest}", target / manifest)
         for file in json.loads((target / manifest).read_text(encoding="utf-8")):
             self.spools.copy(f"{self.folder}/{file['name']}", target / file["name"])
 
 
 class HdfsSpools:
-    """The folders of one sink in `place`; `owner` as of `Folders`. StorageUnsuitable where the
-    package hdfs is not installed; its verbs StorageFailed and StorageUnsuitable as HdfsStorage's
-    do."""
+    """The HDFS counterpart of SpoolFolders. It raises the same errors as HdfsStorage."""
 
     def __init__(self, place: HdfsPlace, owner: Sequence[str]) -> None:
         self._place = place
@@ -298,26 +294,26 @@ class HdfsSpools:
 
     @property
     def place(self) -> str:
-        """Where they are, for messages."""
+        """The location, for messages."""
         return self._place.text
 
     @property
     def example(self) -> str:
-        """The URL that a file of a spool has."""
+        """A sample URL of a spool file."""
         return f"{self._place.text.rstrip('/')}/sink/log.1.attempt/rows.parquet"
 
     def make(self, log_id: str, window_id: int) -> HdfsSpool:
-        """A new folder."""
+        """Create a folder for one attempt."""
         folder = f"{self._root}/{log_id}.{window_id}.{uuid4().hex}"
-        with self._asking("making a folder for a window"):
+        with self._explaining_errors("making a folder for a window"):
             self._web.ask("MKDIRS", folder)
         self._own.append(folder)
         return HdfsSpool(folder, login_of(self._place), self)
 
     def copy(self, path: str, target: Path) -> None:
-        """One file, in pieces. Incomplete if it is not there."""
+        """Download one file. Raise Incomplete if it is missing."""
         name = path.rpartition("/")[2]
-        with self._asking(f"reading {name}"):
+        with self._explaining_errors(f"reading {name}"):
             status = self._web.status(path)
             if status is None:
                 raise Incomplete(f"{name} is missing")
@@ -332,7 +328,7 @@ class HdfsSpools:
             self._remove(folder)
 
     def sweep(self, log_id: str, held: int) -> None:
-        """As `Folders.sweep`."""
+        """Delete obsolete folders, like `SpoolFolders.sweep`."""
         with suppress(Refusal, Unavailable, Unanswered):
             found = self._web.ask("LISTSTATUS", self._root)["FileStatuses"]["FileStatus"]
             for each in found:
@@ -342,7 +338,7 @@ class HdfsSpools:
                     self._remove(f"{self._root}/{each['pathSuffix']}")
 
     def close(self) -> None:
-        """Remove this sink's own folders; let go of connections."""
+        """Delete the folders of this run and close the connections."""
         if self._own:
             self.drop()
         self._web.close()
@@ -352,7 +348,7 @@ class HdfsSpools:
             self._web.ask("DELETE", folder, recursive="true")
 
     @contextmanager
-    def _asking(self, doing: str) -> Iterator[None]:
+    def _explaining_errors(self, doing: str) -> Iterator[None]:
         try:
             yield
         except (Refusal, Unavailable, Unanswered) as outcome:
@@ -360,7 +356,7 @@ class HdfsSpools:
 
 
 # ----------------------------------------------------------------------------
-# The Spark job that writes a frame into a spool. DataFrame API only, so Spark Connect too.
+# The Spark job (DataFrame API only, so that it works with Spark Connect)
 
 MANIFEST = "counted.json"
 
@@ -372,15 +368,17 @@ def save_frame(
     rows_per_file: int,
     remote: HdfsSpool | None = None,
 ) -> Spool:
-    """Run the frame, its rows into files of at most so many rows in `folder`; with `remote` the
-    tasks write there, and the driver brings the files into `folder`. Incomplete if the driver does
-    not find what the tasks counted; Spark's own errors pass."""
+    """Compute the frame and write its rows to Parquet files in `folder`.
+
+    With `remote`, the tasks write to HDFS and the driver downloads the files. Raise Incomplete if
+    the files do not match the manifest. Spark's errors propagate.
+    """
     from jdbc_sink import staging_tasks
 
     kind = (
         staging_tasks.SpoolSource if remote is None else staging_tasks.source_on_hdfs(remote.login)
     )
-    name = _known(frame.sparkSession, kind)
+    name = _register(frame.sparkSession, kind)
     where = str(folder) if remote is None else remote.folder
     given = staging_tasks.source_options(where, MANIFEST, schema, rows_per_file)
     frame.write.format(name).options(**given).mode("append").save()
@@ -389,8 +387,8 @@ def save_frame(
     return take_files(folder, MANIFEST, schema)
 
 
-def _known(spark: Any, kind: Any) -> str:
-    """The name that this session knows the source by."""
+def _register(spark: Any, kind: Any) -> str:
+    """Register the data source with the session and return its name."""
     from pyspark.cloudpickle import register_pickle_by_value
 
     from jdbc_sink import staging_tasks
@@ -401,7 +399,7 @@ def _known(spark: Any, kind: Any) -> str:
 
 
 # ----------------------------------------------------------------------------
-# A window's rows, in the driver as a pyarrow.Table or in files as a Spool.
+# Rows in memory or in a spool
 
 Rows: TypeAlias = "pyarrow.Table | Spool"
 
@@ -414,7 +412,7 @@ def parts_of(rows: Rows, size: int) -> list[Rows]:
 
 
 def pieces_of(rows: Rows, columns: Sequence[str]) -> Iterator[pyarrow.Table]:
-    """Some columns of all rows, one piece in memory at a time."""
+    """Yield the given columns, with one batch in memory at a time."""
     if not isinstance(rows, Spool):
         yield rows.select(columns)
         return
@@ -423,44 +421,48 @@ def pieces_of(rows: Rows, columns: Sequence[str]) -> Iterator[pyarrow.Table]:
 
 
 def count_nulls(rows: Rows, column: str) -> int:
-    """How many NULLs the column has."""
+    """Return the number of NULLs in the column."""
     return rows.nulls.get(column, 0) if isinstance(rows, Spool) else rows[column].null_count
 
 
 def as_table(rows: Rows) -> pyarrow.Table:
-    """All rows in memory."""
+    """Return all rows in memory."""
     return rows.read() if isinstance(rows, Spool) else rows
 
 
 # ----------------------------------------------------------------------------
-# How a window's rows leave Spark: through the driver, or through files that its tasks write.
+# Choosing between driver and spool
 
-# `auto` spools from here on. Spooling takes longer (2 million rows: 3.3 s against 2.1 s through the
-# driver), so it is for memory: as Arrow in the driver, rows take about as much as they had bytes in
-# their files, and 128 MiB fit into any driver.
+# The size from which load="auto" spools. Spooling saves memory but is slower (2 million rows: 3.3 s
+# instead of 2.1 s). Rows take about as much memory as they took bytes in their files, and 128 MiB
+# fit into any driver.
 EXECUTORS_FROM_BYTES = 128 * 2**20
-# Where only the number is known: rows of a hundred bytes.
+# If only the record count is known, assume 100 bytes per record.
 EXECUTORS_FROM_RECORDS = EXECUTORS_FROM_BYTES // 100
 
 
 class Loads:
-    """The ways of one sink. `load` is "driver", "executors" or "auto"; `place` where spools are,
-    None for a temporary folder; `file` the database's, None if it has none. From a place on HDFS
-    files are brought into a temporary folder."""
+    """Fetches the frames of one sink as its `load` option says, and owns their spools.
 
-    def __init__(self, load: str, place: Path | HdfsPlace | None, file: str | None) -> None:
+    `place` is the spool folder, or None for a temporary one. The database is identified by its
+    `file`, or else by its `url`. A database in memory has neither.
+    """
+
+    def __init__(
+        self, load: str, place: Path | HdfsPlace | None, file: str | None, url: str | None
+    ) -> None:
         self._load = load
         self._hdfs = place if isinstance(place, HdfsPlace) else None
         self._remote = None if self._hdfs is None else HdfsSpools(self._hdfs, ())
         self._place = None if isinstance(place, HdfsPlace) else place
         self._file = database_file(file)
         # Two databases in memory are never the same one.
-        self._database = uuid4().hex if file is None else str(Path(file).absolute())
+        self._database = (url or uuid4().hex) if file is None else str(Path(file).absolute())
         self._folders = SpoolFolders(self._place, ())
         self._sink = ""
 
     def open(self, owner: Sequence[str], sink: str) -> None:
-        """A new run of the sink that all of `owner` names, inside its database."""
+        """Begin a run. `owner` identifies the sink within its database."""
         self.close()
         names = self._database, *owner
         self._folders = SpoolFolders(self._place, names)
@@ -470,8 +472,7 @@ class Loads:
     def fetch(
         self, frame: Frame, schema: pyarrow.Schema, window: Window, rows_per_file: int
     ) -> Rows:
-        """The frame's rows. SpoolFailed if they do not arrive in their folder; Spark's own errors
-        pass."""
+        """Return the frame's rows, or raise SpoolFailed. Spark's errors propagate."""
         if isinstance(frame, pyarrow.Table):
             return frame
         if self._load == "driver" or (self._load == "auto" and not is_large(window)):
@@ -500,31 +501,30 @@ class Loads:
             self._remote.drop()
 
     def files(self) -> tuple[str, ...]:
-        """The database's file and one of a spool: paths, and URLs."""
+        """Return the database file and a sample spool file, as paths or URLs."""
         spooled: object = None if self._place is None else example_file(self._place)
         spooled = spooled if self._remote is None else self._remote.example
         return tuple(str(path) for path in (self._file, spooled) if path is not None)
 
     def sweep(self, log_id: str, held: int) -> None:
-        """Remove what nobody can hold any more, as the ledger is at window `held`."""
+        """Delete the spools that are obsolete now that the ledger is at window `held`."""
         self._folders.sweep(log_id, held)
         if self._remote is not None:
             self._remote.sweep(log_id, held)
 
     def drop(self) -> bool:
-        """Remove what was staged: was there a spool?"""
+        """Delete the staged spools. Return whether there were any."""
         return self._folders.drop()
 
     def close(self) -> None:
-        """Leave nothing behind."""
+        """Delete this run's folders and close the connections to HDFS."""
         self._folders.close()
         if self._remote is not None:
             self._remote.close()
 
 
 def is_large(window: Window) -> bool:
-    """Are the window's plans so large that its rows should not pass through the driver? A size
-    that is not known does not count."""
+    """Return whether the window is too large for the driver. Unknown sizes count as 0."""
     plans = window.plans.values()
     size_bytes = sum(plan.bytes or 0 for plan in plans)
     records = sum(plan.records or 0 for plan in plans)

@@ -1,10 +1,11 @@
-"""What runs in Spark's tasks: a Python data source that writes Parquet files and counts their rows.
+"""The Python data source that writes a spool's Parquet files inside Spark's tasks.
 
-It is sent to the workers by value, with `stores`: they need pyarrow and see the spool's folder
-under the same path (a shared file system), or have the package `hdfs`, and need no package of ours.
+This module and `hdfs_in_tasks` are pickled by value, so workers do not need the kit. They need
+pyarrow, and either a shared file system or the package `hdfs`.
 
-Each file has a name that nobody else makes, a UUID: Spark's own ids of task attempts repeat across
-applications. A task that failed, or ran twice, leaves files that nobody counts."""
+File names are UUIDs, because Spark's task attempt ids repeat across applications. Files of failed
+or duplicate attempts are not listed in the manifest and are ignored.
+"""
 
 from __future__ import annotations
 
@@ -30,28 +31,25 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Where tasks put a spool's files: a folder that they share with the driver, or HDFS. Runs in the
-# tasks: this module and `hdfs_in_tasks` are sent to them by value.
-#
-# A file counts once `finish` has returned; what was begun and not finished is debris.
+# Stores and the data source
 
 
 class LocalStore:
-    """A folder, which the driver made: where it is missing, nobody waits for the rows."""
+    """A folder that the driver created. If it is missing, the attempt was abandoned."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
 
     def create(self, name: str) -> IO[bytes]:
-        """A new file."""
+        """Open a new file."""
         return open(os.path.join(self._folder, name), "xb")
 
     def finish(self, stream: IO[bytes], name: str) -> None:
-        """End it."""
+        """Close the file."""
         stream.close()
 
     def publish(self, name: str, data: bytes) -> None:
-        """A file that is whole or not there."""
+        """Write a file atomically."""
         unfinished = os.path.join(self._folder, f"{name}.unfinished")
         with open(unfinished, "xb") as stream:
             stream.write(data)
@@ -59,42 +57,41 @@ class LocalStore:
 
 
 class HdfsStore:
-    """A folder of an HDFS, reached through WebHDFS. `login` is that of `task_client`. A file is
-    written in a temporary one of the task, and sent when it is whole."""
+    """A folder on HDFS. Each file is written locally and uploaded when it is complete."""
 
     def __init__(self, login: Mapping[str, Any], folder: str) -> None:
         self._login = login
         self._folder = folder
 
     def create(self, name: str) -> IO[bytes]:
-        """A temporary file."""
+        """Open a local temporary file."""
         return tempfile.TemporaryFile()
 
     def finish(self, stream: IO[bytes], name: str) -> None:
-        """Send it. An error where a file of that name is there."""
+        """Upload the file. Fail if the name exists."""
         with stream, task_client(self._login) as client:
             stream.seek(0)
             client.write(f"{self._folder}/{name}", data=stream, overwrite=False)
 
     def publish(self, name: str, data: bytes) -> None:
-        """A rename shows it whole."""
+        """Write a file atomically."""
         with task_client(self._login) as client:
             unfinished = f"{self._folder}/{name}.unfinished"
             client.write(unfinished, data=data, overwrite=False)
             client.rename(unfinished, f"{self._folder}/{name}")
 
 
-# DuckDB's own row groups are as large: it reads one with one thread.
+# The size of DuckDB's own row groups, each of which one thread reads.
 _GROUP_ROWS = 122_880
-# Rows with long texts are written sooner: a task holds about twice as much.
+# Wide rows are flushed earlier. A task needs about twice this much memory.
 _GROUP_BYTES = 32 * 2**20
-# As many as Spark hands over at once as Arrow.
+# Spark's default size of an Arrow batch.
 _ROWS_AT_ONCE = 10_000
-# Folder -> where files go.
+# Creates the store for a folder.
 Store = Callable[[str], LocalStore | HdfsStore]
-# What is logged in with, as text -> its source. A log-in stands in no option, which Spark shows.
+# One data source per login. The login is not passed as an option, since Spark displays those.
 _on_hdfs: dict[str, type[SpoolSource]] = {}
-# Tasks hand over Arrow since some version of Spark 4; before that, rows.
+# Newer versions of Spark 4 pass Arrow batches to a writer; older ones pass rows.
 _Base: Any = getattr(datasource, "DataSourceArrowWriter", DataSourceWriter)
 
 
@@ -106,7 +103,7 @@ class Written(WriterCommitMessage):
 
 
 class SpoolSource(DataSource):
-    """Spark's door to the spool. Options: see `source_options`."""
+    """The data source for spools. `source_options` builds its options."""
 
     format_name = "windowed_spool"
     store: Store = LocalStore
@@ -134,7 +131,7 @@ class SpoolWriter(_Base):  # type: ignore[misc]
         self._spark_schema = spark_schema
 
     def write(self, iterator: Iterator[Any]) -> Written:
-        """In an executor: all rows of one task attempt. An error if one does not fit the schema."""
+        """Write the rows of one task attempt. Runs in an executor."""
         import pyarrow
 
         schema = pyarrow.ipc.read_schema(pyarrow.py_buffer(base64.b64decode(self._schema)))
@@ -144,22 +141,23 @@ class SpoolWriter(_Base):  # type: ignore[misc]
                 files.add(rows if rows.schema.equals(schema) else rows.cast(schema))
             files.finish()
         finally:
-            files.let_go()
+            files.close()
         return Written(files.counted)
 
     def commit(self, messages: list[Any]) -> None:
-        """In a worker process beside Spark's driver: list the files of the attempts that count, for
-        the driver, whole or not at all."""
+        """Publish the manifest of the successful attempts. Runs in a worker beside the driver."""
         listed = [file for message in messages for file in message.files]
         self._store.publish(self._manifest, json.dumps(listed).encode())
 
     def abort(self, messages: list[Any]) -> None:
-        """Nothing: Spark calls it after a failed `commit` too, whose list may be in use already.
-        The folder goes as a whole."""
+        """Do nothing, since the driver deletes the whole folder.
+
+        Spark also calls this after a failed `commit`, whose manifest may already be in use.
+        """
 
 
 class _Files:
-    """Files of at most so many rows, one after the other."""
+    """Writes a sequence of files with at most `rows_max` rows each."""
 
     def __init__(
         self, store: LocalStore | HdfsStore, schema: pyarrow.Schema, rows_max: int
@@ -180,7 +178,7 @@ class _Files:
         self._nulls: dict[str, int] = {}
 
     def add(self, rows: pyarrow.RecordBatch) -> None:
-        """Rows for the files."""
+        """Buffer the rows, and write each row group or file that is full."""
         while rows.num_rows:
             taken = rows.slice(0, self._rows_max - self._rows)
             rows = rows.slice(taken.num_rows)
@@ -202,17 +200,17 @@ class _Files:
 
         if self._writer is None:
             self._stream = self._store.create(self._name)
-            # The driver asks only the notes about times. Those about floats leave NaN out, and
-            # DuckDB believes them: a condition of the user's would lose such rows.
-            noted = [field.name for field in self._schema if _is_noted(field.type)]
+            # The driver needs statistics only for dates and timestamps. Those of floats omit NaN
+            # and DuckDB trusts them, so a filter in the user's SQL would lose such rows.
+            columns = [field.name for field in self._schema if _needs_statistics(field.type)]
             self._writer = pyarrow.parquet.ParquetWriter(
-                self._stream, self._schema, write_statistics=noted
+                self._stream, self._schema, write_statistics=columns
             )
         self._writer.write_table(pyarrow.Table.from_batches(self._waiting, self._schema))
         self._waiting, self._waiting_bytes = [], 0
 
     def finish(self) -> None:
-        """End the file: only now it counts. No rows make no file."""
+        """Complete and record the current file, if it has rows."""
         if not self._rows:
             return
         self._flush()
@@ -222,20 +220,20 @@ class _Files:
         self.counted.append({"name": self._name, "rows": self._rows, "nulls": self._nulls})
         self._start()
 
-    def let_go(self) -> None:
-        """After an error: what was begun stays, as debris that nobody counts."""
+    def close(self) -> None:
+        """Close an unfinished file after an error. It is never listed in the manifest."""
         if self._stream is not None:
             self._stream.close()
 
 
-def _is_noted(kind: pyarrow.DataType) -> bool:
+def _needs_statistics(kind: pyarrow.DataType) -> bool:
     import pyarrow.types
 
     return bool(pyarrow.types.is_date(kind) or pyarrow.types.is_timestamp(kind))
 
 
 def _as_arrow(rows: Iterator[Any], spark_schema: Any) -> Iterator[Any]:
-    """What Spark hands over, as Arrow."""
+    """Yield Spark's rows or batches as Arrow batches."""
     import pyarrow
 
     for first in rows:
@@ -247,7 +245,7 @@ def _as_arrow(rows: Iterator[Any], spark_schema: Any) -> Iterator[Any]:
 
 
 def _rows_as_arrow(first: Any, rows: Iterator[Any], spark_schema: Any) -> Iterator[Any]:
-    # The converter with which pyspark itself takes rows from a data source; it has moved.
+    # PySpark's own converter, whose module depends on the version.
     try:
         conversion = import_module("pyspark.sql.conversion")
     except ImportError:
@@ -260,7 +258,7 @@ def _rows_as_arrow(first: Any, rows: Iterator[Any], spark_schema: Any) -> Iterat
 
 
 def source_on_hdfs(login: Mapping[str, Any]) -> type[SpoolSource]:
-    """The source whose tasks log in so: the same one for the same log-in."""
+    """Return the data source class for this HDFS login."""
     key = repr(sorted(login.items()))
     if key not in _on_hdfs:
         store = staticmethod(partial(HdfsStore, dict(login)))
@@ -272,8 +270,7 @@ def source_on_hdfs(login: Mapping[str, Any]) -> type[SpoolSource]:
 def source_options(
     folder: str, manifest: str, schema: pyarrow.Schema, rows_per_file: int
 ) -> dict[str, str]:
-    """SpoolSource's options: the folder, which must be there; the name of the list that `commit`
-    leaves in it; the rows' Arrow schema; how many rows one file holds at most."""
+    """Return the options of SpoolSource. The folder must exist."""
     return {
         "folder": folder,
         "manifest": manifest,

@@ -1,7 +1,8 @@
-"""The tables that a sink fills: created or checked, and written inside the window's transaction."""
+"""Creates, checks and writes the target tables."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -10,12 +11,11 @@ from typing import TYPE_CHECKING
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.common import TableName, quote
+from jdbc_sink.databases.base import TableName, quote
 from jdbc_sink.errors import AmbiguousKey, BadValue, TargetUnsuitable, TransactionEnded
+from jdbc_sink.guard import Aborted, Ended
 from jdbc_sink.modes import (
     RANK,
-    Ended,
-    Hidden,
     Mode,
     OwnFunction,
     OwnStatements,
@@ -32,53 +32,56 @@ from windowlog.wiring import SinkIdentity
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases import Database
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.rejects import DeadLetters
     from jdbc_sink.staging import Loads, Rows
     from windowlog.contracts import Output, Schema
     from windowlog.window import Window
 
+logger = logging.getLogger(__name__)
+
 
 # ----------------------------------------------------------------------------
-# Other sinks that fill a table in `replace_window` by the same column. Windows of two sinks have
-# the same numbers, so each would take away the other's rows. Pure.
+# Conflicts between sinks
+#
+# Window ids repeat across sinks. Two sinks that use replace_window on the same table and column
+# would delete each other's rows.
 
-Place = tuple[str, str, str]
+WindowColumn = tuple[str, str, str]
 
 
-def replaced_places(
+def window_columns(
     modes: Iterable[tuple[TableName, Mode]], home: str
-) -> Mapping[Place, TableName]:
-    """What these modes replace: (schema, table, mode in words), all lower case."""
+) -> Mapping[WindowColumn, TableName]:
+    """Return the replace_window tables by lower-case (schema, table, mode description)."""
     return {
-        _place(str(name), mode.describe(), home): name
+        _window_column(str(name), mode.describe(), home): name
         for name, mode in modes
         if isinstance(mode, ReplaceWindow)
     }
 
 
-def replaced_places_in_words(target: str, mode: str, home: str) -> Iterator[Place]:
-    """The same of a sink whose target and mode the ledger has in words."""
+def stored_window_columns(target: str, mode: str, home: str) -> Iterator[WindowColumn]:
+    """Yield the same triples from the target and mode that a ledger row stores."""
     word, _, name = target.partition(" ")
     if word == "table":
-        yield _place(name, mode, home)
+        yield _window_column(name, mode, home)
     else:
         for each in mode.split("; "):
             name, _, described = each.partition(": ")
-            yield _place(name, described, home)
+            yield _window_column(name, described, home)
 
 
-def _place(name: str, mode: str, home: str) -> Place:
+def _window_column(name: str, mode: str, home: str) -> WindowColumn:
     schema, _, table = name.rpartition(".")
     return ((schema or home).lower(), table.lower(), mode.lower())
 
 
 # ----------------------------------------------------------------------------
-# The target table: created with the key that the mode needs, or checked, with every finding in one
-# error.
+# Creating and checking a table
 
-# What becomes of columns that the frame has and an existing table lacks.
+# The values of `evolve`.
 FAIL = "fail"
 ADD_COLUMNS = "add_columns"
 _NUMBERED = "the database would replace it with a generated row id"
@@ -86,7 +89,7 @@ _NUMBERED = "the database would replace it with a generated row id"
 
 @dataclass(frozen=True, slots=True)
 class TargetTable:
-    """A table by name, as one sink uses it."""
+    """One target table with its mode."""
 
     name: TableName
     mode: Mode
@@ -95,27 +98,26 @@ class TargetTable:
     evolve: str = FAIL
 
     def exists(self, connection: Connection) -> bool:
-        """Is there a table or view of this name?"""
-        catalog = self.database.catalog
-        return catalog.is_table(connection, self.name) or catalog.is_view(connection, self.name)
+        """Return whether a table or view of this name exists."""
+        database = self.database
+        return database.is_table(connection, self.name) or database.is_view(connection, self.name)
 
     def terms(
         self, connection: Connection, kinds: Mapping[str, str], source: str, window_id: int
     ) -> Terms:
-        """What the mode's statements speak of."""
+        """Collect what the mode needs to build its statements."""
         return Terms(
             table=self.name.quoted(connection),
             source=source,
             columns=tuple(kinds),
             kinds=kinds,
             quote=lambda name: quote(connection, name),
-            types=self.database.types,
+            database=self.database,
             window_id=window_id,
         )
 
     def check_names(self, names: Sequence[str]) -> None:
-        """Refuse columns that differ in nothing but case: a database takes them for one, or renames
-        one; and the name that statements need."""
+        """Refuse the reserved column name, and names that differ only in letter case."""
         folded = [name.lower() for name in names]
         twice = sorted({name for name in folded if folded.count(name) > 1})
         findings = [f"the frame has column {name} twice" for name in twice]
@@ -126,20 +128,19 @@ class TargetTable:
     def prepare(
         self, connection: Connection, kinds: Mapping[str, str], findings: Sequence[str] = ()
     ) -> None:
-        """Create the table for columns of these types, or check it. TargetUnsuitable with all
-        findings; `findings` are those that the frame's types gave already."""
-        catalog = self.database.catalog
+        """Create or check the table. Raise TargetUnsuitable with the given and any new findings."""
+        database = self.database
         if not self.mode.makes_table:
             found = [] if self.exists(connection) else ["it does not exist: create it first"]
             self.refuse([*findings, *found])
             return
         if not kinds:
             findings = [*findings, "the frame has no columns"]
-        findings = [*findings, *self.mode.findings(kinds, self.database.types)]
-        if catalog.is_view(connection, self.name):
+        findings = [*findings, *self.mode.findings(kinds, self.database)]
+        if database.is_view(connection, self.name):
             self.refuse([*findings, "it is a view, not a table"])
         kinds = {**kinds, **self.mode.added()}
-        if catalog.is_table(connection, self.name):
+        if database.is_table(connection, self.name):
             new = self._new_columns(connection, kinds)
             there = {column: kind for column, kind in kinds.items() if column not in new}
             findings += [
@@ -149,11 +150,16 @@ class TargetTable:
             self.refuse(findings)
             for column in new:
                 definition = self._definition(connection, column, kinds[column])
+                logger.info("Sink %s: adding column %s to %s.", self.sink, column, self.name)
                 self._define(connection, "ALTER", f"ADD COLUMN {definition}")
             return
-        if not catalog.has_schema(connection, self.name):
+        if not database.has_schema(connection, self.name):
             findings.append(f"there is no schema {self.name.schema}: create it first")
         self.refuse(findings)
+        self._create(connection, kinds)
+
+    def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
+        logger.info("Sink %s: creating table %s.", self.sink, self.name)
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if self.mode.key:
             keys = ", ".join(quote(connection, column) for column in self.mode.key)
@@ -161,10 +167,10 @@ class TargetTable:
         self._define(connection, "CREATE", f"({', '.join(definitions)})")
 
     def _new_columns(self, connection: Connection, kinds: Mapping[str, str]) -> list[str]:
-        """Columns to add to the table that is there."""
+        """Return the columns to add to the existing table."""
         if self.evolve != ADD_COLUMNS:
             return []
-        found = self.database.catalog.columns(connection, self.name)
+        found = self.database.columns(connection, self.name)
         return [
             column
             for column in kinds
@@ -173,39 +179,39 @@ class TargetTable:
 
     def _definition(self, connection: Connection, column: str, kind: str) -> str:
         if column in self.mode.sums():
-            kind = self.database.types.sum_type(kind) or kind
+            kind = self.database.sum_type(kind) or kind
         return f"{quote(connection, column)} {kind}"
 
     def _define(self, connection: Connection, verb: str, what: str) -> None:
         try:
             connection.exec_driver_sql(f"{verb} TABLE {self.name.quoted(connection)} {what}")
         except (sql.exc.ProgrammingError, sql.exc.NotSupportedError) as error:
-            # A type that cannot be a key, say. Only the database knows all its reasons.
+            # For example, a type that cannot be part of a key.
             self.refuse([redacted(error.orig)])
         except sql.exc.OperationalError as error:
-            # SQLite knows no other kind of error here; this one is of STRICT tables.
+            # SQLite reports a type that a STRICT table rejects as an OperationalError.
             if "unknown datatype" not in str(error.orig):
                 raise
             self.refuse([f"{redacted(error.orig)}: add the column yourself"])
 
     def never_null(self, connection: Connection) -> dict[str, str]:
-        """Lower-case names of columns in which NULL is refused, and why."""
+        """Return the lower-case names of the columns that must not get NULL, with the reason."""
         refused = dict.fromkeys(self.mode.key, "a key may not be NULL")
         if not self.mode.makes_table:
             return refused
-        columns = self.database.catalog.columns(connection, self.name).values()
+        columns = self.database.columns(connection, self.name).values()
         numbered = {column.name: _NUMBERED for column in columns if column.numbered}
         return {name.lower(): reason for name, reason in {**numbered, **refused}.items()}
 
     def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
-        found = self.database.catalog.columns(connection, self.name)
+        found = self.database.columns(connection, self.name)
         for column, kind in kinds.items():
             there = found.get(column.lower())
             if there is None:
                 yield f"column {column} ({kind}) is missing"
             elif there.generated:
                 yield f"column {column} is generated by the database and cannot be written"
-            elif not self.database.types.fits(kind, there.type):
+            elif not self.database.fits(kind, there.type):
                 yield f"column {column} is {there.type} and the frame's is {kind}"
         given = {column.lower() for column in kinds}
         for folded, there in found.items():
@@ -215,17 +221,18 @@ class TargetTable:
     def _key_findings(self, connection: Connection) -> Iterator[str]:
         if not self.mode.key:
             return
-        catalog = self.database.catalog
-        if not catalog.has_key(connection, self.name, self.mode.key):
+        database = self.database
+        unique = [set(map(str.lower, key)) for key in database.unique_keys(connection, self.name)]
+        if set(map(str.lower, self.mode.key)) not in unique:
             keys = ", ".join(self.mode.key)
             yield f"it has no primary key or unique constraint on exactly ({keys})"
-        there = catalog.columns(connection, self.name)
+        there = database.columns(connection, self.name)
         keys_there = [column for column in self.mode.key if column.lower() in there]
-        for column in catalog.blurred(connection, self.name, keys_there):
+        for column in database.inexact_keys(connection, self.name, keys_there):
             yield f"the collation of column {column} makes distinct keys equal: use a binary one"
 
     def refuse(self, findings: Sequence[str]) -> None:
-        """TargetUnsuitable, if there are findings."""
+        """Raise TargetUnsuitable if there are findings."""
         if findings:
             raise TargetUnsuitable(
                 table=str(self.name), sink=self.sink, findings="; ".join(findings)
@@ -233,17 +240,17 @@ class TargetTable:
 
 
 # ----------------------------------------------------------------------------
-# How a window's staged rows take effect in one table, inside the transaction of its ledger row.
+# Writing to a table
 
-_TAKE_OUT = "Remove COMMIT, ROLLBACK, close() and anything that implies them from your code."
-_KEPT_FROM_IT = (
-    f"tried to end the sink's transaction. That was blocked, and nothing was written. {_TAKE_OUT}"
+_REMEDY = "Remove COMMIT, ROLLBACK, close() and anything that implies them from your code."
+_BLOCKED = (
+    f"tried to end the sink's transaction. That was blocked, and nothing was written. {_REMEDY}"
 )
 _ENDED = (
     "ended the sink's transaction, so the window may be partly written. Check table"
-    f" {{table}} before you run again. {_TAKE_OUT}"
+    f" {{table}} before you run again. {_REMEDY}"
 )
-_HID = (
+_SUPPRESSED = (
     "suppressed a database error that aborted the transaction, so nothing was written. Let"
     " the error propagate, or avoid it by querying the table first."
 )
@@ -251,8 +258,7 @@ _HID = (
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """Writes into one table. `kinds` are the columns' types in the database, `never_null` those
-    in which NULL is refused, by their lower-case names, and why."""
+    """Writes rows to one table. `kinds` maps each column to its SQL type."""
 
     target: TargetTable
     kinds: Mapping[str, str]
@@ -260,8 +266,7 @@ class Writer:
     never_null: Mapping[str, str]
 
     def check(self, rows: Rows, window: Window, *, thorough: bool = False) -> None:
-        """BadValue for NULL in a key, and for what the database would change silently; `thorough`:
-        or refuse."""
+        """Raise BadValue for NULL in a key, or for what `Database.bad_values` finds."""
         for column, value, reason in self._findings(rows, thorough=thorough)[:1]:
             raise BadValue(
                 sink=self.target.sink,
@@ -272,7 +277,7 @@ class Writer:
             )
 
     def refusal(self, rows: Rows) -> str | None:
-        """Why these rows would not be taken, in words; None if nothing is wrong with them."""
+        """Return why these rows would be rejected, or None."""
         found = self._findings(rows, thorough=True)
         return f"column {found[0][0]} holds {found[0][1]}: {found[0][2]}" if found else None
 
@@ -282,63 +287,60 @@ class Writer:
             for column in rows.schema.names
             if column.lower() in self.never_null and count_nulls(rows, column)
         ]
-        return empty + self.target.database.load.findings(rows, thorough=thorough)
+        return empty + self.target.database.bad_values(rows, thorough=thorough)
 
     def write(self, connection: Connection, rows: Rows, window: Window) -> None:
-        """Let the rows take effect. AmbiguousKey where the window does not say what becomes of a
-        key."""
+        """Apply the rows to the table. Raise AmbiguousKey if rows of one key conflict."""
         mode = self.target.mode
         if isinstance(mode, OwnFunction):
             self._call(connection, mode, as_table(rows), window)
         elif isinstance(mode, OwnStatements):
-            with self.target.database.load.relation(connection, rows) as source:
+            with self.target.database.relation(connection, rows) as source:
                 for statement in mode.statements(self._terms(connection, source, window)):
-                    with self._own(connection, f"the statement {statement[:80]!r}", window):
+                    with self._guarded(connection, f"the statement {statement[:80]!r}", window):
                         connection.exec_driver_sql(statement)
         else:
             self._by_parts(connection, rows, window)
 
     def _by_parts(self, connection: Connection, rows: Rows, window: Window) -> None:
-        load, mode = self.target.database.load, self.target.mode
-        for statement in mode.beforehand(self._terms(connection, "", window)):
+        database, mode = self.target.database, self.target.mode
+        for statement in mode.setup_statements(self._terms(connection, "", window)):
             connection.exec_driver_sql(statement)
         split = parts_of(rows, self.rows_per_statement)
         if type(mode) is Mode and split:
-            # Nothing is combined, so nothing is kept in memory: one statement, which for 10
-            # million rows in a spool is a sixth faster than one for each million.
-            load.append(connection, rows, self.target.name.quoted(connection))
+            # Appending needs no memory for grouping. For 10 million spooled rows, one statement is
+            # a sixth faster than ten.
+            database.append(connection, rows, self.target.name.quoted(connection))
         elif len(split) == 1:
-            # The question and the statements share one relation: SQLite copies the rows for it.
-            with load.relation(connection, rows) as source:
+            # The check and the statements share one relation, since creating it may copy the rows.
+            with database.relation(connection, rows) as source:
                 repeats = self._repeats(connection, source, window)
-                self._take_effect(connection, source, window, repeats=repeats)
+                self._apply(connection, source, window, repeats=repeats)
         elif split:
             repeats = True
-            if mode.questions(self._terms(connection, "", window)):
-                with load.relation(connection, rows) as source:
+            if mode.ambiguity_queries(self._terms(connection, "", window)):
+                with database.relation(connection, rows) as source:
                     repeats = self._repeats(connection, source, window)
             for part in split:
-                with load.relation(connection, part) as source:
-                    self._take_effect(connection, source, window, repeats=repeats)
+                with database.relation(connection, part) as source:
+                    self._apply(connection, source, window, repeats=repeats)
 
-    def _take_effect(
-        self, connection: Connection, source: str, window: Window, *, repeats: bool
-    ) -> None:
+    def _apply(self, connection: Connection, source: str, window: Window, *, repeats: bool) -> None:
         terms = replace(self._terms(connection, source, window), repeats=repeats)
         for statement in self.target.mode.statements(terms):
             connection.exec_driver_sql(statement)
 
     def _repeats(self, connection: Connection, source: str, window: Window) -> bool:
-        """Have two of the window's rows one key? Asked where it makes a difference."""
+        """Return False if all keys are known to be distinct. Raise AmbiguousKey on a conflict."""
         mode = self.target.mode
         terms = self._terms(connection, source, window)
-        questions = mode.questions(terms)
-        if not questions:
+        ambiguity_queries = mode.ambiguity_queries(terms)
+        if not ambiguity_queries:
             return True
         if connection.exec_driver_sql(repeated_key_sql(terms, mode.key)).first() is None:
             return False
-        for question in questions:
-            found = connection.exec_driver_sql(question).first()
+        for query in ambiguity_queries:
+            found = connection.exec_driver_sql(query).first()
             if found is not None:
                 pairs = zip(mode.key, found, strict=True)
                 key = ", ".join(f"{name}={value!r}" for name, value in pairs)
@@ -352,35 +354,34 @@ class Writer:
         self, connection: Connection, mode: OwnFunction, rows: pyarrow.Table, window: Window
     ) -> None:
         assert mode.function is not None
-        with self._own(connection, "the function of call()", window):
+        with self._guarded(connection, "the function of call()", window):
             check_done(mode.function, mode.function(connection, rows, window))
 
     @contextmanager
-    def _own(self, connection: Connection, what: str, window: Window) -> Iterator[None]:
+    def _guarded(self, connection: Connection, what: str, window: Window) -> Iterator[None]:
         try:
-            with self.target.database.place.enclose(connection):
+            with self.target.database.guard_transaction(connection):
                 yield
         except Ended as ended:
-            outcome = _KEPT_FROM_IT if ended.prevented else _ENDED.format(table=self.target.name)
+            outcome = _BLOCKED if ended.prevented else _ENDED.format(table=self.target.name)
             raise TransactionEnded(
                 sink=self.target.sink,
                 what=what,
                 window_id=window.id,
-                outcome=_HID if isinstance(ended, Hidden) else outcome,
+                outcome=_SUPPRESSED if isinstance(ended, Aborted) else outcome,
             ) from ended
 
 
 # ----------------------------------------------------------------------------
-# The tables that one sink fills: most often one, or several in one transaction.
+# All tables of a sink
 
-# How the one table of a sink is called, where a frame arrives without a name.
+# The frame name of a sink that was given `table=`.
 ONLY = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """The schemas that the tables are made or checked for, who writes into each, and how each was
-    defined then."""
+    """The result of `prepare`: each table's Arrow schema, writer and definition at that time."""
 
     schemas: Mapping[str, pyarrow.Schema]
     writers: dict[str, Writer]
@@ -388,7 +389,7 @@ class Ready:
 
 
 class Tables:
-    """Tables by the name that the transform gives their frames; ONLY for a sink of one table."""
+    """The tables of one sink, by the name of their frame."""
 
     def __init__(
         self,
@@ -403,10 +404,10 @@ class Tables:
         self._evolve = evolve
         self._rows_per_statement = rows_per_statement
         self._targets: dict[str, TargetTable] = {}
-        self.forget("")
+        self.reset("")
 
-    def forget(self, sink: str) -> None:
-        """A new run, of a sink of this name: everything is checked again."""
+    def reset(self, sink: str) -> None:
+        """Begin a new run, in which all tables are checked again."""
         self._targets = {
             key: TargetTable(name, mode, sink, self._database, self._evolve)
             for key, (name, mode) in self._modes.items()
@@ -416,11 +417,11 @@ class Tables:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names, if there are several tables or their frames come by name; else empty."""
+        """The names given in `tables=`, or an empty tuple."""
         return tuple(key for key in self._modes if key != ONLY)
 
     def identity(self) -> SinkIdentity:
-        """The tables and their modes."""
+        """Return the tables and their modes. These strings are stored, so never reword them."""
         if not self.names:
             name, mode = self._modes[ONLY]
             return SinkIdentity(f"table {name}", mode.describe())
@@ -429,21 +430,23 @@ class Tables:
         return SinkIdentity(target, "; ".join(f"{name}: {mode}" for name, mode in several))
 
     def exist(self, connection: Connection) -> bool:
-        """Are all of them there?"""
+        """Return whether all tables exist."""
         return all(target.exists(connection) for target in self._targets.values())
 
     def schemas(self, schema: Schema) -> dict[str, pyarrow.Schema]:
-        """By table."""
+        """Return the Arrow schemas by frame name."""
         return {ONLY: schema} if isinstance(schema, pyarrow.Schema) else dict(schema)
 
     def is_prepared(self, schema: Schema) -> bool:
-        """Was this done already?"""
+        """Return whether the tables were already prepared for this schema."""
         return self.ready.schemas == self.schemas(schema)
 
     def prepare(self, connection: Connection, schema: Schema) -> Ready:
-        """Create the tables, or check them: what is to become `ready` once that is committed.
-        TargetUnsuitable with what is wrong in all of them, before anything is changed for good."""
-        self._check_apart(connection)
+        """Create or check all tables, and report all findings in one TargetUnsuitable.
+
+        The caller assigns the result to `ready` once its transaction is committed.
+        """
+        self._check_distinct(connection)
         ready = Ready(self.schemas(schema), {}, {})
         refused: list[TargetUnsuitable] = []
         for key, columns in ready.schemas.items():
@@ -467,17 +470,16 @@ class Tables:
         self._seen = connection
         for key in ready.schemas:
             name = self._targets[key].name
-            ready.definitions[key] = self._database.catalog.definition(connection, name)
+            ready.definitions[key] = self._database.definition(connection, name)
 
-    def look_again(self, connection: Connection) -> None:
-        """Check tables that somebody has altered since they were prepared. TargetUnsuitable if rows
-        do not fit any more; a table that is gone shows itself."""
-        catalog, ready = self._database.catalog, self.ready
-        if connection is self._seen and not catalog.shared:
+    def recheck(self, connection: Connection) -> None:
+        """Check tables that were altered since `prepare`. A dropped table fails on writing."""
+        database, ready = self._database, self.ready
+        if connection is self._seen and not database.concurrent_ddl:
             return
         for key, before in ready.definitions.items():
             target, writer = self._targets[key], ready.writers[key]
-            found = catalog.definition(connection, target.name)
+            found = database.definition(connection, target.name)
             if found in ("", before) or not target.mode.makes_table:
                 continue
             checked = self._writer(connection, target, ready.schemas[key])
@@ -485,11 +487,11 @@ class Tables:
                 target.refuse(["it was altered while the window was computed: start again"])
         self._define(connection, ready)
 
-    def _check_apart(self, connection: Connection) -> None:
-        """No table twice, with its schema and without: which schema that is, the database knows."""
+    def _check_distinct(self, connection: Connection) -> None:
+        """Refuse a table that is named twice, once with its schema and once without."""
         seen: dict[tuple[str, str], TargetTable] = {}
         for target in self._targets.values() if len(self._targets) > 1 else ():
-            schema = target.name.schema or self._database.catalog.home(connection)
+            schema = target.name.schema or self._database.default_schema(connection)
             other = seen.setdefault((schema.lower(), target.name.name.lower()), target)
             if other is not target:
                 target.refuse([f"it is table {other.name}, which tables= fills already"])
@@ -498,20 +500,19 @@ class Tables:
         self, connection: Connection, target: TargetTable, columns: pyarrow.Schema
     ) -> Writer:
         target.check_names(columns.names)
-        kinds, findings = self._database.types.column_types(columns)
+        kinds, findings = self._database.column_types(columns)
         target.prepare(connection, kinds, findings)
         never_null = target.never_null(connection)
         return Writer(target, kinds, self._rows_per_statement, never_null)
 
     def name(self, key: str) -> str:
-        """The table's own name, by the name of its frame."""
+        """Return the table name for a frame name."""
         return str(self._targets[key].name)
 
     def fetch(
         self, output: Output, window: Window, loads: Loads, letters: DeadLetters | None
     ) -> Staged:
-        """The rows, in the driver or in a spool, by table. BadValue for what a table would refuse
-        or change, or, where there are dead letters, these rows apart."""
+        """Fetch and check each table's rows. Bad values become dead letters or raise BadValue."""
         frames = output if isinstance(output, Mapping) else {ONLY: output}
         staged: dict[str, Rows] = {}
         rejects: list[Reject] = []
@@ -529,22 +530,24 @@ class Tables:
         return Staged(window.id, staged, tuple(rejects))
 
     def explain(self, staged: Mapping[str, Rows], window: Window) -> None:
-        """After the database has refused rows: BadValue if a value in a spool is why. Rows in
-        memory were looked through before."""
+        """After a database error, raise BadValue if a spooled value caused it.
+
+        Rows in memory were already checked in full by `fetch`.
+        """
         for key, rows in staged.items():
             if isinstance(rows, Spool):
-                # A spool that is gone or damaged was the reason itself.
+                # If the spool is missing or damaged, that was the cause.
                 with suppress(OSError, pyarrow.ArrowException):
                     self.ready.writers[key].check(rows, window, thorough=True)
 
     def refuse_rivals(self, connection: Connection, ledger: Ledger, run_id: str) -> None:
-        """TargetUnsuitable if another sink would take away this one's rows, or this one its."""
+        """Raise TargetUnsuitable if this sink and another would delete each other's rows."""
         if not any(isinstance(mode, ReplaceWindow) for _, mode in self._modes.values()):
             return
-        home = self._database.catalog.home(connection)
-        mine = replaced_places(self._modes.values(), home)
+        home = self._database.default_schema(connection)
+        mine = window_columns(self._modes.values(), home)
         for pipeline, sink, target, mode in ledger.others_beside(connection, run_id):
-            for place in filter(mine.__contains__, replaced_places_in_words(target, mode, home)):
+            for place in filter(mine.__contains__, stored_window_columns(target, mode, home)):
                 findings = (
                     f"sink {sink} of pipeline {pipeline} fills it by {place[2]} as well,"
                     " and each would delete the other's rows: give one of them a different"
@@ -554,6 +557,6 @@ class Tables:
                 raise TargetUnsuitable(table=str(mine[place]), sink=sink, findings=findings)
 
     def write(self, connection: Connection, staged: Mapping[str, Rows], window: Window) -> None:
-        """Let the rows take effect, table by table, inside the caller's transaction."""
+        """Apply the rows to each table inside the caller's transaction."""
         for key, rows in staged.items():
             self.ready.writers[key].write(connection, rows, window)

@@ -1,7 +1,8 @@
-"""One window's transaction, on a connection that is kept while windows follow at once."""
+"""The sink's connection, and the transaction that commits a window."""
 
 from __future__ import annotations
 
+import logging
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -18,6 +19,7 @@ from jdbc_sink.rejects import Reject, Staged, check_count, sift
 from jdbc_sink.staging import as_table
 from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument, CommitUnknown, Fenced, KitError, NotHeld
+from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection, Engine, Transaction
 
-    from jdbc_sink.databases import Place
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.rejects import DeadLetters
     from jdbc_sink.staging import Rows
@@ -34,30 +36,33 @@ if TYPE_CHECKING:
     from windowlog.window import Window
     from windowlog.wiring import Held
 
+logger = logging.getLogger(__name__)
+
 
 # ----------------------------------------------------------------------------
-# Connections: one at a time, kept while windows follow at once, released before waits and every
-# `release_s`.
-#
-# A DuckDB file is held by one process at a time, and opening it costs 20 ms: kept for ever it would
-# lock out every reader, closed after each window it would cost more than the window.
+# Connections
 
-# Somebody who reads takes a moment: looking again costs a failed open, about a millisecond.
-LOCK_POLL_S = 0.05
+# The longest pause between attempts to get a lock. Its holder may release it only briefly, and a
+# failed attempt costs about a millisecond.
+_LOCK_POLL_S = 0.05
 _REMEDY_KEPT = "Give the sink a connection that stays open while the pipeline runs."
 _Result = TypeVar("_Result")
 
 
 class Connections:
-    """Connections of one sink. `keep`: a database in memory, or your own connection, which lives as
-    long as it is open. `schemas`: where the sink's tables are."""
+    """The connection of one sink, reused between windows and released every `release_s` seconds.
+
+    Only one process can have a DuckDB file open, so a permanent connection would lock out all
+    readers. Reconnecting takes 20 ms, which is longer than a small window. With `keep`, for a
+    database in memory or the user's own connection, it is never released.
+    """
 
     def __init__(
         self,
         engine: Engine,
-        place: Place,
-        *,
+        database: Database,
         schemas: frozenset[str | None],
+        *,
         release_s: float,
         lock_wait_s: float,
         keep: bool,
@@ -66,7 +71,7 @@ class Connections:
             allowed = "Pass an engine without AUTOCOMMIT, so that rows and ledger commit together"
             raise BadArgument(argument="engine", value="AUTOCOMMIT", allowed=allowed)
         self._engine = engine
-        self._place = place
+        self._database = database
         self._schemas = schemas
         self._release_s = release_s
         self._lock_wait_s = lock_wait_s
@@ -75,19 +80,18 @@ class Connections:
         self._opened_s = 0.0
 
     @property
-    def database(self) -> str:
+    def name(self) -> str:
         """The database, for messages."""
         return redacted(self._engine.url.database or ":memory:")
 
     @property
     def missing(self) -> bool:
-        """True for a database file that is not there yet: to look into it would create it."""
-        return not self._keep and self._place.missing(self._engine)
+        """Whether the database is a file that connecting would create."""
+        return not self._keep and self._database.is_missing(self._engine)
 
     @contextmanager
     def transaction(self, *, reads: bool = False) -> Iterator[Connection]:
-        """A transaction that is committed at the end, if it does more than read; anything that is
-        raised rolls it back."""
+        """Run the block in a transaction. Roll back on an error or with `reads`, else commit."""
         try:
             connection, transaction = self.begin()
             with transaction:
@@ -95,23 +99,24 @@ class Connections:
                 if reads:
                     transaction.rollback()
         except BaseException as error:
-            # What state the connection is in, only a new one is sure of.
+            # The state of the connection is unknown, so it is not reused.
             self.drop()
-            # OSError: what lies beside a file cannot be written. Some of the kit's own are such.
-            told = isinstance(error, KitError | sql.exc.IntegrityError)
-            if told or not isinstance(error, sql.exc.DBAPIError | OSError):
+            # An OSError means that a file beside the database cannot be written. Some KitErrors are
+            # OSErrors too.
+            unchanged = isinstance(error, KitError | sql.exc.IntegrityError)
+            if unchanged or not isinstance(error, sql.exc.DBAPIError | OSError):
                 raise
-            raise DatabaseFailed(database=self.database, reason=_said(error)) from error
+            raise DatabaseFailed(database=self.name, reason=_driver_message(error)) from error
         self.release_if_due()
 
     def begin(self) -> tuple[Connection, Transaction]:
-        """A transaction on the kept connection, or on a new one. DatabaseLocked after
-        `lock_wait_s`, DatabaseUnusable at once."""
+        """Connect if needed and begin a transaction. Raise DatabaseLocked or DatabaseUnusable."""
         connection = self._get()
         try:
             # The user's engine may have a BEGIN of its own, which waits as well.
-            transaction = self._patiently(connection.begin)
-            self._usably(lambda: self._place.begin(connection, self._lock_wait_s))
+            transaction = self._retry_on_lock(connection.begin)
+            commit_wait_s = Backoff(self._lock_wait_s).timeout_s
+            self._retry_or_refuse(lambda: self._database.begin(connection, commit_wait_s))
         except BaseException:
             self.drop()
             raise
@@ -119,16 +124,17 @@ class Connections:
 
     def _get(self) -> Connection:
         if self._connection is None:
-            self._connection = self._usably(self._open)
+            self._connection = self._retry_or_refuse(self._open)
             self._opened_s = time.monotonic()
+            logger.debug("Connected to %s.", self.name)
         return self._connection
 
     def _open(self) -> Connection:
         if self.missing and not self._engine.url.query:
-            self._place.create(Path(str(self._engine.url.database)))
+            self._database.create_file(Path(str(self._engine.url.database)))
         connection = self._engine.connect()
         try:
-            flaw = self._place.flaw(connection, self._schemas)
+            flaw = self._database.check_settings(connection, self._schemas)
             if flaw is not None:
                 raise self._unusable(*flaw)
         except BaseException:
@@ -137,53 +143,61 @@ class Connections:
             raise
         return connection
 
-    def _usably(self, attempt: Callable[[], _Result]) -> _Result:
-        """Patiently; anything but a lock says that the database cannot be used."""
+    def _retry_or_refuse(self, attempt: Callable[[], _Result]) -> _Result:
+        """Retry on locks, and report any other error as DatabaseUnusable."""
         try:
-            return self._patiently(attempt)
+            return self._retry_on_lock(attempt)
         except KitError:
             raise
         except Exception as error:  # noqa: BLE001 (drivers raise their own)
-            reason = _said(error)
-            remedy = _REMEDY_KEPT if self._keep else self._place.remedy(reason)
-            raise self._unusable(reason, remedy) from _unsaid(error)
+            reason = _driver_message(error)
+            remedy = _REMEDY_KEPT if self._keep else self._database.remedy(reason)
+            raise self._unusable(reason, remedy) from self._cause(error)
 
-    def _patiently(self, attempt: Callable[[], _Result]) -> _Result:
-        """Again and again while somebody else holds the database, for `lock_wait_s`."""
-        start_s = time.monotonic()
+    def _retry_on_lock(self, attempt: Callable[[], _Result]) -> _Result:
+        """Repeat the attempt for as long as the retry policy allows waiting for a lock."""
+        backoff = Backoff(self._lock_wait_s, max_pause_s=_LOCK_POLL_S)
         while True:
             try:
                 return attempt()
             except Exception as error:
-                holder = self._place.holder(self._engine, _said(error))
+                holder = self._database.lock_holder(self._engine, _driver_message(error))
                 if holder is None:
                     raise
-                if time.monotonic() - start_s >= self._lock_wait_s:
+                pause_s = backoff.next_pause_s()
+                if pause_s is None:
                     raise DatabaseLocked(
-                        database=self.database, holder=holder, waited_s=self._lock_wait_s
-                    ) from _unsaid(error)
-            time.sleep(LOCK_POLL_S)
+                        database=self.name, holder=holder, waited_s=backoff.timeout_s
+                    ) from self._cause(error)
+            if backoff.failures == 1:
+                logger.warning("%s is locked. Waiting up to %s s.", self.name, backoff.timeout_s)
+            time.sleep(pause_s)
+
+    def _cause(self, error: Exception) -> Exception | None:
+        """Return the error to chain. A driver's traceback would only repeat our message."""
+        of_driver = isinstance(error, self._engine.dialect.loaded_dbapi.Error)
+        return None if of_driver or isinstance(error, sql.exc.DBAPIError | OSError) else error
 
     def _unusable(self, reason: str, remedy: str) -> DatabaseUnusable:
-        return DatabaseUnusable(database=self.database, reason=reason, remedy=remedy)
+        return DatabaseUnusable(database=self.name, reason=reason, remedy=remedy)
 
-    def settle(self) -> None:
-        """After a large window, if the database lies in a file."""
+    def after_large_window(self) -> None:
+        """Let the database free memory, unless it is in memory or the user's own connection."""
         if self._connection is not None and not self._keep:
-            self._place.settle(self._connection)
+            self._database.after_large_window(self._connection)
 
     def release_if_due(self) -> None:
-        """Let others in, once the connection has been kept for `release_s`."""
+        """Release the connection if it has been open for `release_s`."""
         if time.monotonic() - self._opened_s >= self._release_s:
             self.release()
 
     def release(self) -> None:
-        """Let others in now. A database in memory stays."""
+        """Close the connection unless it must be kept."""
         if not self._keep:
             self.drop()
 
     def drop(self) -> None:
-        """Close the connection; what it had not committed is gone."""
+        """Close the connection, which rolls back an open transaction."""
         connection, self._connection = self._connection, None
         if connection is not None:
             with suppress(Exception):
@@ -192,24 +206,15 @@ class Connections:
                 connection.close()
 
     def close(self) -> None:
-        """Close the connection, for this run."""
+        """Close the connection at the end of a run."""
         self.drop()
         with suppress(OSError):
-            self._place.closed(self._engine)
+            self._database.after_close(self._engine)
 
 
-def _said(error: Exception) -> str:
-    """What the driver said, without its full stop: it becomes the middle of a sentence."""
+def _driver_message(error: Exception) -> str:
+    """Return the driver's message without passwords and final punctuation."""
     return redacted(getattr(error, "orig", None) or error).rstrip(" .!\n")
-
-
-def _unsaid(error: Exception) -> Exception | None:
-    """The cause to show beside a message that has the driver's own words: none, if those are all
-    that happened. Dozens of lines from inside the libraries would say the same once more."""
-    # DuckDB's and SQLite's own errors are not always SQLAlchemy's yet.
-    drivers = ("duckdb", "_duckdb", "sqlite3")
-    of_driver = type(error).__module__.partition(".")[0] in drivers
-    return None if of_driver or isinstance(error, sql.exc.DBAPIError | OSError) else error
 
 
 def _autocommits(engine: Engine) -> bool:
@@ -220,25 +225,23 @@ def _autocommits(engine: Engine) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# One window's transaction: the ledger's compare-and-set, the rows, and what is known after a
-# failure.
+# Committing a window
 
 
 @dataclass
-class Holding:
-    """What one run of a sink needs to hold windows. After `failure` is set it refuses work (I7)."""
+class Committer:
+    """Commits the windows of one run. Once `failure` is set, the sink refuses all work (I7)."""
 
     context: SinkContext
     connections: Connections
-    place: Place
+    database: Database
     ledger: Ledger
     tables: Tables
     letters: DeadLetters | None
     failure: str | None = field(default=None)
 
     def hold(self, window: Window, staged: Staged) -> None:
-        """One transaction: the ledger's compare-and-set, then the rows. NotHeld, Fenced,
-        CommitUnknown, or the kit's own error about the rows."""
+        """Advance the ledger and write the rows in one transaction; see `Sink.hold`."""
         sent = False
         try:
             connection, transaction = self.connections.begin()
@@ -249,7 +252,7 @@ class Holding:
                     transaction.commit()
             finally:
                 if transaction.is_active:
-                    # Where that fails, the connection is dropped, which does the same.
+                    # If this fails, dropping the connection rolls back.
                     with suppress(Exception):
                         transaction.rollback()
         except Exception as error:  # noqa: BLE001 (both ways raise, or hold)
@@ -257,10 +260,10 @@ class Holding:
             if sent:
                 self._resolve(window, error)
             else:
-                self._again_or_not(window, staged, error)
+                self._handle_failure(window, staged, error)
+                return
         except BaseException:
-            # Stopped from outside. I7: whether a COMMIT under way took effect, only a new start
-            # finds out.
+            # Interrupted. Only a new run can find out whether the COMMIT took effect (I7).
             self.connections.drop()
             if sent:
                 self.failure = f"window {window.id}: the run was stopped during the commit"
@@ -268,27 +271,35 @@ class Holding:
         else:
             if not moved:
                 self._resolve(window, None)
+        self._log_commit(window, staged)
+
+    def _log_commit(self, window: Window, staged: Staged) -> None:
+        sink, count = self.context.sink, sum(rows.num_rows for rows in staged.rows.values())
+        logger.info("Sink %s: committed window %d with %d row(s).", sink, window.id, count)
+        if staged.rejects:
+            message = "Sink %s: %d row(s) of window %d went to the dead-letter table."
+            logger.warning(message, sink, len(staged.rejects), window.id)
 
     def _write(self, connection: Connection, window: Window, staged: Staged) -> bool:
         identity, run_id = self.tables.identity(), self.context.run_id
         try:
             moved = self.ledger.advance(connection, window, identity, run_id)
         except sql.exc.OperationalError as error:
-            # Two drivers at one row: the slower one's compare-and-set moved nothing.
-            if self.place.lost_race(error):
+            # Another driver updated the row first.
+            if self.database.is_write_conflict(error):
                 return False
             raise
         if moved != 1:
             return False
-        self.tables.look_again(connection)
+        self.tables.recheck(connection)
         self.tables.refuse_rivals(connection, self.ledger, run_id)
         self.tables.write(connection, staged.rows, window)
         if self.letters is not None:
             self.letters.insert(connection, staged.rejects, self.context, window.id)
         return True
 
-    def _again_or_not(self, window: Window, staged: Staged, error: Exception) -> None:
-        """After a failure before the commit: hold what the database takes, or say why not."""
+    def _handle_failure(self, window: Window, staged: Staged, error: Exception) -> None:
+        """Handle a failure before COMMIT: commit without the rejected rows, or raise."""
         if self._sifts(error, staged):
             self.hold(window, self._sifted(window, staged))
             return
@@ -299,12 +310,12 @@ class Holding:
         raise self._not_held(window, error) from error
 
     def _sifts(self, error: Exception, staged: Staged) -> bool:
-        """Is it worth finding the rows that the database refuses?"""
-        refused = isinstance(error, sql.exc.DBAPIError) and self.place.refuses_values(error)
+        """Return whether moving rows to the dead-letter table could avoid this error."""
+        refused = isinstance(error, sql.exc.DBAPIError) and self.database.is_data_error(error)
         return refused and self.letters is not None and not staged.sifted
 
     def _sifted(self, window: Window, staged: Staged) -> Staged:
-        """The rows that the database takes, found in transactions that are rolled back."""
+        """Separate accepted from rejected rows by trial writes that are rolled back."""
         assert self.letters is not None
         good: dict[str, Rows] = {}
         rejects = list(staged.rejects)
@@ -324,7 +335,7 @@ class Holding:
         try:
             self.tables.write(connection, rows, window)
         except sql.exc.DBAPIError as error:
-            if self.place.refuses_values(error):
+            if self.database.is_data_error(error):
                 return one_line(redacted(error.orig))
             raise
         finally:
@@ -332,9 +343,14 @@ class Holding:
         return None
 
     def _resolve(self, window: Window, error: Exception | None) -> None:
-        """The outcome is not known: read the ledger on a new connection."""
+        """Find out the outcome of a commit by reading the ledger on a new connection."""
         self.connections.drop()
         sink = self.context.sink
+        logger.warning(
+            "Sink %s: the commit of window %d was not confirmed. Reading the ledger.",
+            sink,
+            window.id,
+        )
         try:
             with self.connections.transaction(reads=True) as connection:
                 found = self.ledger.read(connection)
@@ -352,7 +368,7 @@ class Holding:
             raise self.fenced(f"{evidence}, not at window {window.id - 1}") from error
 
     def fenced(self, evidence: str) -> Fenced:
-        """Another driver works on this pipeline."""
+        """Build the error that says that another driver is running this pipeline."""
         return Fenced(pipeline=self.context.pipeline, evidence=evidence)
 
     def _not_held(self, window: Window, error: Exception | None) -> NotHeld:
@@ -368,5 +384,5 @@ def _position(found: Held | None) -> str:
 
 
 def one_line(text: str) -> str:
-    """Without line ends and double blanks."""
+    """Collapse all whitespace into single spaces."""
     return re.sub(r"\s+", " ", text).strip()

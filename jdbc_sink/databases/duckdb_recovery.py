@@ -1,18 +1,22 @@
-"""What DuckDB's next checkpoint writes over is kept beside the file, and put back after a kill.
+"""A doublewrite buffer that repairs a DuckDB file after a kill during a checkpoint.
 
-DuckDB (1.5) packs its metadata into blocks of 256 KiB. A checkpoint puts new pieces into the gaps
-of blocks that the file still needs, and writes each such block over itself; the file's header,
-which says where the newest pieces are, comes last. A kill in the middle of such a write leaves a
-block whose checksum is wrong, and DuckDB opens the file no more. InnoDB answers the same trouble
-with its doublewrite buffer, and so do we: before whatever may bring a checkpoint, a copy of the
-blocks with gaps is durable in FILE.doublewrite. As long as the header is the one that the copy was
-made under, that checkpoint has not taken effect: the blocks are put back, and DuckDB finds all that
-was committed in the file and its log. Under any other header the copy is of no use. And as
-databases that were made in the same steps have the same header, blocks are put back only where all
-that the file needs of them is there already.
+DuckDB 1.5 packs its metadata into blocks of 256 KiB. A checkpoint fills the gaps of blocks that are
+still in use, overwrites those blocks in place, and writes the file header last. A kill during such
+a write leaves a wrong checksum, and DuckDB can no longer open the file.
 
-It needs /proc, as Linux has it: to open and close a file anew would give up all locks that this
-process has on it, DuckDB's among them.
+Before each commit or close, which may checkpoint, the header and the blocks with gaps are therefore
+made durable in FILE.doublewrite. If the header is unchanged at the next open, the checkpoint did
+not take effect. The blocks are restored, and DuckDB replays its WAL. With any other header the copy
+is obsolete, so one copy is written per checkpoint, not per window. Databases built by the same
+steps have equal headers, so blocks are restored only if all their used pieces match the file.
+
+Blocks are read through DuckDB's own descriptor, found in /proc. Opening and closing the file again
+would release all POSIX locks of this process on it, including DuckDB's.
+
+The alternatives do not work. Fewer checkpoints only make the damage rarer, checkpointing a copy
+rewrites the whole file, a separate process can be killed too, and direct I/O cannot be enabled from
+outside. A test expects plain DuckDB to reject a torn file. When it no longer does, delete this
+module.
 """
 
 from __future__ import annotations
@@ -30,43 +34,45 @@ from typing import Any, NamedTuple
 
 # DuckDB's storage format: three headers of 4 KiB, then the blocks.
 _HEADER_BYTES = 3 * 4096
-# A block without a gap gets nothing new, and one that is all gap may become something else.
+# A full block is not rewritten, and an empty one may be reused for other data.
 _WITH_GAPS = (
     "SELECT block_id, (SELECT block_size FROM pragma_database_size()"
     " WHERE database_name = current_database()), free_list"
     " FROM pragma_metadata_info() WHERE free_blocks > 0 AND free_blocks < total_blocks"
 )
-# Such a block is a checksum and 64 pieces, each as long as eights of bytes have room.
+# A metadata block is a checksum and 64 equal pieces, aligned to 8 bytes.
 _CHECKSUM_BYTES, _PIECES, _ALIGNED = 8, 64, 8
 _FORMAT = 2
 _OPEN_FILES = Path("/proc/self/fd")
 
-# For each file the header that its copy was made under. One for all sinks of a process: who made
-# the copy anew while another one's checkpoint is under way would keep what that has half written.
+# The header of each file's current copy. All sinks of a process share it, because a new copy taken
+# during another sink's checkpoint would contain half-written blocks.
 _kept: dict[Path, bytes] = {}
-# Also around opening: who looks into the file to mend it gives up the locks on it when it closes.
+# Also held while DuckDB opens a file, since closing the descriptor of a repair releases its locks.
 _one_at_a_time = threading.RLock()
 
 
 class Block(NamedTuple):
-    """A block with gaps: where it is, which pieces of it are gaps, and all of it."""
+    """A metadata block with its file offset and the indexes of its unused pieces."""
 
     offset: int
     gaps: list[int]
     content: bytes
 
-    def needs_the_same(self, found: bytes) -> bool:
-        """Does `found` differ in nothing but gaps, and in what nothing is kept in?"""
-        room = (len(self.content) - _CHECKSUM_BYTES) // _PIECES // _ALIGNED * _ALIGNED
-        starts = (_CHECKSUM_BYTES + room * each for each in range(_PIECES) if each not in self.gaps)
+    def matches(self, found: bytes) -> bool:
+        """Return whether `found` matches this block in all used pieces."""
+        size = (len(self.content) - _CHECKSUM_BYTES) // _PIECES // _ALIGNED * _ALIGNED
+        starts = (_CHECKSUM_BYTES + size * each for each in range(_PIECES) if each not in self.gaps)
         return len(found) == len(self.content) and all(
-            found[start : start + room] == self.content[start : start + room] for start in starts
+            found[start : start + size] == self.content[start : start + size] for start in starts
         )
 
 
 class Doublewrite:
-    """Keeps the copy for one database file. Whoever commits calls `keep` before, whoever closes
-    too; `mend` comes before opening, `forget` after closing."""
+    """The copy for one database file.
+
+    Call `mend` before opening, `keep` before each commit or close, and `forget` after closing.
+    """
 
     def __init__(self, database: Path) -> None:
         self._name = database
@@ -74,14 +80,14 @@ class Doublewrite:
         self._find()
 
     def _find(self) -> None:
-        # As DuckDB does when it opens: a later change of the working folder moves nothing, and what
-        # it puts beside a file is beside the file itself, not beside a link to it.
+        # Resolve the path as DuckDB does, so that the copy lies beside the real file, not beside a
+        # link, and does not depend on the working directory.
         self.database = Path(os.path.realpath(self._name.expanduser()))
         self.path = self.database.with_name(f"{self.database.name}.doublewrite")
         self._log = self.database.with_name(f"{self.database.name}.wal")
 
     def keep(self, connection: Any) -> None:
-        """Make the copy, unless it is there: a checkpoint may follow. `connection` is DuckDB's."""
+        """Write the copy unless it is current. `connection` is a native DuckDB connection."""
         with _one_at_a_time:
             descriptor = self._of_duckdb()
             if descriptor is not None:
@@ -89,7 +95,7 @@ class Doublewrite:
 
     def _keep(self, descriptor: int, connection: Any) -> None:
         while (header := os.pread(descriptor, _HEADER_BYTES, 0)) != _kept.get(self.database):
-            # Beside: the connection's own transaction may be open, or have failed.
+            # Use a duplicate, since the connection's transaction may be open or aborted.
             beside = connection.duplicate()
             try:
                 found = beside.execute(_WITH_GAPS).fetchall()
@@ -105,7 +111,7 @@ class Doublewrite:
                 _kept[self.database] = header
 
     def keep_for_close(self, connection: Any) -> None:
-        """As `keep`, if closing brings a checkpoint: where a log is left."""
+        """Write the copy if closing will checkpoint, which it does when the WAL is not empty."""
         # Closing must end well, whatever state the connection is in.
         with suppress(Exception):
             if self._log.stat().st_size:
@@ -113,38 +119,37 @@ class Doublewrite:
 
     @contextmanager
     def opening(self) -> Iterator[None]:
-        """Around opening the file: it is mended before."""
+        """Repair the file, and block other repairs while the caller opens it."""
         with _one_at_a_time:
             self.mend()
             yield
 
     def mend(self) -> None:
-        """Put the blocks back that a kill has left in part."""
+        """Restore the blocks that a kill may have left half written."""
         with _one_at_a_time:
             self._find()
             kept = _read(self.path)
             if kept is None:
                 _kept.pop(self.database, None)  # another process may have removed it
             else:
-                with self._alone() as descriptor:
+                with self._locked() as descriptor:
                     if descriptor is not None:
                         _kept.pop(self.database, None)
-                        _put_back(descriptor, *kept)
+                        _restore(descriptor, *kept)
 
     def forget(self) -> None:
         """Remove the copy, if nobody has the file open and no log is left."""
-        with _one_at_a_time, self._alone() as descriptor:
+        with _one_at_a_time, self._locked() as descriptor:
             if descriptor is not None and not self._log.exists():
                 _kept.pop(self.database, None)
                 self.path.unlink(missing_ok=True)
 
     @contextmanager
-    def _alone(self) -> Iterator[int | None]:
-        """A descriptor of the file, under DuckDB's own lock: another process may be in the middle
-        of a checkpoint. None if anybody has it open, or it cannot be opened: DuckDB says why."""
+    def _locked(self) -> Iterator[int | None]:
+        """Yield a descriptor with DuckDB's lock, or None if the file is in use or unreadable."""
         descriptor = None
         try:
-            # Not where this process has it open: its locks would go with our descriptor.
+            # If this process has the file open, closing our descriptor would release its locks.
             if self._of_duckdb() is None:
                 descriptor = os.open(self.database, os.O_RDWR)
                 fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -160,7 +165,7 @@ class Doublewrite:
         """The descriptor under which DuckDB has the file open in this process."""
         with suppress(OSError):
             wanted = self.database.stat()
-            # The one of the last time first: this comes before each commit.
+            # Try the last known descriptor first, since this runs before each commit.
             for descriptor in chain([self._descriptor], _descriptors()):
                 with suppress(OSError):
                     if os.path.samestat(os.fstat(descriptor), wanted):
@@ -170,15 +175,15 @@ class Doublewrite:
 
 
 def _descriptors() -> Iterator[int]:
-    """All that this process has, listed when they are asked for."""
+    """Lazily list the open descriptors of this process."""
     yield from map(int, os.listdir(_OPEN_FILES))
 
 
-def _put_back(descriptor: int, header: bytes, blocks: list[Block]) -> None:
+def _restore(descriptor: int, header: bytes, blocks: list[Block]) -> None:
     if os.pread(descriptor, _HEADER_BYTES, 0) != header:
         return
     found = [os.pread(descriptor, len(each.content), each.offset) for each in blocks]
-    if not all(each.needs_the_same(there) for each, there in zip(blocks, found, strict=True)):
+    if not all(each.matches(there) for each, there in zip(blocks, found, strict=True)):
         return
     for block in blocks:
         os.pwrite(descriptor, block.content, block.offset)
@@ -191,7 +196,7 @@ def _write(path: Path, header: bytes, blocks: list[Block]) -> None:
     digest = _digest(places, body)
     first = json.dumps({"format": _FORMAT, "sha256": digest, "blocks": places})
     made = not path.exists()
-    # In place: a copy that is cut is known by its digest, and no checkpoint is under way.
+    # Overwriting is safe: the digest reveals a torn copy, and no checkpoint is in progress.
     with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o666), "wb") as file:
         file.write(first.encode() + b"\n" + body)
         file.truncate()
@@ -201,13 +206,12 @@ def _write(path: Path, header: bytes, blocks: list[Block]) -> None:
 
 
 def _read(path: Path) -> tuple[bytes, list[Block]] | None:
-    """The header and the blocks. None if there is no copy, or no whole one: the one before was no
-    longer needed then."""
+    """Return the saved header and blocks, or None if the copy is missing or torn."""
     try:
         first, _, body = path.read_bytes().partition(b"\n")
-        said = json.loads(first)
-        places = said["blocks"]
-        if said["format"] != _FORMAT or _digest(places, body) != said["sha256"]:
+        metadata = json.loads(first)
+        places = metadata["blocks"]
+        if metadata["format"] != _FORMAT or _digest(places, body) != metadata["sha256"]:
             return None
         blocks, start = [], _HEADER_BYTES
         for offset, size, gaps in json.loads(places):
@@ -223,7 +227,7 @@ def _digest(places: str, body: bytes) -> str:
 
 
 def sync_folder(folder: Path) -> None:
-    """What was made or renamed in it survives a power cut."""
+    """Make the folder's entries durable."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

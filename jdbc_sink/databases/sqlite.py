@@ -1,4 +1,4 @@
-"""SQLite: one file, many processes, one writer; values of five kinds."""
+"""SQLite, which allows one writer at a time and has only five storage classes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import re
 import sqlite3
 import weakref
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from decimal import Context, Decimal, InvalidOperation, Rounded
 from pathlib import Path
@@ -18,11 +18,18 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.common import (
+from jdbc_sink.databases.base import (
+    RELATION,
+    ROWS_PER_BATCH,
     Column,
+    Database,
     TableName,
+    process_name,
+    quote,
+)
+from jdbc_sink.guard import Guard
+from jdbc_sink.values import (
     broken_text,
-    findings_by_column,
     first_beyond,
     is_bytes,
     is_name,
@@ -31,14 +38,11 @@ from jdbc_sink.databases.common import (
     maps,
     opaque_type,
     per_second,
-    process_name,
-    quote,
     repeated_key,
     shown_value,
     sqlite_values,
 )
-from jdbc_sink.modes import Guard
-from windowlog.access.urls import engine_for_file
+from windowlog.access.urls import engine_for_file, make_engine
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -47,23 +51,286 @@ if TYPE_CHECKING:
     from jdbc_sink.staging import Rows
 
 
+_REMEDIES = (
+    ("unable to open database file", "Create the folder, or correct the path or its permissions."),
+    ("readonly database", "Give this user permission to write the file and its folder."),
+    ("file is not a database", "It is not a SQLite database. Move it, or choose another file."),
+    (
+        "malformed",
+        "It is damaged: restore it, or recover what is readable with `sqlite3 .recover`.",
+    ),
+    ("disk is full", "Free some space and run again."),
+    ("disk I/O error", "Check the disk and its free space, then run again."),
+)
+
+
+class Sqlite(Database):
+    """A SQLite database. A schema is an attached database.
+
+    Decimals are stored as text, since SQLite would convert them to floats. Dates and timestamps are
+    ISO text, with `+00:00` for an instant. Durations are microseconds. Nested values are JSON.
+    """
+
+    in_file = True
+    remedies = _REMEDIES
+    temporary_table = f"temp.{RELATION}"
+
+    # Connections and errors
+
+    def engine(self, given: Any) -> tuple[Engine, bool]:
+        """Accept a URL, or an engine for a file."""
+        by_url = isinstance(given, str)
+        if by_url:
+            given = make_engine(given)
+        if not is_memory(given):
+            named = by_url and not str(given.url.database).startswith("file:")
+            return (engine_for_file(given, str(given.url.database)) if named else given), False
+        if by_url:
+            return _shared(), True
+        # Its database belongs to one connection of its pool, which a failed window would close.
+        allowed = (
+            "Its data would be lost with the connection. Pass an engine for a file, or the URL"
+            " sqlite:///:memory:"
+        )
+        raise BadArgument(argument="engine", value="a SQLite database in memory", allowed=allowed)
+
+    def is_missing(self, engine: Engine) -> bool:
+        """Return False for a file: URI, and check the file otherwise."""
+        name = engine.url.database or ""
+        return not name.startswith("file:") and super().is_missing(engine)
+
+    def lock_holder(self, engine: Engine, reason: str) -> str | None:
+        """Look up the process, since SQLite's message does not name it."""
+        if not any(busy in reason for busy in _BUSY):
+            return None
+        return _lock_holder(engine.url.database or "") or "another connection"
+
+    def check_settings(
+        self, connection: Connection, schemas: frozenset[str | None]
+    ) -> tuple[str, str] | None:
+        """Refuse settings that can lose a commit, and install the decimal functions."""
+        driver: Any = connection.connection.driver_connection
+        # The caller does the waiting, so that it can be interrupted.
+        driver.execute("PRAGMA busy_timeout = 0")
+        found = flaw_of(driver, frozenset((schema or "main").lower() for schema in schemas))
+        install_functions(driver)
+        connection.rollback()
+        return found
+
+    def begin(self, connection: Connection, lock_wait_s: float) -> None:
+        """Take the write lock with BEGIN IMMEDIATE.
+
+        Python's driver would begin only at the first INSERT or UPDATE, so an earlier CREATE TABLE
+        could not be rolled back.
+        """
+        driver: Any = connection.connection.driver_connection
+        if driver.in_transaction:
+            # The engine's own BEGIN, which locks nothing. Nothing was done in it yet.
+            driver.execute("ROLLBACK")
+        driver.execute("PRAGMA busy_timeout = 0")
+        driver.execute("BEGIN IMMEDIATE")
+        # COMMIT has to wait for readers, unless the journal is wal.
+        driver.execute(f"PRAGMA busy_timeout = {int(lock_wait_s * 1000)}")
+
+    @contextmanager
+    def guard_transaction(self, connection: Connection) -> Iterator[None]:
+        """Use SQLite's authorizer, which also blocks a direct use of the driver."""
+        driver: Any = connection.connection.driver_connection
+        guard = Guard(connection, ends=lambda _: False, lasts=lambda: _in_transaction(driver))
+
+        def permit(action: int, *_: Any) -> int:
+            if action == sqlite3.SQLITE_TRANSACTION:
+                guard.tried = True
+            elif driver.in_transaction:
+                return sqlite3.SQLITE_OK
+            return sqlite3.SQLITE_DENY
+
+        driver.set_authorizer(permit)
+        try:
+            with guard.around():
+                yield
+        finally:
+            with suppress(sqlite3.ProgrammingError):  # closed
+                driver.set_authorizer(None)
+
+    def is_data_error(self, error: sql.exc.DBAPIError) -> bool:
+        """Also count sums that overflow."""
+        return super().is_data_error(error) or any(sign in str(error.orig) for sign in _REFUSED)
+
+    # Catalog
+
+    def is_among(self, name: str, names: Iterable[str]) -> bool:
+        """Ignore the case of ASCII letters, and of no others."""
+        return name.encode().lower() in (each.encode().lower() for each in names)
+
+    def definition(self, connection: Connection, table: TableName) -> str:
+        """Return the DDL of the table and its indexes."""
+        schema = quote(connection, table.schema or self.default_schema(connection))
+        query = f"SELECT name, sql FROM {schema}.sqlite_master WHERE lower(tbl_name) = lower(?)"
+        rows = connection.exec_driver_sql(query, (table.name,)).all()
+        return "; ".join(sorted(f"{name}: {text}" for name, text in rows))
+
+    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
+        """Return the columns with their declared type names."""
+        rows = _table_pragma(connection, table, "table_xinfo")
+        number = self._row_number(connection, table, rows)
+        return {
+            row["name"].lower(): Column(
+                name=row["name"],
+                type=row["type"].upper(),
+                optional=row["name"] == number or _optional(row),
+                generated=row["hidden"] in _GENERATED,
+                numbered=row["name"] == number,
+            )
+            for row in rows
+        }
+
+    def _row_number(self, connection: Connection, table: TableName, rows: list[Any]) -> str | None:
+        """Return the column that is an alias of the row id, which SQLite generates for NULL."""
+        primary = [row for row in rows if row["pk"]]
+        if len(primary) != 1 or primary[0]["type"].upper() != "INTEGER":
+            return None
+        # A primary key that is not the row's number has an index: WITHOUT ROWID, or DESC.
+        indexes = _table_pragma(connection, table, "index_list")
+        return None if any(index["origin"] == "pk" for index in indexes) else primary[0]["name"]
+
+    def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
+        """Return the primary key and all unique indexes that are not partial."""
+        rows = _table_pragma(connection, table, "table_xinfo")
+        keys = [[row["name"] for row in rows if row["pk"]]]
+        for index in _table_pragma(connection, table, "index_list"):
+            if index["unique"] and not index["partial"]:
+                keys.append([name for name, _ in _index(connection, table, index)])
+        return keys
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Read the collations of the unique indexes."""
+        inexact = {
+            name
+            for index in _table_pragma(connection, table, "index_list")
+            if index["unique"]
+            for name, collation in _index(connection, table, index)
+            if collation.upper() != "BINARY"
+        }
+        return [column for column in columns if column.lower() in inexact]
+
+    # Types
+
+    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+        """Map the Arrow types as the class describes, and report those that cannot be stored."""
+        kinds: dict[str, str] = {}
+        findings: list[str] = []
+        for field in schema:
+            why = _unstorable(field.type)
+            if why:
+                findings.append(
+                    f"column {field.name} is {opaque_type(field.type) or field.type}: {why}"
+                )
+            else:
+                kinds[field.name] = _declared(field.type)
+        return kinds, findings
+
+    def fits(self, source: str, target: str) -> bool:
+        """Decide by affinity. The sink's own type names accept only their own kind of value."""
+        if source == target:
+            return True
+        ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
+        if theirs is not None:
+            same_form = ours is not None and ours[2] == theirs[2]
+            return same_form and _digits(source) <= _digits(target)
+        if target in _OURS:
+            return False
+        return affinity(target) in _KEEPS[_stored(source)]
+
+    def has_order(self, kind: str) -> bool:
+        """Exclude JSON, which would sort as text."""
+        return kind != "JSON"
+
+    def sum_type(self, summand: str) -> str | None:
+        """Widen decimals to 38 digits. Other numbers already have 64 bits."""
+        decimal = _DECIMAL.fullmatch(summand)
+        if decimal is not None:
+            return f"DECIMAL_TEXT(38,{decimal[2]})"
+        return summand if summand in ("INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
+
+    def sum_sql(self, column: str, kind: str) -> str:
+        """Build a sum that fails on overflow and on inf + -inf."""
+        if _DECIMAL.fullmatch(kind):
+            total = f"{DECIMAL_TOTAL}({column})"
+        elif kind == "REAL":
+            total = f"sum({column})"
+        else:
+            return f"sum({column})"
+        there = f"count({column}) > 0"
+        return f"CASE WHEN {there} THEN coalesce({total}, {overflow_sql(there)}) END"
+
+    def add_sql(self, old: str, new: str, kind: str) -> str:
+        """Build an addition that fails on overflow and on inf + -inf."""
+        failure = overflow_sql(f"{old} IS NOT NULL")
+        if _DECIMAL.fullmatch(kind):
+            return f"coalesce({DECIMAL_PLUS}({old}, {new}), {failure})"
+        if kind == "REAL":
+            return f"coalesce({old} + {new}, {failure})"
+        # An integer addition that overflows silently becomes a float.
+        total = f"{old} + {new}"
+        fits = f"typeof({total}) = 'integer'"
+        return f"CASE WHEN {fits} THEN {total} ELSE {failure} END"
+
+    def order_sql(self, column: str, kind: str) -> str:
+        """Compare decimals as numbers, and strings by their bytes."""
+        if _DECIMAL.fullmatch(kind):
+            return f"{column} COLLATE {COLLATION}"
+        # Otherwise the column's collation would apply across windows, but not within one.
+        return f"{column} COLLATE BINARY" if kind == "TEXT" else column
+
+    # Loading rows
+
+    def bad_value(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
+        """Find a value that SQLite or JSON would change or cannot represent."""
+        for array, nested in leaves(column):
+            found = _float(array, nested=nested) or _integer(array, nested=nested) or _time(array)
+            found = found or broken_text(array)
+            if found:
+                return found
+        for each in maps(column):
+            value = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
+            if value is not None:
+                return value, "a map with this key twice would lose one of its values"
+        return None
+
+    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+        """Convert the rows in batches and insert them with executemany."""
+        names = ", ".join(quote(connection, name) for name in rows.schema.names)
+        marks = ", ".join("?" * len(rows.schema))
+        statement = f"INSERT INTO {table} ({names}) VALUES ({marks})"
+        for part in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
+            columns = [sqlite_values(part.column(number)) for number in range(part.num_columns)]
+            rows_of_part = list(zip(*columns, strict=True))
+            if rows_of_part:
+                connection.exec_driver_sql(statement, rows_of_part)
+
+
 # ----------------------------------------------------------------------------
-# What SQLite lacks for decimals, given to each connection as functions of ours: decimals are text,
-# which neither adds nor compares as numbers do.
+# Decimal arithmetic
+#
+# Decimals are stored as text, so each connection gets functions that add and compare them.
 
 COLLATION = "windowed_decimal"
 DECIMAL_PLUS = "windowed_decimal_plus"
 DECIMAL_TOTAL = "windowed_decimal_total"
 
-# As wide as DECIMAL(38, x): a sum that needs more digits is none, not a rounded one.
+# A sum that needs more than 38 digits fails instead of being rounded.
 _EXACT = Context(prec=38, traps=[InvalidOperation, Rounded])
 
 
 def overflow_sql(truth: str) -> str:
-    """SQL that fails with "integer overflow". `truth` is SQL that is true, and speaks of a column:
-    constants may be computed where they are not reached.
+    """Return SQL that fails with "integer overflow".
 
-    A function of ours that raises fails with no reason given, or a wrong one."""
+    `truth` must be a true expression that mentions a column, since SQLite may evaluate constants
+    early. An exception from a Python function would lose its message.
+    """
     return f"abs({-(2**63 - 1)} - ({truth}))"
 
 
@@ -80,7 +347,7 @@ def _compare(one: str, other: str) -> int:
 
 
 def _decimal_plus(one: str, other: str) -> str | None:
-    """The sum; NULL if it has no room."""
+    """Return the sum, or None on overflow."""
     try:
         return format(_EXACT.add(Decimal(one), Decimal(other)), "f")
     except (InvalidOperation, Rounded):
@@ -88,14 +355,14 @@ def _decimal_plus(one: str, other: str) -> str | None:
 
 
 class _DecimalTotal:
-    """An aggregate. NULL if there was no value, or the sum has no room."""
+    """The aggregate sum of decimals. It is NULL without values and on overflow."""
 
     def __init__(self) -> None:
         self._total: str | None = None
         self._fits = True
 
     def step(self, value: str | None) -> None:
-        """One more."""
+        """Add one value."""
         if value is not None and self._fits:
             self._total = value if self._total is None else _decimal_plus(self._total, value)
             self._fits = self._total is not None
@@ -106,16 +373,15 @@ class _DecimalTotal:
 
 
 # ----------------------------------------------------------------------------
-# What of a SQLite connection's settings and files forgets commits, or parts of them.
+# Unsafe settings
 
 # Journal -> what is wrong with it.
-_FORGETFUL_JOURNALS = {"off": "cannot roll back", "memory": "is corrupted by a crash"}
+_UNSAFE_JOURNALS = {"off": "cannot roll back", "memory": "is corrupted by a crash"}
 _SYNCHRONOUS = ("off", "normal", "full", "extra")
 
 
 def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
-    """(reason, remedy) if tables in these schemas, lower case, are not safe with a sqlite3
-    connection. sqlite3's own error if they cannot be written."""
+    """Return (reason, remedy) if the connection is unsafe for these lower-case schemas."""
     if getattr(driver, "autocommit", None) is True:
         reason = "with its setting autocommit=True a commit does nothing"
         return reason, "Remove that setting, so that rows and ledger commit together."
@@ -143,8 +409,8 @@ def _flaw_of_file(driver: Any, schema: str, file: str) -> tuple[str, str] | None
         return reason, "Put tables and ledger into a file."
     journal = str(_pragma(driver, f'"{schema}".journal_mode')).lower()
     synchronous = int(_pragma(driver, f'"{schema}".synchronous'))
-    if journal in _FORGETFUL_JOURNALS:
-        reason = f"with its setting journal_mode={journal} it {_FORGETFUL_JOURNALS[journal]}"
+    if journal in _UNSAFE_JOURNALS:
+        reason = f"with its setting journal_mode={journal} it {_UNSAFE_JOURNALS[journal]}"
         return reason, "Use journal_mode delete, truncate, persist or wal."
     if synchronous == 0 or (synchronous == 1 and journal == "wal"):
         setting = _SYNCHRONOUS[synchronous]
@@ -154,7 +420,7 @@ def _flaw_of_file(driver: Any, schema: str, file: str) -> tuple[str, str] | None
 
 
 def _try_to_write(driver: Any, schemas: list[str]) -> None:
-    """sqlite3's own error if it cannot be: BEGIN IMMEDIATE alone succeeds on a read-only file."""
+    """Write and roll back, since BEGIN IMMEDIATE alone succeeds on a read-only file."""
     if driver.in_transaction:
         driver.execute("ROLLBACK")
     driver.execute("BEGIN IMMEDIATE")
@@ -171,23 +437,7 @@ def _pragma(driver: Any, name: str) -> Any:
 
 
 # ----------------------------------------------------------------------------
-# Engines for SQLite: from a URL, or the user's own.
-
-
-def engine_for(given: Any, *, by_url: bool) -> tuple[Engine, bool]:
-    """The engine to use, and whether its database must outlive our connections: what is in memory
-    is gone with the last one. BadArgument for an engine whose database is in memory."""
-    if not is_memory(given):
-        named = by_url and not str(given.url.database).startswith("file:")
-        return (engine_for_file(given, str(given.url.database)) if named else given), False
-    if by_url:
-        return _shared(), True
-    # Its database belongs to one connection of its pool, which a failed window would close.
-    allowed = (
-        "Its data would be lost with the connection. Pass an engine for a file, or the URL"
-        " sqlite:///:memory:"
-    )
-    raise BadArgument(argument="engine", value="a SQLite database in memory", allowed=allowed)
+# Databases in memory
 
 
 def is_memory(engine: Engine) -> bool:
@@ -197,131 +447,23 @@ def is_memory(engine: Engine) -> bool:
 
 
 def _shared() -> Engine:
-    import sqlite3
-
-    import sqlalchemy
-    from sqlalchemy.pool import NullPool
-
     name = f"file:windowed-{uuid4().hex}?mode=memory&cache=shared"
 
     def connect() -> Any:
         return sqlite3.connect(name, uri=True, check_same_thread=False)
 
-    engine = sqlalchemy.create_engine("sqlite://", creator=connect, poolclass=NullPool)
+    engine = sql.create_engine("sqlite://", creator=connect, poolclass=sql.NullPool)
     # The database lives as long as one connection: this one, as long as the engine.
     weakref.finalize(engine, connect().close)
     return engine
 
 
 # ----------------------------------------------------------------------------
-# Where a SQLite database is, who holds it, and how a transaction that writes begins.
+# Locks and errors
 
-# What SQLite says -> what helps. The first that is found counts.
-_REMEDIES = (
-    ("unable to open database file", "Create the folder, or correct the path or its permissions."),
-    ("readonly database", "Give this user permission to write the file and its folder."),
-    ("file is not a database", "It is not a SQLite database. Move it, or choose another file."),
-    (
-        "malformed",
-        "It is damaged: restore it, or recover what is readable with `sqlite3 .recover`.",
-    ),
-    ("disk is full", "Free some space and run again."),
-    ("disk I/O error", "Check the disk and its free space, then run again."),
-)
-_OTHERWISE = "Check the URL, and that this user may read and write the file and its folder."
 _BUSY = ("database is locked", "database table is locked", "database schema is locked")
-# Sums that overflow, in SQLite itself and in functions.py.
+# The messages for sums that overflow, in SQLite itself and in the decimal functions.
 _REFUSED = ("integer overflow", "user-defined function raised", "user-defined aggregate")
-
-
-class SqlitePlace:
-    """jdbc_sink.databases.Place for SQLite."""
-
-    def missing(self, engine: Engine) -> bool:
-        """True for a database file that is not there yet: to look into it would create it."""
-        name = engine.url.database or ""
-        if name.startswith("file:"):
-            return False
-        return Path(name).parent.is_dir() and not Path(name).exists()
-
-    def create(self, path: Path) -> None:
-        """Nothing: an empty file is an empty database, so SQLite's own way is whole."""
-
-    def holder(self, engine: Engine, reason: str) -> str | None:
-        """Who holds the database that could not be used for this reason; None if that is not
-        why."""
-        if not any(busy in reason for busy in _BUSY):
-            return None
-        return _lock_holder(engine.url.database or "") or "another connection"
-
-    def remedy(self, reason: str) -> str:
-        """What to do about a database that cannot be used for this reason."""
-        found = (advice for sign, advice in _REMEDIES if sign in reason)
-        return next(found, _OTHERWISE)
-
-    def flaw(
-        self, connection: Connection, schemas: frozenset[str | None]
-    ) -> tuple[str, str] | None:
-        """Settings with which a commit may be forgotten."""
-        driver: Any = connection.connection.driver_connection
-        # The caller waits, and can be interrupted then.
-        driver.execute("PRAGMA busy_timeout = 0")
-        found = flaw_of(driver, frozenset((schema or "main").lower() for schema in schemas))
-        install_functions(driver)
-        connection.rollback()
-        return found
-
-    def begin(self, connection: Connection, lock_wait_s: float) -> None:
-        """BEGIN IMMEDIATE: the lock that writes need is taken, or found taken, at the beginning.
-
-        Python's driver begins a transaction at the first INSERT or UPDATE, with a lock for
-        reading; one that begins with CREATE TABLE is none, and is not rolled back."""
-        driver: Any = connection.connection.driver_connection
-        if driver.in_transaction:
-            # The engine's own BEGIN, which locks nothing. Nothing was done in it yet.
-            driver.execute("ROLLBACK")
-        driver.execute("PRAGMA busy_timeout = 0")
-        driver.execute("BEGIN IMMEDIATE")
-        # COMMIT has to wait for readers, unless the journal is wal.
-        driver.execute(f"PRAGMA busy_timeout = {int(lock_wait_s * 1000)}")
-
-    @contextmanager
-    def enclose(self, connection: Connection) -> Iterator[None]:
-        """Around people's own work inside the open transaction. Ended if that ended it, or was kept
-        from it, on whatever way: SQLite asks before it prepares a statement."""
-        driver: Any = connection.connection.driver_connection
-        guard = Guard(connection, ends=lambda _: False, lasts=lambda: _in_transaction(driver))
-
-        def permit(action: int, *_: Any) -> int:
-            if action == sqlite3.SQLITE_TRANSACTION:
-                guard.tried = True
-            elif driver.in_transaction:
-                return sqlite3.SQLITE_OK
-            return sqlite3.SQLITE_DENY
-
-        driver.set_authorizer(permit)
-        try:
-            with guard.around():
-                yield
-        finally:
-            with suppress(sqlite3.ProgrammingError):  # closed
-                driver.set_authorizer(None)
-
-    def refuses_values(self, error: sql.exc.DBAPIError) -> bool:
-        """Does this error say that it does not take the values, and not that it is unwell?"""
-        if isinstance(error, sql.exc.IntegrityError | sql.exc.DataError):
-            return True
-        return any(sign in str(error.orig) for sign in _REFUSED)
-
-    def settle(self, connection: Connection) -> None:
-        """Nothing: its cache is small."""
-
-    def closed(self, engine: Engine) -> None:
-        """Nothing: SQLite clears away itself."""
-
-    def lost_race(self, error: Exception) -> bool:
-        """Does this error of an UPDATE say that another transaction changed the row?"""
-        return False
 
 
 def _in_transaction(driver: Any) -> bool:
@@ -358,95 +500,13 @@ def _inode(name: str) -> str:
 
 
 # ----------------------------------------------------------------------------
-# What SQLite says of a table. Names are compared as SQLite does: without regard to ASCII case.
+# Catalog queries
+#
+# Columns and keys are read with PRAGMA. SQLAlchemy's Inspector loses declared type names, misses
+# some inline UNIQUE constraints, and reports neither row id aliases nor index collations.
 
 # What PRAGMA table_xinfo says in `hidden` of generated columns, virtual and stored.
 _GENERATED = (2, 3)
-
-
-class SqliteCatalog:
-    """jdbc_sink.databases.Catalog for SQLite. A schema is an attached database."""
-
-    shared = True
-
-    def home(self, connection: Connection) -> str:
-        """The schema of tables that are named without one."""
-        return "main"
-
-    def has_schema(self, connection: Connection, table: TableName) -> bool:
-        """Is the database attached?"""
-        rows = connection.exec_driver_sql("PRAGMA database_list").all()
-        wanted = (table.schema or self.home(connection)).lower()
-        return wanted in {row[1].lower() for row in rows}
-
-    def is_table(self, connection: Connection, table: TableName) -> bool:
-        """Is there a table of this name?"""
-        return self._kind(connection, table) == "table"
-
-    def is_view(self, connection: Connection, table: TableName) -> bool:
-        """Is there a view of this name?"""
-        return self._kind(connection, table) == "view"
-
-    def _kind(self, connection: Connection, table: TableName) -> str | None:
-        if not self.has_schema(connection, table):
-            return None
-        schema = quote(connection, table.schema or self.home(connection))
-        query = f"SELECT type FROM {schema}.sqlite_master WHERE lower(name) = lower(?)"
-        rows = connection.exec_driver_sql(query, (table.name,)).all()
-        return next((row[0] for row in rows if row[0] in ("table", "view")), None)
-
-    def definition(self, connection: Connection, table: TableName) -> str:
-        """What made it and its indexes."""
-        schema = quote(connection, table.schema or self.home(connection))
-        query = f"SELECT name, sql FROM {schema}.sqlite_master WHERE lower(tbl_name) = lower(?)"
-        rows = connection.exec_driver_sql(query, (table.name,)).all()
-        return "; ".join(sorted(f"{name}: {text}" for name, text in rows))
-
-    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
-        """Its columns, by lower-case name. Empty if there is no such table."""
-        rows = _table_pragma(connection, table, "table_xinfo")
-        number = self._row_number(connection, table, rows)
-        return {
-            row["name"].lower(): Column(
-                name=row["name"],
-                type=row["type"].upper(),
-                optional=row["name"] == number or _optional(row),
-                generated=row["hidden"] in _GENERATED,
-                numbered=row["name"] == number,
-            )
-            for row in rows
-        }
-
-    def _row_number(self, connection: Connection, table: TableName, rows: list[Any]) -> str | None:
-        """INTEGER PRIMARY KEY is the row's own number, which SQLite gives where it is NULL."""
-        primary = [row for row in rows if row["pk"]]
-        if len(primary) != 1 or primary[0]["type"].upper() != "INTEGER":
-            return None
-        # A primary key that is not the row's number has an index: WITHOUT ROWID, or DESC.
-        indexes = _table_pragma(connection, table, "index_list")
-        return None if any(index["origin"] == "pk" for index in indexes) else primary[0]["name"]
-
-    def has_key(self, connection: Connection, table: TableName, columns: Sequence[str]) -> bool:
-        """Is there a primary key, unique constraint or unique index on exactly these columns?"""
-        rows = _table_pragma(connection, table, "table_xinfo")
-        keys = [{row["name"].lower() for row in rows if row["pk"]}]
-        for index in _table_pragma(connection, table, "index_list"):
-            if index["unique"] and not index["partial"]:
-                keys.append({name for name, _ in _index(connection, table, index)})
-        return {column.lower() for column in columns} in keys
-
-    def blurred(
-        self, connection: Connection, table: TableName, columns: Sequence[str]
-    ) -> list[str]:
-        """Those of these key columns whose collation makes texts equal that differ."""
-        blurs = {
-            name
-            for index in _table_pragma(connection, table, "index_list")
-            if index["unique"]
-            for name, collation in _index(connection, table, index)
-            if collation.upper() != "BINARY"
-        }
-        return [column for column in columns if column.lower() in blurs]
 
 
 def _optional(row: Any) -> bool:
@@ -471,10 +531,11 @@ def _index(connection: Connection, table: TableName, index: Any) -> list[tuple[s
 
 
 # ----------------------------------------------------------------------------
-# SQLite's column types: a declared type is a word, of which its affinity decides what becomes of a
-# value.
+# Column types
+#
+# SQLite accepts any type name. The name determines an affinity, which may convert values.
 
-# Affinity that a declared type has by what is in its name, in SQLite's own order.
+# Part of a type name and the affinity that it implies, in SQLite's order of precedence.
 _AFFINITIES = (
     ("INT", "INTEGER"),
     ("CHAR", "TEXT"),
@@ -485,8 +546,8 @@ _AFFINITIES = (
     ("FLOA", "REAL"),
     ("DOUB", "REAL"),
 )
-# What a value is stored as -> affinities that leave it as it is. Text that is no number is left
-# alone by NUMERIC, too.
+# The affinities that leave each kind of value unchanged. WORDS is text that never looks like a
+# number.
 _KEEPS = {
     "INTEGER": ("INTEGER", "NUMERIC", "BLOB"),
     "REAL": ("REAL", "BLOB"),
@@ -494,7 +555,7 @@ _KEEPS = {
     "BLOB": ("BLOB",),
     "WORDS": ("TEXT", "NUMERIC", "BLOB"),
 }
-# Our words for values that have a meaning of their own -> what they are stored as.
+# The sink's own type names, and how their values are stored.
 _OURS = {
     "BOOLEAN": "INTEGER",
     "DATE": "WORDS",
@@ -508,85 +569,8 @@ _NANOSECONDS = "nanoseconds would be cut to microseconds, so cast it"
 _NO_FORM = "SQLite cannot store this type, so cast it"
 
 
-class SqliteTypes:
-    """jdbc_sink.databases.Types for SQLite.
-
-    Decimals are text in a type whose name says so, as SQLite would make floats of them; dates and
-    timestamps are ISO text, with `+00:00` for an instant; durations are numbers of microseconds;
-    arrays, maps and structs are JSON text."""
-
-    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
-        """As SQLite stores the Arrow columns; and those that it cannot."""
-        kinds: dict[str, str] = {}
-        findings: list[str] = []
-        for field in schema:
-            why = _unstorable(field.type)
-            if why:
-                findings.append(
-                    f"column {field.name} is {opaque_type(field.type) or field.type}: {why}"
-                )
-            else:
-                kinds[field.name] = _declared(field.type)
-        return kinds, findings
-
-    def fits(self, source: str, target: str) -> bool:
-        """Can a column of type `target` hold every value of `source` unchanged?"""
-        if source == target:
-            return True
-        ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
-        if theirs is not None:
-            same_form = ours is not None and ours[2] == theirs[2]
-            return same_form and _digits(source) <= _digits(target)
-        if target in _OURS:
-            return False
-        return affinity(target) in _KEEPS[_stored(source)]
-
-    def has_order(self, kind: str) -> bool:
-        """Do values of this type compare as they do in Spark? JSON compares as text."""
-        return kind != "JSON"
-
-    def sum_type(self, summand: str) -> str | None:
-        """The type of a new column that takes sums. None for what cannot be added."""
-        decimal = _DECIMAL.fullmatch(summand)
-        if decimal is not None:
-            return f"DECIMAL_TEXT(38,{decimal[2]})"
-        return summand if summand in ("INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
-
-    def total(self, column: str, kind: str) -> str:
-        """SQL for the sum of a (quoted) column in one group. It fails where it overflows, and where
-        inf meets -inf."""
-        if _DECIMAL.fullmatch(kind):
-            total = f"{DECIMAL_TOTAL}({column})"
-        elif kind == "REAL":
-            total = f"sum({column})"
-        else:
-            return f"sum({column})"
-        there = f"count({column}) > 0"
-        return f"CASE WHEN {there} THEN coalesce({total}, {overflow_sql(there)}) END"
-
-    def plus(self, old: str, new: str, kind: str) -> str:
-        """SQL for the sum of two values, neither NULL. It fails where it overflows, and where inf
-        meets -inf."""
-        failure = overflow_sql(f"{old} IS NOT NULL")
-        if _DECIMAL.fullmatch(kind):
-            return f"coalesce({DECIMAL_PLUS}({old}, {new}), {failure})"
-        if kind == "REAL":
-            return f"coalesce({old} + {new}, {failure})"
-        # A sum of integers that has no room becomes a float, silently.
-        total = f"{old} + {new}"
-        fits = f"typeof({total}) = 'integer'"
-        return f"CASE WHEN {fits} THEN {total} ELSE {failure} END"
-
-    def ordered(self, column: str, kind: str) -> str:
-        """SQL for a column in a form that compares as its values do."""
-        if _DECIMAL.fullmatch(kind):
-            return f"{column} COLLATE {COLLATION}"
-        # A collation of the table's column would count across windows, and not inside of them.
-        return f"{column} COLLATE BINARY" if kind == "TEXT" else column
-
-
 def affinity(declared: str) -> str:
-    """What SQLite makes of values in a column of this declared type."""
+    """Return the affinity of a declared type."""
     if not declared:
         return "BLOB"
     return next((found for word, found in _AFFINITIES if word in declared), "NUMERIC")
@@ -607,12 +591,12 @@ def _declared(kind: pyarrow.DataType) -> str:
         (is_bytes, "BLOB"),
         (arrow.is_date, "DATE"),
         (arrow.is_duration, "INTERVAL_MICROSECONDS"),
-        (_is_parted, "JSON"),
+        (_is_nested, "JSON"),
     )
     return next((name for test, name in simple if test(kind)), "")
 
 
-def _is_parted(kind: pyarrow.DataType) -> bool:
+def _is_nested(kind: pyarrow.DataType) -> bool:
     lists = (
         arrow.is_list,
         arrow.is_large_list,
@@ -624,7 +608,7 @@ def _is_parted(kind: pyarrow.DataType) -> bool:
 
 
 def _unstorable(kind: pyarrow.DataType) -> str:
-    """Why there is no column for this type; empty if there is."""
+    """Return why this type cannot be stored, or ""."""
     if opaque_type(kind):
         return f"SQLite has no {opaque_type(kind)} type, so cast it"
     if arrow.is_null(kind):
@@ -655,27 +639,13 @@ def _digits(decimal: str) -> int:
 
 
 # ----------------------------------------------------------------------------
-# Values that SQLite would change, cannot take, or that its JSON has no form for. Pure.
+# Value ranges
 
 _INTEGER_MAX = 2**63 - 1
 # 0000-01-01 and 9999-12-31, where SQLite's own functions end; and the seconds between them.
 _DAYS = (-719_528, 2_932_896)
 _SECONDS = (_DAYS[0] * 86_400, (_DAYS[1] + 1) * 86_400)
 _MICROSECONDS_PER_SECOND = 10**6
-
-
-def finding(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
-    """(value, reason) of a value that SQLite would change or not take; None if there is none."""
-    for array, nested in leaves(column):
-        found = _float(array, nested=nested) or _integer(array, nested=nested) or _time(array)
-        found = found or broken_text(array)
-        if found:
-            return found
-    for each in maps(column):
-        value = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
-        if value is not None:
-            return value, "a map with this key twice would lose one of its values"
-    return None
 
 
 def _float(array: pyarrow.Array, *, nested: bool) -> tuple[str, str] | None:
@@ -716,68 +686,3 @@ def _time(array: pyarrow.Array) -> tuple[str, str] | None:
     else:
         return None
     return None if value is None else (value, "SQLite supports only the years 0 to 9999")
-
-
-# ----------------------------------------------------------------------------
-# Rows for SQLite: Python values, by executemany.
-
-# In the connection's own temporary schema, which no user's table shares.
-RELATION = "windowed_rows_of_this_window"
-# Python objects are about 60 bytes each: some megabytes at a time.
-_ROWS_AT_ONCE = 10_000
-
-
-class SqliteLoad:
-    """jdbc_sink.databases.Load for SQLite."""
-
-    def findings(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
-        """What SQLite or its JSON has no form for, one for each column."""
-        return findings_by_column(rows, rows.schema.names, finding)
-
-    @contextmanager
-    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
-        """A temporary table, filled."""
-        kinds, _ = SqliteTypes().column_types(rows.schema)
-        columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
-        name = f"temp.{RELATION}"
-        connection.exec_driver_sql(f"CREATE TEMP TABLE {RELATION} ({columns})")
-        self.append(connection, rows, name)
-        try:
-            yield name
-        finally:
-            # Gone anyway if the transaction failed.
-            connection.exec_driver_sql(f"DROP TABLE IF EXISTS {name}")
-
-    def append(self, connection: Connection, rows: Rows, table: str) -> None:
-        """executemany, some rows at a time."""
-        names = ", ".join(quote(connection, name) for name in rows.schema.names)
-        marks = ", ".join("?" * len(rows.schema))
-        statement = f"INSERT INTO {table} ({names}) VALUES ({marks})"
-        for part in rows.to_batches(max_chunksize=_ROWS_AT_ONCE):
-            columns = [sqlite_values(part.column(number)) for number in range(part.num_columns)]
-            rows_of_part = list(zip(*columns, strict=True))
-            if rows_of_part:
-                connection.exec_driver_sql(statement, rows_of_part)
-
-
-# ----------------------------------------------------------------------------
-# SQLite: one file, many processes, one writer; values of five kinds.
-
-
-class Sqlite:
-    """jdbc_sink.databases.Database for SQLite."""
-
-    name = "SQLite"
-
-    def __init__(self) -> None:
-        self.place = SqlitePlace()
-        self.catalog = SqliteCatalog()
-        self.types = SqliteTypes()
-        self.load = SqliteLoad()
-
-    def engine(self, given: Any, *, by_url: bool = False) -> tuple[Engine, bool]:
-        """See jdbc_sink.databases.Database."""
-        return engine_for(given, by_url=by_url)
-
-    def refuse_open_transaction(self, own: Any, sink: str) -> None:
-        """A connection of the user's own is not taken."""

@@ -42,7 +42,7 @@ class Moment:
             for statement in changes(5):
                 self.connection.exec_driver_sql(statement)
         self.before = self._files()
-        self.kind.place.settle(self.connection)
+        self.kind.after_large_window(self.connection)
         self.after = self._files()
         self.holds = self.connection.exec_driver_sql(WHOLE).fetchall()
         self._close()
@@ -54,7 +54,7 @@ class Moment:
 
     def _close(self) -> None:
         self.connection.close()
-        self.kind.place.closed(self.engine)
+        self.kind.after_close(self.engine)
 
     def _files(self) -> dict[str, bytes]:
         endings = ("", ".wal", ".doublewrite")
@@ -99,7 +99,7 @@ def through_the_kit(path: Path) -> list[Any]:
     kind, engine, _ = database_of(f"duckdb:///{path}")
     with engine.connect() as connection:
         found = connection.exec_driver_sql(WHOLE).fetchall()
-    kind.place.closed(engine)
+    kind.after_close(engine)
     return [tuple(row) for row in found]
 
 

@@ -84,7 +84,7 @@ def test_a_spool_in_between_takes_the_name_and_gives_it_back(tmp_path: Path) -> 
     found: list[Any] = []
     with sqlalchemy.create_engine("duckdb:///:memory:").connect() as connection:
         for each in (small, spool, small, rows(("c", 3))):
-            with databases_duckdb.DuckDbLoad().relation(connection, each) as name:
+            with databases_duckdb.DuckDb().relation(connection, each) as name:
                 found += connection.exec_driver_sql(f"SELECT word FROM {name}").fetchall()
     assert [word for (word,) in found] == ["a", "b", "a", "c"]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from jdbc_sink import upsert
-from jdbc_sink.databases.sqlite import SqlitePlace
+from jdbc_sink.databases.sqlite import Sqlite
 from jdbc_sink.errors import DatabaseFailed, DatabaseLocked, DatabaseUnusable
 from tests.jdbc_sink.processes import another_process, in_child
 from tests.jdbc_sink.test_files import NOBODY
@@ -213,7 +213,7 @@ def test_a_driver_that_dies_before_its_commit_leaves_nothing(tmp_path: Path, jou
     bench.sink.idle()
 
     def die() -> None:
-        load, calls = bench.sink._database.load, []
+        load, calls = bench.sink._database, []
         append = load.append
 
         def appended(*words: object) -> None:
@@ -244,4 +244,4 @@ def test_a_driver_that_dies_before_its_commit_leaves_nothing(tmp_path: Path, jou
 )
 def test_every_reason_has_a_remedy(reason: str, advice: str) -> None:
     """Those that a test cannot bring about, as SQLite words them."""
-    assert advice in SqlitePlace().remedy(reason)
+    assert advice in Sqlite().remedy(reason)

@@ -11,7 +11,7 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate
-from jdbc_sink.databases.duckdb import DuckDbTypes
+from jdbc_sink.databases.duckdb import DuckDb
 from tests.jdbc_sink.windows import Bench
 from windowlog.errors import NotHeld
 
@@ -48,14 +48,14 @@ def test_a_sum_of_several_threads_that_leaves_128_bits_is_an_error(times: int) -
     a number like any other."""
     value = "CAST('85' || repeat('0', 36) AS DECIMAL(38,0))"
     rows = " UNION ALL ".join([f"SELECT {value} AS n"] * times)
-    total = DuckDbTypes().total("n", "DECIMAL(38,0)")
+    total = DuckDb().sum_sql("n", "DECIMAL(38,0)")
     with duckdb.connect() as connection, pytest.raises(duckdb.Error, match="Error"):
         connection.execute(f"SELECT {total} FROM ({rows})")
 
 
 def test_no_value_makes_no_sum() -> None:
     """NULL stays NULL."""
-    total = DuckDbTypes().total("n", "DECIMAL(38,2)")
+    total = DuckDb().sum_sql("n", "DECIMAL(38,2)")
     with duckdb.connect() as connection:
         query = f"SELECT {total} FROM (SELECT CAST(NULL AS DECIMAL(38,2)) AS n)"
         assert connection.execute(query).fetchall() == [(None,)]

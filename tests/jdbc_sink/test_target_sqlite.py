@@ -149,7 +149,7 @@ def test_null_for_the_rows_own_number_is_refused(tmp_path: Path) -> None:
     bench = Bench(tmp_path / "x.db", "sqlite")
     bench.ask("CREATE TABLE words (word TEXT, n INTEGER PRIMARY KEY)")
     rows = pyarrow.table({"word": ["a"], "n": pyarrow.array([None], pyarrow.int64())})
-    with pytest.raises(BadValue, match="column n holds NULL in window 1: .* generated row id"):
+    with pytest.raises(BadValue, match=r"column n holds NULL in window 1: .* generated row id"):
         bench.stage(rows)
     assert bench.ask("SELECT * FROM words") == []
 

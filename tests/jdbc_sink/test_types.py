@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given as given_any
 from hypothesis import strategies as some
 
-from jdbc_sink.databases.common import sqlite_values
 from jdbc_sink.errors import BadValue
 from jdbc_sink.rejects import row_json
+from jdbc_sink.values import sqlite_values
 from tests.jdbc_sink.typed import NAIVE, ZONED, Case, Refused, given, instant, naive
 from tests.jdbc_sink.typed_parts import CASES
 from tests.jdbc_sink.windows import DATABASES, Bench

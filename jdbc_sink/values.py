@@ -1,14 +1,10 @@
-"""What databases share: table names, columns, checks of Arrow values, and these as plain Python
-values.
-"""
+"""Checks Arrow values and converts them to plain Python values and JSON."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import islice
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -16,52 +12,13 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.staging import pieces_of
-from windowlog.access.urls import redacted
 
 if TYPE_CHECKING:
-    from sqlalchemy import Connection
-
     from jdbc_sink.staging import Rows
 
 
 # ----------------------------------------------------------------------------
-# A table's name, and its columns as the database describes them.
-
-
-@dataclass(frozen=True, slots=True)
-class TableName:
-    """A table's name; `schema` None is the connection's own."""
-
-    name: str
-    schema: str | None
-
-    def __str__(self) -> str:
-        return self.name if self.schema is None else f"{self.schema}.{self.name}"
-
-    def quoted(self, connection: Connection) -> str:
-        """The name as SQL, with everything in it inert."""
-        return ".".join(quote(connection, part) for part in (self.schema, self.name) if part)
-
-
-@dataclass(frozen=True, slots=True)
-class Column:
-    """A column of an existing table. `optional`: it need not be given a value. `generated`: it
-    cannot be given one. `numbered`: NULL given to it becomes a number."""
-
-    name: str
-    type: str
-    optional: bool
-    generated: bool = False
-    numbered: bool = False
-
-
-def quote(connection: Connection, name: str) -> str:
-    """A name as SQL."""
-    return connection.dialect.identifier_preparer.quote_identifier(name)
-
-
-# ----------------------------------------------------------------------------
-# Arrow columns and their types, taken apart however deep. Pure.
+# Nested types
 
 # How Spark marks the structs that stand for types which Arrow does not have.
 _MARKS = ("variant", "geometry", "geography")
@@ -69,7 +26,7 @@ _PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 
 
 def opaque_type(kind: pyarrow.DataType) -> str:
-    """The name of a Spark type that arrives as a struct of its insides; empty if there is none."""
+    """Return the name of a Spark type that Arrow carries in its internal encoding, or ""."""
     fields = [kind.field(number) for number in range(kind.num_fields)]
     if arrow.is_struct(kind):
         for field in fields:
@@ -80,7 +37,7 @@ def opaque_type(kind: pyarrow.DataType) -> str:
 
 
 def leaves(column: pyarrow.ChunkedArray) -> Iterator[tuple[pyarrow.Array, bool]]:
-    """The arrays that have no parts, and whether they are parts of others."""
+    """Yield each array of scalars, and whether it is nested in another array."""
     for chunk in column.chunks:
         for array, nested in _all(chunk, nested=False):
             if not arrow.is_nested(array.type):
@@ -120,7 +77,7 @@ def as_list(array: pyarrow.Array) -> pyarrow.Array:
 
 
 def is_text(kind: pyarrow.DataType) -> bool:
-    """Text, however long."""
+    """Return whether this is one of Arrow's string types."""
     return bool(arrow.is_string(kind) or arrow.is_large_string(kind) or arrow.is_string_view(kind))
 
 
@@ -130,16 +87,15 @@ def per_second(kind: pyarrow.DataType) -> int:
 
 
 # ----------------------------------------------------------------------------
-# Arrow columns as plain Python values, in one form for each type: as SQLite stores them, and as
-# JSON where a value has parts. Pure.
+# Conversion to Python values and JSON
 #
-# In JSON, texts, dates, timestamps and decimals are strings, bytes are hexadecimal digits as of
-# SQLite's hex(), durations are microseconds. A struct is an object; a map with text for keys too,
-# any other map an array of [key, value]. Everything stays in its order, without blanks.
+# In JSON, dates, timestamps and decimals are strings, bytes are hexadecimal as in SQLite's hex(),
+# and durations are microseconds. Structs and maps with string keys are objects. Other maps are
+# arrays of [key, value]. Order is preserved.
 
 
 def sqlite_values(column: pyarrow.Array) -> list[Any]:
-    """A column as sqlite3 takes it."""
+    """Convert a column to values that sqlite3 accepts."""
     kind = column.type
     if arrow.is_dictionary(kind):
         return sqlite_values(column.dictionary_decode())
@@ -149,7 +105,7 @@ def sqlite_values(column: pyarrow.Array) -> list[Any]:
             for value in json_values(column, sqlite_values)
         ]
     if arrow.is_timestamp(kind):
-        return _moments(column)
+        return _timestamps(column)
     if arrow.is_date(kind):
         return list(column.cast(pyarrow.string()).to_pylist())
     if arrow.is_duration(kind):
@@ -159,7 +115,7 @@ def sqlite_values(column: pyarrow.Array) -> list[Any]:
     return list(column.to_pylist())
 
 
-def _moments(column: pyarrow.Array) -> list[Any]:
+def _timestamps(column: pyarrow.Array) -> list[Any]:
     # Arrow keeps an instant in UTC, whatever its zone.
     texts = column.view(pyarrow.timestamp(column.type.unit))
     texts = texts.cast(pyarrow.timestamp("us")).cast(pyarrow.string())
@@ -169,12 +125,12 @@ def _moments(column: pyarrow.Array) -> list[Any]:
 
 
 def to_json(value: Any) -> str:
-    """JSON, exact and short. ValueError for NaN and infinities."""
+    """Return compact JSON. Raise ValueError for NaN and infinities."""
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
 
 
 def json_values(column: pyarrow.Array, leaf: Callable[[pyarrow.Array], list[Any]]) -> list[Any]:
-    """A column as json takes it; `leaf` makes values of an array that has no parts."""
+    """Convert a column to values that json accepts. `leaf` converts arrays of scalars."""
     kind = column.type
     if arrow.is_struct(kind):
         return _objects(column, leaf)
@@ -224,7 +180,7 @@ def _object(entries: list[Any]) -> Any:
 
 
 def is_bytes(kind: pyarrow.DataType) -> bool:
-    """Bytes, however many."""
+    """Return whether this is one of Arrow's binary types."""
     tests = (
         arrow.is_binary,
         arrow.is_large_binary,
@@ -235,12 +191,12 @@ def is_bytes(kind: pyarrow.DataType) -> bool:
 
 
 def is_name(key: pyarrow.DataType) -> bool:
-    """Can a map with such keys be an object?"""
+    """Return whether a map with this key type can become a JSON object."""
     return is_text(key.value_type if arrow.is_dictionary(key) else key)
 
 
 # ----------------------------------------------------------------------------
-# Values in Arrow columns that every database has to refuse. Pure.
+# Finding bad values
 
 _SHOWN_LETTERS = 80
 
@@ -250,7 +206,7 @@ def findings_by_column(
     columns: Sequence[str],
     finding: Callable[[pyarrow.ChunkedArray], tuple[str, str] | None],
 ) -> list[tuple[str, str, str]]:
-    """(column, value, reason) of the first finding of each of these columns that has one."""
+    """Return (column, value, reason) for the first bad value of each column."""
     found: dict[str, tuple[str, str]] = {}
     for piece in pieces_of(rows, columns) if columns else ():
         for name in columns:
@@ -261,7 +217,7 @@ def findings_by_column(
 
 
 def broken_text(array: pyarrow.Array) -> tuple[str, str] | None:
-    """(value, reason) of the first text that is no UTF-8: Spark casts any bytes to a string."""
+    """Return (value, reason) for the first invalid UTF-8. Spark casts any bytes to a string."""
     if not is_text(array.type) or _is_utf8(array):
         return None
     row = first_failing(array, lambda part: not _is_utf8(part))
@@ -281,8 +237,7 @@ def _is_utf8(array: pyarrow.Array) -> bool:
 
 
 def first_beyond(array: pyarrow.Array, least: int, greatest: int) -> str | None:
-    """The first date, timestamp or duration that is less than `least` or more than `greatest`, in
-    its own units; None if there is none."""
+    """Format the first date, timestamp or duration outside the bounds, given in its own unit."""
     numbers = array.view(pyarrow.int32() if array.type.bit_width == 32 else pyarrow.int64())
     ends = compute.min_max(numbers).as_py()
     if ends["min"] is None or (ends["min"] >= least and ends["max"] <= greatest):
@@ -299,7 +254,7 @@ def first_beyond(array: pyarrow.Array, least: int, greatest: int) -> str | None:
 
 
 def repeated_key(lists: pyarrow.Array) -> str | None:
-    """A key that one map has twice; the maps are lists of their entries, their keys not nested."""
+    """Return a key that occurs twice in one map. Takes lists of entries with scalar keys."""
     keys = lists.flatten().flatten()[0]
     if arrow.is_dictionary(keys.type):
         keys = keys.dictionary_decode()
@@ -312,7 +267,7 @@ def repeated_key(lists: pyarrow.Array) -> str | None:
 
 
 def first_failing(rows: Any, fails: Callable[[Any], bool]) -> Any:
-    """Of rows of which some part fails, the first one, as a slice of one row."""
+    """Find the first failing row by bisection, and return it as a slice."""
     while len(rows) > 1:
         half = len(rows) // 2
         rows = rows.slice(0, half) if fails(rows.slice(0, half)) else rows.slice(half)
@@ -320,20 +275,6 @@ def first_failing(rows: Any, fails: Callable[[Any], bool]) -> Any:
 
 
 def shown_value(value: object) -> str:
-    """A value in a message."""
+    """Format a value for a message, shortened if necessary."""
     text = repr(value)
     return text if len(text) <= _SHOWN_LETTERS else f"{text[:_SHOWN_LETTERS]}…"
-
-
-# ----------------------------------------------------------------------------
-# A process by its id, in words that a person recognises.
-
-
-def process_name(pid: int, program: str = "") -> str:
-    """`process 42 (python job.py)`: its command line, or what else is known of it."""
-    try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-    except OSError:
-        return f"process {pid} ({program})" if program else f"process {pid}"
-    command = b" ".join(words).decode(errors="replace").strip()
-    return f"process {pid} ({redacted(command[:200]) or program})"

@@ -1,0 +1,319 @@
+"""The base class of all databases, with every hook that the sink calls."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.guard import Guard
+from jdbc_sink.values import broken_text, findings_by_column, leaves
+from windowlog.access.urls import redacted
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, Engine
+
+    from jdbc_sink.staging import Rows
+
+# The name under which SQL statements read a window's rows. It is private to the connection.
+RELATION = "windowed_rows_of_this_window"
+# A Python value takes about 60 bytes, so a batch takes a few megabytes.
+ROWS_PER_BATCH = 10_000
+_TRANSACTION_CONTROL = re.compile(r"(?i)(^|;)\s*(abort|begin|commit|end|start|rollback(?!\s+to))\b")
+
+
+@dataclass(frozen=True, slots=True)
+class TableName:
+    """A table's name. A `schema` of None means the connection's default schema."""
+
+    name: str
+    schema: str | None
+
+    def __str__(self) -> str:
+        return self.name if self.schema is None else f"{self.schema}.{self.name}"
+
+    def quoted(self, connection: Connection) -> str:
+        """Return the name quoted for use in SQL."""
+        return ".".join(quote(connection, part) for part in (self.schema, self.name) if part)
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A column of an existing table.
+
+    Attributes:
+        optional: An INSERT may omit it.
+        generated: An INSERT must omit it.
+        numbered: The database replaces NULL with a generated number.
+    """
+
+    name: str
+    type: str
+    optional: bool
+    generated: bool = False
+    numbered: bool = False
+
+
+class Database:
+    """Everything that differs between databases. Override what does not hold for yours.
+
+    The defaults describe a server with standard SQL, transactional DDL and INSERT … ON CONFLICT.
+    Methods that take a connection run inside the caller's transaction, unless stated otherwise.
+    Column types are passed around as their SQL names.
+
+    Attributes:
+        in_file: The URL names a local file. Spools are then placed beside it.
+        concurrent_ddl: Others can alter a table while the sink's connection is open.
+        type_names: The column type that stores each Arrow type unchanged.
+        remedies: Pairs of (part of the driver's message, advice). The first match is used.
+        temporary_table: The name by which SQL refers to the temporary table RELATION.
+    """
+
+    in_file = False
+    concurrent_ddl = True
+    type_names: ClassVar[Mapping[pyarrow.DataType, str]] = {
+        pyarrow.bool_(): "BOOLEAN",
+        pyarrow.int16(): "SMALLINT",
+        pyarrow.int32(): "INTEGER",
+        pyarrow.int64(): "BIGINT",
+        pyarrow.string(): "TEXT",
+    }
+    remedies: Sequence[tuple[str, str]] = ()
+    temporary_table = RELATION
+
+    # Connections
+
+    def engine(self, given: Any) -> tuple[Engine, bool]:
+        """Return the engine for the sink's `database` argument, and whether to stay connected.
+
+        The sink must stay connected to a database in memory. It releases others when it is idle.
+        """
+        if isinstance(given, str):
+            return sql.create_engine(given.removeprefix("jdbc:"), poolclass=sql.NullPool), False
+        return given, False
+
+    def is_own_connection(self, given: Any) -> bool:
+        """Return whether this is a connection of the native driver that `engine` accepts."""
+        return False
+
+    def refuse_open_transaction(self, own: Any, sink: str) -> None:
+        """Raise TransactionOpen if the user's own connection is inside a transaction."""
+
+    def is_missing(self, engine: Engine) -> bool:
+        """Return whether the database is a file that connecting would create."""
+        path = Path(engine.url.database or "")
+        return self.in_file and path.parent.is_dir() and not path.exists()
+
+    def create_file(self, path: Path) -> None:
+        """Create a missing database file atomically, if the driver does not do that itself."""
+
+    def check_settings(
+        self, connection: Connection, schemas: frozenset[str | None]
+    ) -> tuple[str, str] | None:
+        """Return (reason, remedy) if a new connection is unsafe for tables in these schemas.
+
+        Called outside a transaction, and must leave none open.
+        """
+        return None
+
+    def begin(self, connection: Connection, lock_wait_s: float) -> None:
+        """Turn the transaction that SQLAlchemy has just begun into one that can write.
+
+        Fail at once on a lock, since the caller retries. Only COMMIT may wait, for `lock_wait_s`.
+        The ledger is read next, so an earlier driver's commit in flight must count as a lock.
+        """
+
+    @contextmanager
+    def guard_transaction(self, connection: Connection) -> Iterator[None]:
+        """Wrap the user's SQL or function. Raise `guard.Ended` if it tries to end the transaction.
+
+        The default sees only what passes through SQLAlchemy. Override it to ask the driver too,
+        especially if a failed statement aborts the whole transaction.
+        """
+        guard = Guard(
+            connection,
+            ends=lambda text: bool(_TRANSACTION_CONTROL.search(text)),
+            lasts=lambda: True,
+        )
+        with guard.around():
+            yield
+
+    def after_large_window(self, connection: Connection) -> None:
+        """Free memory after a spooled window was committed. Called outside a transaction."""
+
+    def after_close(self, engine: Engine) -> None:
+        """Clean up after the last connection of a run was closed."""
+
+    # Errors
+
+    def lock_holder(self, engine: Engine, reason: str) -> str | None:
+        """Name who holds the lock if the driver's message is about one. The sink then retries."""
+        return None
+
+    def remedy(self, reason: str) -> str:
+        """Return what the user should do about this message of the driver."""
+        what = "the file and its folder" if self.in_file else "the database"
+        otherwise = f"Check the URL, and that this user may read and write {what}."
+        return next((advice for sign, advice in self.remedies if sign in reason), otherwise)
+
+    def is_data_error(self, error: sql.exc.DBAPIError) -> bool:
+        """Return whether the rows caused the error, so that some may become dead letters."""
+        return isinstance(error, sql.exc.IntegrityError | sql.exc.DataError)
+
+    def is_write_conflict(self, error: Exception) -> bool:
+        """Return whether an UPDATE failed because another transaction changed the row."""
+        return False
+
+    # Catalog. An Inspector caches its answers, so each call creates a new one.
+
+    def default_schema(self, connection: Connection) -> str:
+        """Return the schema of tables that are named without one."""
+        return str(sql.inspect(connection).default_schema_name)
+
+    def is_among(self, name: str, names: Iterable[str]) -> bool:
+        """Return whether the database treats this quoted name as one of `names`."""
+        return name in names
+
+    def has_schema(self, connection: Connection, table: TableName) -> bool:
+        """Return whether the table's schema exists."""
+        if table.schema is None:
+            return True
+        return self.is_among(table.schema, sql.inspect(connection).get_schema_names())
+
+    def is_table(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a table of this name exists."""
+        if not self.has_schema(connection, table):
+            return False
+        return self.is_among(table.name, sql.inspect(connection).get_table_names(table.schema))
+
+    def is_view(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a view of this name exists."""
+        if not self.has_schema(connection, table):
+            return False
+        return self.is_among(table.name, sql.inspect(connection).get_view_names(table.schema))
+
+    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
+        """Return the columns of an existing table by lower-case name."""
+        return {
+            column["name"].lower(): Column(
+                name=column["name"],
+                type=column["type"].compile(connection.dialect),
+                optional=column["nullable"]
+                or any(map(column.get, ("default", "computed", "identity"))),
+                generated="computed" in column,
+            )
+            for column in sql.inspect(connection).get_columns(table.name, table.schema)
+        }
+
+    def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
+        """Return the columns of each key that ON CONFLICT can use.
+
+        The default finds primary keys and unique constraints. An override may add unique indexes,
+        except partial ones and those on expressions.
+        """
+        inspector = sql.inspect(connection)
+        primary = inspector.get_pk_constraint(table.name, table.schema)
+        unique = inspector.get_unique_constraints(table.name, table.schema)
+        return [primary["constrained_columns"], *(each["column_names"] for each in unique)]
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Return those key columns whose collation may treat different strings as equal."""
+        found = self.columns(connection, table)
+        return [column for column in columns if "COLLATE" in found[column.lower()].type]
+
+    def definition(self, connection: Connection, table: TableName) -> str:
+        """Return a text that changes when the table is altered, or "" if there is no table."""
+        if not self.is_table(connection, table):
+            return ""
+        return repr((self.columns(connection, table), self.unique_keys(connection, table)))
+
+    # Types
+
+    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+        """Return the type of each column, and a finding for each column that cannot be stored."""
+        names = self.type_names
+        findings = [
+            f"column {field.name} is {field.type}: this type is not supported, so cast it"
+            for field in schema
+            if field.type not in names
+        ]
+        return {field.name: names[field.type] for field in schema if field.type in names}, findings
+
+    def fits(self, source: str, target: str) -> bool:
+        """Return whether a column of type `target` stores every value of `source` unchanged."""
+        return target in (source, self.sum_type(source))
+
+    def has_order(self, kind: str) -> bool:
+        """Return whether values of this type sort as they do in Spark."""
+        return True
+
+    def sum_type(self, summand: str) -> str | None:
+        """Return a type that is wide enough for sums, or None if the values cannot be added."""
+        return "BIGINT" if summand in ("SMALLINT", "INTEGER", "BIGINT") else None
+
+    def sum_sql(self, column: str, kind: str) -> str:
+        """Return SQL for the sum of a quoted column in a group. It must fail on overflow."""
+        return f"sum({column})"
+
+    def add_sql(self, old: str, new: str, kind: str) -> str:
+        """Return SQL for the sum of two values that are not NULL. It must fail on overflow."""
+        return f"{old} + {new}"
+
+    def order_sql(self, column: str, kind: str) -> str:
+        """Return SQL for a quoted column that sorts as in Spark, where strings sort by bytes."""
+        return column
+
+    # Loading rows
+
+    def bad_value(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
+        """Return (value, reason) for a value that the database would change or reject."""
+        return next(filter(None, (broken_text(array) for array, _ in leaves(column))), None)
+
+    def bad_values(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
+        """Return (column, value, reason) for each column that has a bad value.
+
+        Unless `thorough`, an override may skip values that the database rejects by itself.
+        """
+        return findings_by_column(rows, rows.schema.names, self.bad_value)
+
+    @contextmanager
+    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+        """Yield a name under which SQL can read the rows. The default fills a temporary table."""
+        kinds, _ = self.column_types(rows.schema)
+        columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
+        connection.exec_driver_sql(f"CREATE TEMPORARY TABLE {RELATION} ({columns})")
+        self.append(connection, rows, self.temporary_table)
+        yield self.temporary_table
+        # After an error, the rollback removes the table.
+        connection.exec_driver_sql(f"DROP TABLE IF EXISTS {self.temporary_table}")
+
+    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+        """Insert all rows into `table`, which is already quoted."""
+        columns = (sql.column(sql.quoted_name(name, quote=True)) for name in rows.schema.names)
+        insert = sql.table(sql.quoted_name(table, quote=False), *columns).insert()
+        for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
+            if batch.num_rows:
+                connection.execute(insert, batch.to_pylist())
+
+
+def quote(connection: Connection, name: str) -> str:
+    """Return an identifier quoted for use in SQL."""
+    return connection.dialect.identifier_preparer.quote_identifier(name)
+
+
+def process_name(pid: int, program: str = "") -> str:
+    """Describe a process for a message, such as `process 42 (python job.py)`."""
+    try:
+        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return f"process {pid} ({program})" if program else f"process {pid}"
+    command = b" ".join(words).decode(errors="replace").strip()
+    return f"process {pid} ({redacted(command[:200]) or program})"
