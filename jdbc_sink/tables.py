@@ -199,8 +199,8 @@ class TargetTable:
         refused = dict.fromkeys(self.mode.key, "a key may not be NULL")
         if not self.mode.makes_table:
             return refused
-        columns = self.database.columns(connection, self.name).values()
-        numbered = {column.name: _NUMBERED for column in columns if column.numbered}
+        column = self.database.numbered_column(connection, self.name)
+        numbered = {} if column is None else {column: _NUMBERED}
         return {name.lower(): reason for name, reason in {**numbered, **refused}.items()}
 
     def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:

@@ -50,14 +50,12 @@ class Column:
     Attributes:
         optional: An INSERT may omit it.
         generated: An INSERT must omit it.
-        numbered: The database replaces NULL with a generated number.
     """
 
     name: str
     type: str
     optional: bool
     generated: bool = False
-    numbered: bool = False
 
 
 class Database:
@@ -210,6 +208,10 @@ class Database:
             )
             for column in sql.inspect(connection).get_columns(table.name, table.schema)
         }
+
+    def numbered_column(self, connection: Connection, table: TableName) -> str | None:
+        """Return the column in which the database replaces NULL with a generated number."""
+        return None
 
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return the columns of each key that ON CONFLICT can use.

@@ -173,21 +173,20 @@ class Sqlite(Database):
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns with their declared type names."""
         rows = _table_pragma(connection, table, "table_xinfo")
-        number = self._row_number(connection, table, rows)
+        number = self.numbered_column(connection, table)
         return {
             row["name"].lower(): Column(
                 name=row["name"],
                 type=row["type"].upper(),
                 optional=row["name"] == number or _optional(row),
                 generated=row["hidden"] in _GENERATED,
-                numbered=row["name"] == number,
             )
             for row in rows
         }
 
-    def _row_number(self, connection: Connection, table: TableName, rows: list[Any]) -> str | None:
+    def numbered_column(self, connection: Connection, table: TableName) -> str | None:
         """Return the column that is an alias of the row id, which SQLite generates for NULL."""
-        primary = [row for row in rows if row["pk"]]
+        primary = [row for row in _table_pragma(connection, table, "table_xinfo") if row["pk"]]
         if len(primary) != 1 or primary[0]["type"].upper() != "INTEGER":
             return None
         # A primary key that is not the row's number has an index: WITHOUT ROWID, or DESC.
