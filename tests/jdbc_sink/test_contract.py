@@ -60,6 +60,7 @@ class TestDataFrame(SparkSinkContract):
     rows = TestFile.rows
 
 
+@pytest.mark.soak
 class TestAccumulate(TestFile):
     """The other mode: the contract's keys are all different, so the rows are the same."""
 
@@ -69,6 +70,7 @@ class TestAccumulate(TestFile):
         return JdbcSink(f"jdbc:duckdb:{place}", table="words", mode=mode)
 
 
+@pytest.mark.soak
 class TestUpsert(TestFile):
     """By key, the newest."""
 
@@ -78,6 +80,7 @@ class TestUpsert(TestFile):
         return JdbcSink(f"duckdb:///{place}", table="words", mode=mode)
 
 
+@pytest.mark.soak
 class TestReplaceWindow(TestFile):
     """With the window's number in a column."""
 
@@ -86,6 +89,7 @@ class TestReplaceWindow(TestFile):
         return JdbcSink(f"duckdb:///{place}", table="words", mode=replace_window())
 
 
+@pytest.mark.soak
 class TestOwnStatements(TestFile):
     """People's own SQL, for a table of their own."""
 
@@ -117,6 +121,7 @@ def inserted(connection: sqlalchemy.Connection, rows: pyarrow.Table, window: Win
         connection.execute(sqlalchemy.text("INSERT INTO words VALUES (:word, :n)"), row)
 
 
+@pytest.mark.soak
 class TestEngine(TestFile):
     """An engine of the user's own."""
 

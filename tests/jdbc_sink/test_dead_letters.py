@@ -145,7 +145,7 @@ def test_too_many_are_an_error_and_nothing_is_written(place: Place) -> None:
     """With the first row and its reason; as many as allowed are no error."""
     place.ask(CHECKED)
     story = place.sink(max_rejects=2)
-    with pytest.raises(TooManyRejects, match=r"more than 2 rows of window 1.*CHECK.*bad"):
+    with pytest.raises(TooManyRejects, match=r"more than 2 rows of window 1.*bad.*CHECK"):
         hold(story, frame(("bad", 100), ("good", 1), ("worse", 101), ("worst", 102)))
     story.sink.close()
     assert place.ask("SELECT count(*) FROM words") == [(0,)]

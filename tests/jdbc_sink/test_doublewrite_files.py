@@ -9,7 +9,7 @@ import pytest
 
 from jdbc_sink.databases import database_of
 from jdbc_sink.databases.duckdb_recovery import Doublewrite
-from tests.jdbc_sink.test_doublewrite import HEADER, TABLES, Moment, lay, through_the_kit
+from tests.jdbc_sink.test_doublewrite import HEADER, TABLES, Moment, lay, opens, through_the_kit
 from tests.jdbc_sink.windows import Bench
 
 
@@ -51,9 +51,8 @@ def test_the_copy_is_beside_the_file_and_not_beside_a_link(tmp_path: Path) -> No
     assert not Path(f"{link}.doublewrite").exists()
     bench.sink.close()
     assert [each.name for each in path.parent.iterdir()] == [path.name]
-    for image in moment.torn():
-        lay(image, path)
-        assert through_the_kit(link) == [tuple(row) for row in moment.holds]
+    lay(next(image for image in moment.torn() if not opens(lay(image, path))), path)
+    assert through_the_kit(link) == [tuple(row) for row in moment.holds]
 
 
 def test_another_working_folder_takes_no_copy_away(

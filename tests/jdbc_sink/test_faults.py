@@ -16,11 +16,12 @@ from duckdb_sqlalchemy import ConnectionWrapper, CursorWrapper
 from sqlalchemy import Connection
 
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
-from tests.jdbc_sink.windows import DATABASES, ask
+from tests.jdbc_sink.windows import ask, soak
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import SCHEMA, Story, frame
 from windowlog import KitError, WindowLog
+from windowlog.retry import RetryPolicy
 from windowlog.window import Window
 
 WINDOWS = [[("a", 1), ("b", 2)], [], [("a", 3)]]
@@ -180,12 +181,14 @@ EFFECTS: list[tuple[dict[str, Any], list[tuple[str, int]]]] = [
 ]
 
 
-# On DuckDB a run takes three times as long: there one for rows, and one for several tables.
+# Modes differ only inside hold(), which the second test covers for each of them.
 RUNS = [
-    *(("sqlite", effect, False) for effect in range(len(EFFECTS))),
-    *((database, 0, True) for database in DATABASES),
-    ("duckdb", 0, False),
-    ("duckdb", len(EFFECTS) - 1, False),
+    ("sqlite", 0, False),
+    *(soak("sqlite", effect, False) for effect in range(1, len(EFFECTS))),
+    ("sqlite", 0, True),
+    soak("duckdb", 0, True),
+    soak("duckdb", 0, False),
+    soak("duckdb", len(EFFECTS) - 1, False),
 ]
 
 
@@ -209,7 +212,7 @@ def test_each_statement_may_fail_and_each_row_takes_effect_once(
             sinks={"out": place.sink()},
             log=WindowLog.in_memory(),
             transform=_for_both if several else _as_they_are,
-            locator="tests:faults",  # to look for it in all modules takes longer than a run
+            retry=RetryPolicy(first_pause_s=0),
         )
         with failing(database, at, monkeypatch, after=after) as statements, suppress(KitError):
             pipeline.run(None, progress=False)
@@ -220,8 +223,14 @@ def test_each_statement_may_fail_and_each_row_takes_effect_once(
     assert at > 20
 
 
-@pytest.mark.parametrize("database", DATABASES)
-@pytest.mark.parametrize("effect", range(len(EFFECTS)))
+@pytest.mark.parametrize(
+    ("database", "effect"),
+    [
+        *(("sqlite", effect) for effect in range(len(EFFECTS))),
+        *(soak("duckdb", effect) for effect in range(len(EFFECTS) - 1)),
+        ("duckdb", len(EFFECTS) - 1),
+    ],
+)
 @pytest.mark.parametrize("after", [False, True])
 def test_each_statement_of_one_hold_may_fail_before_or_after_it_took_effect(
     quick_folder: Path, monkeypatch: pytest.MonkeyPatch, database: str, effect: int, after: bool

@@ -16,7 +16,7 @@ from jdbc_sink import upsert
 from jdbc_sink.databases.sqlite import Sqlite
 from jdbc_sink.errors import DatabaseFailed, DatabaseLocked, DatabaseUnusable
 from tests.jdbc_sink.processes import another_process, in_child
-from tests.jdbc_sink.test_files import NOBODY
+from tests.jdbc_sink.test_duckdb_files import NOBODY
 from tests.jdbc_sink.windows import Bench, ask
 from tests.sleeps import instead_of_sleep
 from windowed.testing.sink_story import frame
@@ -154,7 +154,8 @@ def test_what_is_no_database_is_refused_with_what_helps(tmp_path: Path) -> None:
 def test_a_file_without_the_right_to_write_is_refused(tmp_path: Path, what: str) -> None:
     """As a user who may not; the next run, as one who may, goes on."""
     for folder in (tmp_path, *tmp_path.parents[:3]):
-        folder.chmod(0o755)
+        if not folder.stat().st_mode & 0o001:  # leave shared folders as they are
+            folder.chmod(0o755)
     path = tmp_path / "x.db"
     ask(path, "sqlite", "CREATE TABLE words (word TEXT, n INTEGER)")
     (path if what == "file" else tmp_path).chmod(0o555)

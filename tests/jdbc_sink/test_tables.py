@@ -241,6 +241,7 @@ class TestSqliteTables(SinkContract):
         return words
 
 
+@pytest.mark.soak
 class TestDuckDbTables(TestSqliteTables):
     """On DuckDB."""
 

@@ -18,7 +18,7 @@ from jdbc_sink.rejects import row_json
 from jdbc_sink.values import sqlite_values
 from tests.jdbc_sink.typed import NAIVE, ZONED, Case, Refused, given, instant, naive
 from tests.jdbc_sink.typed_parts import CASES
-from tests.jdbc_sink.windows import DATABASES, Bench
+from tests.jdbc_sink.windows import DATABASES, Bench, soak
 
 
 def frame(kind: pyarrow.DataType, *values: Any) -> pyarrow.Table:
@@ -41,10 +41,15 @@ def check(tmp_path: Path, database: str, case: Case, expected: Any) -> None:
     assert repr(given(bench, "x", case.kind)) == repr([None, expected, None])
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_duckdb_gives_back_what_was_given(tmp_path: Path, case: Case) -> None:
-    """By its own driver."""
-    check(tmp_path, "duckdb", case, case.duckdb)
+def test_duckdb_gives_back_what_was_given(tmp_path: Path) -> None:
+    """Each case is a column of one table, with its value between NULLs."""
+    columns = {f"c{at}": case for at, case in enumerate(CASES)}
+    arrays = {name: frame(case.kind, None, case.value, None)["x"] for name, case in columns.items()}
+    bench = Bench(tmp_path / "x.db")
+    bench.hold_all(pyarrow.table({"n": range(3), **arrays}))
+    with bench.reading():
+        for name, case in columns.items():
+            assert repr(given(bench, name, case.kind)) == repr([None, case.duckdb, None]), case.name
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
@@ -116,7 +121,7 @@ HOURS = [
 ]
 
 
-@pytest.fixture(params=["UTC", ZONE, "Asia/Kathmandu"])
+@pytest.fixture(params=[soak("UTC"), ZONE, soak("Asia/Kathmandu")])
 def process_zone(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Any:
     """The zone of this process."""
     monkeypatch.setenv("TZ", request.param)

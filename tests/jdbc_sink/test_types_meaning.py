@@ -196,33 +196,36 @@ def test_the_documentation_shows_what_the_databases_give(tmp_path: Path) -> None
         "| Spark | for example | DuckDB | gives | SQLite | gives |",
         "|---|---|---|---|---|---|",
     ]
-    for number, case in enumerate(case for case in CASES if case.told):
-        cells = [code(case.spark), code(case.expression)]
-        rows = pyarrow.table({"n": [1], "x": pyarrow.array([case.value], case.kind)})
-        for database in DATABASES:
-            bench = Bench(tmp_path / f"{number}.{database}", database)
-            refused = isinstance(getattr(case, database), Refused)
-            bench.prepare(rows)
-            kind = column_type(bench)
-            if refused:
-                cells += [code(kind), f"refused: {getattr(case, database).reason}"]
-                continue
-            bench.hold_all(rows)
-            value = given(bench, "x", case.kind)[0]
-            plain = database == "duckdb" and has_instant(case.kind)
-            cells += [code(kind), code(value if plain else repr(value))]
-        lines.append(f"| {' | '.join(cells)} |")
+    cases = [case for case in CASES if case.told]
+    found = [documented_cells(tmp_path, database, cases) for database in DATABASES]
+    for case, *cells in zip(cases, *found, strict=True):
+        lines.append(f"| {code(case.spark)} | {code(case.expression)} | {' | '.join(cells)} |")
     text = (Path(__file__).parents[2] / "docs" / "sql.md").read_text()
     section = text.partition("\n## Types\n")[2].partition("\n## ")[0]
     assert [line for line in section.splitlines() if line.startswith("|")] == lines
 
 
-def column_type(bench: Bench) -> str:
+def documented_cells(folder, database, cases):
+    """Store each case in a column of one table, and yield its column type and returned value."""
+    refused = [isinstance(getattr(case, database), Refused) for case in cases]
+    columns = {
+        f"c{at}": pyarrow.array([None if refused[at] else case.value], case.kind)
+        for at, case in enumerate(cases)
+    }
+    bench = Bench(folder / f"x.{database}", database)
+    bench.hold_all(pyarrow.table({"n": [1], **columns}))
+    with bench.reading():
+        for at, case in enumerate(cases):
+            value = given(bench, f"c{at}", case.kind)[0]
+            shown = code(value if database == "duckdb" and has_instant(case.kind) else repr(value))
+            if refused[at]:
+                shown = f"refused: {getattr(case, database).reason}"
+            yield f"{code(column_type(bench, f'c{at}'))} | {shown}"
+
+
+def column_type(bench: Bench, name: str) -> str:
     """As the database says."""
-    if bench.database == "duckdb":
-        query = "SELECT data_type FROM duckdb_columns() WHERE column_name = 'x'"
-    else:
-        query = "SELECT type FROM pragma_table_info('words') WHERE name = 'x'"
+    query = f"SELECT type FROM pragma_table_info('words') WHERE name = '{name}'"
     return str(bench.ask(query)[0][0])
 
 

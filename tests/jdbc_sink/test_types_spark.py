@@ -11,7 +11,7 @@ import pytest
 from jdbc_sink.errors import BadValue, TargetUnsuitable
 from tests.jdbc_sink.typed import Refused, given
 from tests.jdbc_sink.typed_parts import CASES
-from tests.jdbc_sink.windows import DATABASES, Bench
+from tests.jdbc_sink.windows import DATABASES, Bench, soak
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 ZONE = "spark.sql.session.timeZone"
 
 
-@pytest.fixture(params=["UTC", "America/New_York"])
+@pytest.fixture(params=[soak("UTC"), "America/New_York"])
 def zoned(request: pytest.FixtureRequest, spark: SparkSession) -> Iterator[SparkSession]:
     """A session in this zone."""
     before = spark.conf.get(ZONE) or "UTC"
@@ -49,10 +49,11 @@ def test_spark_values_come_back_on_every_way(
     frame = zoned.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
     bench = Bench(tmp_path / "x.db", database, load=load)
     stage(bench, frame)
-    for at, case in enumerate(cases):
-        assert frame.schema[at + 1].dataType.simpleString() == case.spark.replace("`", "")
-        found = given(bench, f"c{at}", case.kind)
-        assert repr(found) == repr([getattr(case, database), None]), case.name
+    with bench.reading():
+        for at, case in enumerate(cases):
+            assert frame.schema[at + 1].dataType.simpleString() == case.spark.replace("`", "")
+            found = given(bench, f"c{at}", case.kind)
+            assert repr(found) == repr([getattr(case, database), None]), case.name
 
 
 @pytest.mark.spark

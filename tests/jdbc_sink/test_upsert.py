@@ -25,7 +25,7 @@ import pytest
 from jdbc_sink import upsert
 from jdbc_sink.errors import AmbiguousKey, BadValue
 from jdbc_sink.modes import Mode
-from tests.jdbc_sink.windows import DATABASES, Bench
+from tests.jdbc_sink.windows import DATABASES, Bench, soak
 
 Row = tuple[str | None, int | None, int]
 NEWEST = upsert(["word"], order_by="ts")
@@ -48,7 +48,7 @@ def stored(bench: Bench) -> list[Any]:
     return bench.ask("SELECT word, ts, n FROM words ORDER BY word")
 
 
-@pytest.mark.parametrize("rows_per_statement", [1, 2, 3, 100])
+@pytest.mark.parametrize("rows_per_statement", [1, soak(2), soak(3), 100])
 @pytest.mark.parametrize(
     ("mode", "windows", "expected"),
     [
@@ -84,7 +84,7 @@ def test_the_newest_row_of_a_key_stays(
     assert stored(bench) == expected
 
 
-@pytest.mark.parametrize("rows_per_statement", [1, 2, 100])
+@pytest.mark.parametrize("rows_per_statement", [1, soak(2), 100])
 @pytest.mark.parametrize(
     ("mode", "window"),
     [

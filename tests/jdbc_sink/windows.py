@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any
 
 import duckdb
 import pyarrow
+import pytest
 
 from jdbc_sink import JdbcSink
 from windowed.testing.sink_story import Story, hold
 from windowlog.window import Window
 
 DATABASES = ("duckdb", "sqlite")
+
+
+def soak(*values):
+    """Mark a variant that only `make soak` runs."""
+    return pytest.param(*values, marks=pytest.mark.soak)
 
 
 class Bench:
@@ -58,6 +64,11 @@ class Bench:
         """Hold a window for each frame."""
         for frame in frames:
             self.sink.hold(self.stage(frame))
+
+    def reading(self):
+        """Close the sink and keep a DuckDB file loaded, which makes many queries cheap."""
+        self.sink.close()
+        return duckdb.connect(str(self.path)) if self.database == "duckdb" else nullcontext()
 
     def ask(self, query: str) -> list[Any]:
         """What the database itself says, once the sink has let go."""

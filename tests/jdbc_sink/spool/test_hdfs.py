@@ -19,6 +19,7 @@ from jdbc_sink.staging import HdfsSpool, HdfsSpools, Incomplete, take_files
 from jdbc_sink.staging_tasks import HdfsStore, SpoolWriter, source_options
 from tests.file_sink.hdfs_world import files_of
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, table
+from tests.jdbc_sink.windows import soak
 from tests.windowlog.storage.fake_name_node import nobody
 from tests.windowlog.storage.hdfs_world import ask, names_of
 from windowed import Pipeline
@@ -94,7 +95,7 @@ def test_what_nobody_can_hold_any_more_is_swept(spools: HdfsSpools, on_hdfs: str
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("database", ["duckdb", "sqlite"])
+@pytest.mark.parametrize("database", ["duckdb", soak("sqlite")])
 def test_a_pipeline_loads_through_hdfs(
     spark: SparkSession,
     on_hdfs: str,

@@ -19,6 +19,7 @@ from jdbc_sink.modes import Mode
 from jdbc_sink.staging import EXECUTORS_FROM_BYTES, EXECUTORS_FROM_RECORDS, is_large
 from tests.jdbc_sink.spool.faults import Faults, failing
 from tests.jdbc_sink.spool.tasks import SCHEMA, Frame, without_spark
+from tests.jdbc_sink.windows import soak
 from windowed.testing.sink_story import Story
 from windowlog.errors import Fenced, NotHeld
 from windowlog.values import Part, Plan
@@ -79,7 +80,7 @@ def kind(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str
     return str(request.param)
 
 
-@pytest.mark.parametrize("size", [1, 2, 1000])
+@pytest.mark.parametrize("size", [soak(1), 2, 1000])
 @pytest.mark.parametrize(
     ("mode", "expected"),
     [
@@ -163,6 +164,7 @@ def test_what_a_kill_left_of_a_window_goes_in_the_run_that_holds_it(
     assert killed.rows() == [("a", 1), ("b", 2), ("c", 3)]
 
 
+@pytest.mark.parametrize("kind", [soak("duckdb"), "sqlite"], indirect=True)
 def test_each_step_of_a_spool_may_fail_and_each_row_takes_effect_once(
     tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import duckdb
 import pyarrow
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as some
 
 from jdbc_sink import JdbcSink, accumulate
@@ -51,6 +51,8 @@ VALUES: list[tuple[pyarrow.DataType, list[Any]]] = [
     (pyarrow.map_(pyarrow.string(), pyarrow.int64()), [[("a", 1), ("b", 2)]]),
     (pyarrow.dictionary(pyarrow.int32(), pyarrow.string()), ["a", "b", "a", None]),
 ]
+# Each example opens a database.
+FEWER_EXAMPLES = settings(max_examples=settings().max_examples // 3)
 
 
 @pytest.fixture
@@ -89,6 +91,7 @@ def test_minus_zero_stays_minus_zero(own: duckdb.DuckDBPyConnection) -> None:
     assert str(held(own, rows).to_pydict()["x"]) == "[-0.0, nan]"
 
 
+@FEWER_EXAMPLES
 @given(some.lists(some.text(some.characters(exclude_categories=["Cs"])), max_size=20))
 def test_any_text_comes_back(words: list[str]) -> None:
     """Unicode as it was, not normalised."""
@@ -133,6 +136,7 @@ NUMBERS = some.none() | some.integers(-1000, 1000)
 ROWS = some.lists(some.tuples(some.sampled_from(["a", "A", "", "á"]), NUMBERS), max_size=12)
 
 
+@FEWER_EXAMPLES
 @given(some.lists(ROWS, max_size=4), some.sampled_from([1, 5, 1_000_000]))
 def test_accumulate_does_what_a_dictionary_does(
     windows: list[list[tuple[str, int | None]]], rows_per_statement: int

@@ -1,4 +1,4 @@
-"""What an unknown commit means: the table of doubt.py, and the sink that uses it."""
+"""How the sink finds out the outcome of a commit that was not confirmed."""
 
 from __future__ import annotations
 
