@@ -62,7 +62,7 @@ def test_a_path_that_is_no_folder_of_hdfs_is_refused(path: str) -> None:
 @pytest.mark.parametrize("storage", ["webhdfs://nn:9870", "swebhdfs://nn?delegation=secret"])
 def test_a_storage_for_a_folder_of_this_machine_is_refused(path: Any, storage: str) -> None:
     """It is the storage that is too much."""
-    with pytest.raises(BadArgument, match=r"^storage='s?webhdfs.*goes with a path of") as refused:
+    with pytest.raises(BadArgument, match=r"^storage='s?webhdfs.*Leave out storage=") as refused:
         FileSink(path, storage=storage)
     assert "secret" not in str(refused.value)
 

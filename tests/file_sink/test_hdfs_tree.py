@@ -28,7 +28,7 @@ def test_a_look_says_what_stands_there(place: Place) -> None:
     ]
     assert place.tree.list(place.path) == [Entry("a.txt", "file", 4), Entry("b", "folder", 0)]
     assert place.tree.list(place / "c") == []
-    with pytest.raises(StorageUnsuitable, match="A file stands where a folder is wanted"):
+    with pytest.raises(StorageUnsuitable, match="is a file, not a folder"):
         place.tree.list(file)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import tempfile
 from pathlib import Path
 from typing import BinaryIO
 
@@ -44,8 +45,8 @@ def test_staging_on_another_file_system_is_refused(tmp_path: Path) -> None:
 def test_two_file_systems_are_told_apart(tmp_path: Path) -> None:
     """By the machine itself, as far as it has two."""
     tree = LocalTree()
-    if os.stat("/dev/shm").st_dev != os.stat(tmp_path).st_dev:
-        assert not tree.one_system("/dev/shm", str(tmp_path))
+    if os.stat("/dev/shm").st_dev != os.stat(tempfile.gettempdir()).st_dev:
+        assert not tree.one_system("/dev/shm", tempfile.gettempdir())
     assert tree.one_system(str(tmp_path), str(tmp_path.parent))
 
 
@@ -102,7 +103,7 @@ def test_a_folder_that_may_not_be_written_is_refused(tmp_path: Path) -> None:
                 raise OSError(errno.EROFS, os.strerror(errno.EROFS), folder)
 
     bench = Bench(tmp_path / "out", storage=ReadOnly())
-    with pytest.raises(StorageUnsuitable, match="Mount it writable"):
+    with pytest.raises(StorageUnsuitable, match="Mount the file system writable"):
         bench.sink.prepare(words().schema)
 
 

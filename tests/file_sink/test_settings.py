@@ -200,7 +200,7 @@ def test_a_log_that_shares_files_with_a_sink_is_refused(
     monkeypatch.chdir(tmp_path / "here")
     Path("link").symlink_to("q")
     where = WindowLog("near", mirror=log) if argument == "mirror" else log
-    with pytest.raises(BadArgument, match=rf"^{argument}='{tmp_path}/.*sink 'out', which has /"):
+    with pytest.raises(BadArgument, match=rf"^{argument}='{tmp_path}/.*sink 'out' \(/"):
         _pipeline(FileSink(out), where)
     assert [path.name for path in Path().iterdir()] == ["link"]
 
@@ -216,7 +216,7 @@ def test_on_hdfs_too() -> None:
     """A log names name nodes, a path does not."""
     sink = FileSink("hdfs://nn:8020/out", storage="webhdfs://nn:9870,nn2:9870")
     for log in ("webhdfs://nn2:9870/out/log", "webhdfs://nn/out.staging?user.name=a"):
-        with pytest.raises(BadArgument, match=r"^log='webhdfs://.*sink 'out', which has webhdfs"):
+        with pytest.raises(BadArgument, match=r"^log='webhdfs://.*sink 'out' \(webhdfs"):
             _pipeline(sink, log)
     with pytest.raises(BadArgument, match=r"^mirror='webhdfs://nn:9870/out/m'"):
         _pipeline(sink, WindowLog("near", mirror="webhdfs://nn:9870/out/m"))
@@ -235,7 +235,7 @@ def test_a_sink_above_its_input_is_refused(tmp_path: Path, out: str) -> None:
 
 def test_the_folder_is_named_that_an_input_would_read(tmp_path: Path) -> None:
     """And no path inside of it."""
-    with pytest.raises(BadArgument, match=r"input 'rows' does not read") as refused:
+    with pytest.raises(BadArgument, match=r"Input 'rows' would read") as refused:
         _pipeline(FileSink(tmp_path / "in/out"), tmp_path / "log", FileInput(tmp_path / "in"))
     assert str(refused.value).startswith(f"sinks['out']='{tmp_path}/in/out' ")
     assert f"({tmp_path}/in)" in str(refused.value)

@@ -77,7 +77,7 @@ def test_a_key_that_is_put_twice_fails_the_window(tmp_path: Path, spark: SparkSe
         put = lines.selectExpr("word", "1L AS n")
         return put, state.change(put=put)
 
-    with pytest.raises(WrongOutputs, match="two rows of one key") as refused:
+    with pytest.raises(WrongOutputs, match="more than one row for key") as refused:
         made(tmp_path, windows, sink, transform=twice, every=1).run(spark)
     assert '{"word":"a"}; group by the key' in str(refused.value)
     assert sorted(sink.store.windows) == [1]
