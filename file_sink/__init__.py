@@ -1,4 +1,4 @@
-"""Files that any reader may read at any time: whole windows, once, and nothing else."""
+"""Exactly-once file output (FileSink) and pipeline state in Parquet files (FileState)."""
 
 import logging
 

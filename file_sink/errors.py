@@ -1,15 +1,15 @@
 """The errors of the file sink.
 
 KitError
-├── FolderTaken        FS1  the folder, or a window in it, is not this sink's to write
-├── FolderUnsuitable   FS2  a place that cannot be a sink's folder
-├── FrameUnsuitable    FS3  rows that the format or the layout cannot take
-├── RowsLost           FS4  a held window's files are not those that its manifest names
-├── CountsDiffer       FS5  Spark counted other rows than the files hold
-├── FormatUnavailable  FS6  a format or option that the writer at hand does not know
-├── ManifestDamaged    FS7  the sink's memory cannot be read
-├── TooManyFiles       FS8  a window of more files than a manifest may list
-└── RollUpRefused      FS9  published files that are not to be joined
+├── FolderTaken        FS1  the folder, or a window in it, belongs to another writer
+├── FolderUnsuitable   FS2  the path cannot be used as a sink's folder
+├── FrameUnsuitable    FS3  the format or layout does not support these rows
+├── RowsLost           FS4  a held window's files do not match its manifest
+├── CountsDiffer       FS5  Spark's row count differs from the files'
+├── FormatUnavailable  FS6  the writer does not support a format or option
+├── ManifestDamaged    FS7  the sink's ledger cannot be read
+├── TooManyFiles       FS8  a window has more files than a manifest may list
+└── RollUpRefused      FS9  published files cannot be joined
 """
 
 from __future__ import annotations
@@ -85,4 +85,4 @@ class RollUpRefused(KitError):
 
 
 class NotRolledUp(UserWarning):
-    """Small files are not joined as they should be, in a run or in part; readers have all rows."""
+    """A roll-up failed or left some files out. Readers still see every row."""

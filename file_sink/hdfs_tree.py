@@ -1,6 +1,4 @@
-"""HdfsTree: folders of an HDFS, renamed by the driver through WebHDFS, written by Spark's
-executors.
-"""
+"""HdfsTree: the driver's file operations on HDFS, through WebHDFS."""
 
 from __future__ import annotations
 
@@ -24,14 +22,15 @@ from windowlog.storage import HdfsStorage
 from windowlog.storage.hdfs import explain_hdfs_error
 
 # ----------------------------------------------------------------------------
-# One file of an HDFS as a stream: read at any place, or written as a whole when it is closed.
+# Streams
 
-# One piece asks a name node and a data node: small enough for a footer, and few for a long file.
+# Each read costs a request to a name node and one to a data node. This size keeps reading a footer
+# cheap without needing too many requests for a long file.
 PIECE_BYTES = 2**18
 
 
 class Reading(io.RawIOBase):
-    """Bytes of a file of `size` bytes; `read(offset, length)` asks for some of them."""
+    """A seekable stream of `size` bytes that fetches them with `read(offset, length)`."""
 
     def __init__(self, size: int, read: Callable[[int, int], bytes]) -> None:
         self._size = size
@@ -39,26 +38,26 @@ class Reading(io.RawIOBase):
         self._at = 0
 
     def readable(self) -> bool:
-        """Yes."""
+        """Return True."""
         return True
 
     def seekable(self) -> bool:
-        """Yes."""
+        """Return True."""
         return True
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """As for any file."""
+        """Move to a position and return it."""
         start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self._size}[whence]
         self._at = max(0, start + offset)
         return self._at
 
     def tell(self) -> int:
-        """As for any file."""
+        """Return the current position."""
         return self._at
 
     # The parameter's name and type are those of RawIOBase.
     def readinto(self, buffer: bytearray | memoryview) -> int:  # type: ignore[override]
-        """As many bytes as fit, fewer at the file's end only."""
+        """Fill the buffer, or read up to the end of the file."""
         length = min(len(buffer), self._size - self._at)
         if length <= 0:
             return 0
@@ -69,8 +68,7 @@ class Reading(io.RawIOBase):
 
 
 class Writing(io.BytesIO):
-    """Bytes that `write_all(data)` makes a file of, once, when the stream is closed; none where an
-    exception leaves the `with`."""
+    """A buffer that calls `write_all(data)` once on close, unless its `with` block raised."""
 
     def __init__(self, write_all: Callable[[bytes], None]) -> None:
         super().__init__()
@@ -95,31 +93,41 @@ class Writing(io.BytesIO):
         self.close()
 
     def __del__(self) -> None:
-        # Who forgot it never said that it was whole.
+        # A stream that was never closed may be incomplete, so it must not become a file.
         self._write_all = None
 
 
 # ----------------------------------------------------------------------------
-# HdfsTree: folders of an HDFS, renamed by the driver through WebHDFS, written by Spark's executors
-# through HDFS itself. Paths are as Spark is told of them: `hdfs://namenode:8020/out`.
+# HdfsTree
 #
-# A rename is one step of the name node, which writes it to its log before it answers, and with
-# renameoptions=NONE it refuses a name that is taken. An answer may be lost: the number that a file
-# or folder keeps under every name then tells whether it was renamed.
+# Paths are written as Spark sees them: `hdfs://namenode:8020/out`. The name node renames atomically
+# and logs the change before it responds. With renameoptions=NONE it never overwrites. If a response
+# is lost, the file id, which survives renames, shows whether the rename happened.
 
 _MISSING = "FileNotFoundException"
 _TAKEN = (TAKEN, "ParentNotDirectoryException")
-# A file that is being written, or whose writing was in doubt.
+# A file that is being written, or whose write had an unknown outcome.
 _TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}\.tmp")
 
 
 class HdfsTree:
-    """Obeys `Tree`: `HdfsTree("webhdfs://nn1:9870,nn2:9870", token=…)`. The URL names the name
-    nodes, without a folder; its options, also as arguments, are those of `HdfsStorage`.
+    """The `Tree` for HDFS. Pass it to FileSink or FileState as `storage=`.
 
-    Creating the object touches nothing. Use from one thread; `open`, `sync` and `fingerprint` from
-    several. Raises BadArgument for a URL that cannot be, StorageUnsuitable where the package hdfs
-    is not installed; its verbs StorageUnsuitable and StorageFailed as HdfsStorage's do."""
+    The constructor does not connect. Only `open`, `sync` and `fingerprint` may be called from
+    several threads. Methods raise StorageUnsuitable and StorageFailed as `HdfsStorage` does.
+
+    Args:
+        url: The WebHDFS addresses of the name nodes, without a folder.
+        **options: The options of `HdfsStorage`, such as `token`. They may also be in the URL.
+
+    Raises:
+        BadArgument: The URL or an option is invalid.
+        StorageUnsuitable: The package `hdfs` is not installed.
+
+    Example:
+        >>> HdfsTree("webhdfs://nn1:9870,nn2:9870").url("hdfs://cluster/out")
+        'webhdfs://nn1:9870,nn2:9870/out'
+    """
 
     def __init__(self, url: str, **options: str | float | bool | os.PathLike[str] | None) -> None:
         self._place = name_nodes(url, options)
@@ -127,26 +135,26 @@ class HdfsTree:
         self._idle = [WebHdfs(self._place)]
 
     def place(self, path: str) -> str:
-        """As it is written, without doubled slashes."""
+        """Return the path without doubled slashes."""
         return hdfs_path(path)
 
     def url(self, path: str) -> str:
-        """Where name nodes have it: a URL as a log's, without options."""
+        """Return the path's WebHDFS URL, without options."""
         return f"{self._place.text.rstrip('/')}{inside(path)}"
 
     def spark_path(self, path: str) -> str:
-        """The path itself."""
+        """Return the path unchanged."""
         return path
 
     def kind(self, path: str) -> Kind | None:
-        """As the name node says."""
-        with self._asking(path, "reading its status") as web:
+        """Ask the name node what is at this path."""
+        with self._request(path, "reading its status") as web:
             status = web.status(inside(path))
         return None if status is None else _kind(status)
 
     def list(self, folder: str) -> list[Entry]:
-        """Without files that are being written."""
-        with self._asking(folder, "listing it") as web:
+        """List a folder, leaving out temporary files."""
+        with self._request(folder, "listing it") as web:
             try:
                 found = web.ask("LISTSTATUS", inside(folder))["FileStatuses"]["FileStatus"]
             except Refusal as refusal:
@@ -160,8 +168,8 @@ class HdfsTree:
         return sorted(shown, key=lambda entry: entry.name)
 
     def make(self, folder: str, *, durable: bool = True) -> None:
-        """By MKDIRS."""
-        with self._asking(folder, "creating it") as web:
+        """Create a folder with MKDIRS."""
+        with self._request(folder, "creating it") as web:
             try:
                 web.ask("MKDIRS", inside(folder))
             except Refusal as refusal:
@@ -169,12 +177,11 @@ class HdfsTree:
                     raise _exists(folder) from None
                 raise
         if durable:
-            # Also where it was there: it may have been seen before it was in the name node's log.
+            # Sync an existing folder too: it can be visible before the name node has logged it.
             self.sync(folder)
 
     def create(self, path: str) -> BinaryIO:
-        """Its bytes are kept in memory until it is closed. Then they are written beside it, each
-        block synced, and renamed."""
+        """Return a memory buffer. Closing it writes and syncs a temporary file, then renames it."""
         if self.kind(parent_of(path)) != "folder":
             raise _missing(parent_of(path))
         if self.kind(path) is not None:
@@ -182,51 +189,54 @@ class HdfsTree:
         return cast(BinaryIO, Writing(lambda data: self._write(path, data)))
 
     def open(self, path: str) -> BinaryIO:
-        """Each piece is asked for when it is read."""
-        with self._asking(path, "reading it") as web:
+        """Return a stream that fetches each piece on demand."""
+        with self._request(path, "reading it") as web:
             status = web.status(inside(path))
         if status is None:
             raise _missing(path)
 
         def read(offset: int, length: int) -> bytes:
-            with self._asking(path, "reading it") as web:
+            with self._request(path, "reading it") as web:
                 return web.read(inside(path), offset, length)
 
         return io.BufferedReader(Reading(status["length"], read), PIECE_BYTES)
 
     def rename(self, source: str, target: str) -> None:
-        """By RENAME, which never overwrites. Answers that are lost are looked for."""
-        with self._asking(source, f"renaming it to {target}") as web:
+        """Rename without overwriting. If the response is lost, check what happened."""
+        with self._request(source, f"renaming it to {target}") as web:
             status = web.status(inside(source))
             if status is None:
                 raise _missing(source)
             _rename(web, source, target, status["fileId"])
 
     def sync(self, path: str) -> None:
-        """By a change of its time. Name nodes write their log in order: when this is answered, all
-        that was seen before is in it. A failure loses nothing. What Spark has written and closed is
-        as durable as the cluster makes it (dfs.datanode.synconclose)."""
-        with self._asking(path, "syncing it") as web:
-            moment = str(int(time.time() * 1000))
-            web.ask("SETTIMES", inside(path), modificationtime=moment)
+        """Make earlier changes durable by updating the modification time.
+
+        A name node writes its log in order, so everything seen earlier is logged once it responds.
+        A failure loses nothing. Files that Spark wrote are as durable as the cluster's
+        dfs.datanode.synconclose makes them.
+        """
+        with self._request(path, "syncing it") as web:
+            now_ms = str(int(time.time() * 1000))
+            web.ask("SETTIMES", inside(path), modificationtime=now_ms)
 
     def remove(self, path: str) -> None:
-        """What cannot be removed now stays, and is swept later."""
+        """Delete a path, ignoring failures. A later sweep tries again."""
         with suppress(Refusal, Unavailable, Unanswered), self._client() as web:
             web.ask("DELETE", inside(path), recursive="true")
 
     def fingerprint(self, path: str) -> str:
-        """HDFS's own checksum, of the checksums that the data nodes keep: no byte is read."""
-        with self._asking(path, "asking for its checksum") as web:
+        """Return HDFS's own checksum, which needs no data to be read."""
+        with self._request(path, "asking for its checksum") as web:
             found = web.checksum(inside(path))
         return f"{found['algorithm']}:{found['bytes']}"
 
     def one_system(self, path: str, other: str) -> bool:
-        """Yes: one name node's rename is one step anywhere."""
+        """Return True: every rename within one name node is atomic."""
         return True
 
     def records(self, folder: str) -> HdfsStorage:
-        """As the log's."""
+        """Return an HdfsStorage with the same connection options."""
         place = self._place
         return HdfsStorage(
             f"{place.text.rstrip('/')}{quote(inside(folder))}",
@@ -239,12 +249,12 @@ class HdfsTree:
         )
 
     def close(self) -> None:
-        """The next call makes new connections."""
+        """Close all connections. The next call reconnects."""
         for client in self._idle:
             client.close()
 
     def _write(self, path: str, data: bytes) -> None:
-        with self._asking(path, "writing it") as web:
+        with self._request(path, "writing it") as web:
             last: Exception | None = None
             for _ in web.attempts():
                 name = f".{path.rpartition('/')[2]}.{secrets.token_hex(8)}.tmp"
@@ -252,7 +262,7 @@ class HdfsTree:
                 try:
                     web.write(inside(temporary), data)
                 except Unanswered as failure:
-                    # It may be there, in part, or come later: that name is never used again.
+                    # The file may exist in part or appear later, so never reuse its name.
                     last = failure
                     with suppress(Refusal, Unavailable, Unanswered):
                         web.ask("DELETE", inside(temporary))
@@ -267,7 +277,7 @@ class HdfsTree:
 
     @contextmanager
     def _client(self) -> Iterator[WebHdfs]:
-        """A client for this thread, for now."""
+        """Lend a client to this thread."""
         try:
             web = self._idle.pop()
         except IndexError:
@@ -278,8 +288,8 @@ class HdfsTree:
             self._idle.append(web)
 
     @contextmanager
-    def _asking(self, path: str, doing: str) -> Iterator[WebHdfs]:
-        """A client; its outcomes get their place, meaning and remedy."""
+    def _request(self, path: str, doing: str) -> Iterator[WebHdfs]:
+        """Lend a client, and translate its failures into the kit's errors."""
         try:
             with self._client() as web:
                 yield web
@@ -290,7 +300,7 @@ class HdfsTree:
 
 
 def _rename(web: WebHdfs, source: str, target: str, ours: Any) -> None:
-    """`ours` is the number of what is to be renamed."""
+    """Rename the file or folder whose file id is `ours`."""
     refused = move_surely(web, inside(source), inside(target), ours)
     if refused is None:
         return

@@ -1,4 +1,4 @@
-"""Names and places of files, as a sink writes and readers find them. Pure functions, no I/O."""
+"""The names and paths of a sink's files. Pure functions, no I/O."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Paths with slashes, absolute or relative, none at the end. Pure functions.
+# Paths, which never end with a slash
 
 
 def join_path(*parts: str) -> str:
-    """A path of its parts; empty ones are left out."""
+    """Join the non-empty parts with slashes."""
     return "/".join(part for part in parts if part)
 
 
 def is_inside(path: str, folder: str) -> bool:
-    """Is `path` the folder, or in it?"""
+    """Return whether `path` is the folder or lies below it."""
     return path == folder or path.startswith(f"{folder}/")
 
 
 def parent_of(path: str) -> str:
-    """The folder that a path is in; "" for a bare name."""
+    """Return the parent folder, or "" for a bare name."""
     return path.rpartition("/")[0]
 
 
 def folders_of(paths: Iterable[str]) -> list[str]:
-    """The folders that relative paths are in, all of them, inner ones first; "" is among them."""
+    """Return all ancestors of these relative paths, including "", children before parents."""
     found = {""}
     for path in paths:
         while path := parent_of(path):
@@ -42,13 +42,13 @@ def folders_of(paths: Iterable[str]) -> list[str]:
 
 
 # ----------------------------------------------------------------------------
-# Where everything is: the only arithmetic of paths and names. Pure functions, no I/O.
+# A sink's folders
 #
 # PATH/window_id=00000042/day=1/part-00000042-00003-000.parquet    layout `windows`
 # PATH/day=1/part-00000042-00003-000.parquet                       layout `files`
-# PATH.staging/staged/000000000042.RUN.TOKEN/day=1/part-…          the same files before
+# PATH.staging/staged/000000000042.RUN.TOKEN/day=1/part-…          the same files, staged
 # PATH.staging/spark/000000000042.RUN.TOKEN/…                      where Spark writes
-# PATH.staging/rolled/000000000042.RUN.TOKEN/twin/…            a roll-up: what PATH becomes, or was
+# PATH.staging/rolled/000000000042.RUN.TOKEN/twin/…                a roll-up's copy of PATH
 
 WINDOWS = "windows"
 FILES = "files"
@@ -70,31 +70,31 @@ class Places:
 
     @property
     def staging(self) -> str:
-        """The sink's own folder: beside, never inside the published one."""
+        """The staging folder, which is next to the published one so that readers never see it."""
         return f"{self.path}.staging"
 
     def staged(self, name: str = "") -> str:
-        """Where whole and durable files wait; without a name, all of them."""
+        """Return the folder of one staged attempt, or the parent of all of them."""
         return join_path(self.staging, "staged", name)
 
     def spark(self, name: str = "") -> str:
-        """Where Spark writes. What a dead driver's executors still write there is never taken."""
+        """Return Spark's output folder. Late writes of a dead driver's executors stay there."""
         return join_path(self.staging, "spark", name)
 
     def rolled(self, name: str = "") -> str:
-        """Where a roll-up makes the twin of the published folder; without a name, all of them."""
+        """Return the working folder of one roll-up, or the parent of all of them."""
         return join_path(self.staging, "rolled", name)
 
     def window(self, window_id: int) -> str:
-        """The folder in which readers find a window, in layout `windows`."""
+        """Return a window's published folder in layout `windows`."""
         return join_path(self.path, _window_folder(window_id))
 
     def published(self, layout: str, window_id: int, name: str) -> str:
-        """Where readers find the file that is staged under the relative path `name`."""
+        """Return the published path of the staged file with the relative path `name`."""
         return join_path(self.window(window_id) if layout == WINDOWS else self.path, name)
 
     def overlaps(self, other: Places) -> bool:
-        """Would one of these sinks write into what the other one publishes or stages?"""
+        """Return whether the published or staging folders of two sinks overlap."""
         ours, theirs = (self.path, self.staging), (other.path, other.staging)
         return any(is_inside(a, b) or is_inside(b, a) for a in ours for b in theirs)
 
@@ -105,19 +105,18 @@ def _window_folder(window_id: int) -> str:
 
 
 def file_name(window_id: int, task: int, number: int, ending: str) -> str:
-    """A file's name: nothing random in it, and none like it in another window."""
+    """Return a file name that is deterministic and unique to this window."""
     return f"part-{window_id:08d}-{task:05d}-{number:03d}{ending}"
 
 
 def from_spark(name: str, window_id: int) -> str | None:
-    """Our name for a file that Spark named; None for what is no rows: `_SUCCESS`, `.crc` …"""
+    """Return our name for a file that Spark wrote, or None for `_SUCCESS`, `.crc` and so on."""
     match = _SPARK_FILE.fullmatch(name)
     return file_name(window_id, int(match[1]), int(match[2]), match[3]) if match else None
 
 
 # ----------------------------------------------------------------------------
-# Names of published files, as anybody finds them in a folder: whose are they, and which windows'?
-# Pure functions, no I/O.
+# Parsing the names of published files
 #
 # part-00000042-00003-000.parquet                 rows of window 42
 # part-00000001-to-00000042-000.parquet           rows of windows 1 to 42, joined by a roll-up
@@ -128,8 +127,7 @@ _FILE = re.compile(r"part-(\d{8,18})-(?:to-(\d{8,18})|\d{5,})-(\d{3,})((?:\..*)?
 
 @dataclass(frozen=True, slots=True)
 class PublishedFile:
-    """A file of ours: its path below the published folder, the windows whose rows it has, the
-    number at its name's end, how the name ends, and its size."""
+    """A published file with rows of windows `first` to `last`. `path` is relative."""
 
     path: str
     first: int
@@ -140,7 +138,7 @@ class PublishedFile:
 
 
 def published_file(layout: str, path: str, size: int = 0) -> PublishedFile | None:
-    """What the relative path of a published file says; None if it is not one of ours."""
+    """Parse a path relative to the published folder. Return None if the file is not ours."""
     match = _FILE.fullmatch(path.rpartition("/")[2])
     if match is None:
         return None
@@ -153,13 +151,12 @@ def published_file(layout: str, path: str, size: int = 0) -> PublishedFile | Non
 
 
 def joined_name(first: int, last: int, number: int, ending: str) -> str:
-    """The name of a file with the rows of these windows: like none of a single window."""
+    """Return a joined file's name, which can never equal that of a single window's file."""
     return f"part-{first:08d}-to-{last:08d}-{number:03d}{ending}"
 
 
 def newest_published(layout: str, names: Iterable[str]) -> int:
-    """The newest window among the names in a published folder (layout `files`: of files in all
-    folders); 0 if there is none."""
+    """Return the newest window among these folder names (layout `files`: file names), or 0."""
     known = _FOLDER if layout == WINDOWS else _FILE
     matches = [match for match in map(known.fullmatch, names) if match]
     windows = [m[1] if layout == WINDOWS else m[2] or m[1] for m in matches]
@@ -167,9 +164,9 @@ def newest_published(layout: str, names: Iterable[str]) -> int:
 
 
 # ----------------------------------------------------------------------------
-# Hive partition folders as Spark names them, for rows that pyarrow writes. Pure functions.
+# Hive partition folders, named as Spark names them
 
-NOTHING = "__HIVE_DEFAULT_PARTITION__"
+NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__"
 # What Hive and Spark write as %XX in a folder's name.
 _ESCAPED = frozenset("\"#%'*/:=?\\{[]^\x7f") | frozenset(map(chr, range(1, 32)))
 
@@ -177,8 +174,7 @@ _ESCAPED = frozenset("\"#%'*/:=?\\{[]^\x7f") | frozenset(map(chr, range(1, 32)))
 def split_by_partition(
     table: pyarrow.Table, columns: Sequence[str]
 ) -> list[tuple[str, pyarrow.Table]]:
-    """(folder, rows without these columns) for each set of values, by folder. One, with "" for the
-    folder, where there are no columns."""
+    """Return (folder, rows without the partition columns) pairs, sorted by folder."""
     if not columns:
         return [("", table)]
     rows: dict[str, list[int]] = {}
@@ -190,7 +186,7 @@ def split_by_partition(
 
 
 def partition_folder(columns: Sequence[str], values: Sequence[Any]) -> str:
-    """`day=2024-05-01/country=de`."""
+    """Return a path such as `day=2024-05-01/country=de`."""
     pairs = zip(columns, values, strict=True)
     return "/".join(
         f"{_escape(column)}={_escape(partition_text(value))}" for column, value in pairs
@@ -198,9 +194,9 @@ def partition_folder(columns: Sequence[str], values: Sequence[Any]) -> str:
 
 
 def partition_text(value: Any) -> str:
-    """A value in a folder's name."""
+    """Format a value for a folder name."""
     if value is None or value == "":
-        return NOTHING
+        return NULL_PARTITION
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, datetime):

@@ -1,14 +1,17 @@
-"""The memory of a sink of files: manifests, one for each move of the memory, and a low-water mark.
+"""The ledger of a file sink: a chain of manifests and a low-water mark.
 
-    manifests/000000000003.json   the third move: whose, the window with its digest, the staged
-                                  folder and its files, what all sinks of this folder hold, and the
-                                  digest of manifest 2
-    marks/000000000003.json       manifests up to 3 are published; below 3 none is believed (I8)
+    manifests/000000000003.json   what each sink holds, the staged files, the digest of manifest 2
+    marks/000000000003.json       manifests up to 3 are published; older ones are ignored (I8)
 
-Manifests are numbered by moves, not by windows: `hold` and `adopt` both want the next number, and a
-number is created exclusively, so that of two drivers one loses. The newest manifest is never
-purged. After every creation and every reading the mark is read again: a driver that was paused may
-create a number that was purged long ago, and finds the mark past it.
+Each manifest records one move: a `hold`, an `adopt` or a roll-up. Manifests are numbered by move
+and created exclusively, so of two writers one loses. If they were numbered by window, an `adopt` to
+window 41 would not conflict with a running driver's `hold` of window 42.
+
+All sinks that ever wrote to a folder share one chain. A renamed sink keeps its folder, and with a
+chain for each name both the old and the new name could publish.
+
+The newest manifest is never purged. The mark is checked after every read and every creation,
+because a paused driver can recreate a number that was purged long ago.
 """
 
 from __future__ import annotations
@@ -26,14 +29,13 @@ from windowlog.values import Json
 from windowlog.wiring import Held, SinkIdentity
 
 KIND = "manifest"
-# There are seldom more at a time.
+# How many digests of durable manifests are cached. More manifests rarely exist at once.
 KNOWN_MAX = 8
 
 
 @dataclass(frozen=True, slots=True)
 class StagedFile:
-    """One file: its path inside the staged folder, size, rows (for csv and text its lines; None:
-    nobody counts them) and what tells its bytes from others."""
+    """A file in a staged folder. `rows` counts lines for csv and text, and is None if unknown."""
 
     name: str
     bytes: int
@@ -43,7 +45,11 @@ class StagedFile:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """A window's files under `folder`, the name of one attempt; "" where there are no rows."""
+    """A window's staged files.
+
+    `folder` names one attempt, because a run may stage a window twice and must publish the files
+    that it counted. It is "" if the window has no rows.
+    """
 
     folder: str = ""
     files: tuple[StagedFile, ...] = ()
@@ -52,8 +58,10 @@ class Staged:
 
 @dataclass(frozen=True, slots=True)
 class Rolled:
-    """A roll-up. `folder` holds the twin of the published folder; the files `replaced` (paths below
-    the published folder) become `files`, whose names no published file had then."""
+    """A roll-up in the working folder `folder`, which turns the files `replaced` into `files`.
+
+    Paths are relative to the published folder. The new names were not in use there.
+    """
 
     folder: str
     replaced: tuple[str, ...]
@@ -62,45 +70,48 @@ class Rolled:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One move. `sink` made it; `memories` is what each sink that ever wrote to this folder holds,
-    under its name; `digest` that of the manifest's own bytes. A roll-up moves no memory: all hold
-    what they held."""
+    """One move of the ledger, made by `sink`.
+
+    `ledgers` maps each sink that ever wrote to the folder to what it holds; a roll-up leaves it
+    unchanged. `digest` covers the manifest's own bytes.
+    """
 
     number: int
     pipeline: str
     sink: str
-    memories: Mapping[str, Held]
+    ledgers: Mapping[str, Held]
     staged: Staged = field(default_factory=Staged)
     rolled: Rolled | None = None
     digest: str = ""
 
     @property
     def held(self) -> Held:
-        """The memory that this move is about."""
-        return self.memories[self.sink]
+        """The ledger entry of the sink that made this move."""
+        return self.ledgers[self.sink]
 
 
 class Manifests:
-    """All manifests of one folder. `fenced(evidence)` makes the error for who was overtaken."""
+    """The manifests of one folder. `fenced(evidence)` builds the error for an overtaken driver."""
 
     def __init__(self, storage: Storage, fenced: Callable[[str], Fenced]) -> None:
         self._storage = storage
         self._records = storage.within("manifests")
         self._marks = Marks(storage.within("marks"))
         self._fenced = fenced
-        # Digests of what was seen to be durable: a manifest never changes.
+        # A manifest never changes, so each needs to be synced only once.
         self._durable: list[str] = []
 
     def newest(self) -> Manifest | None:
-        """The newest manifest, durable; None before the first. RecordTorn if it is damaged."""
-        numbers, _ = self._believed()
+        """Return the newest manifest, synced, or None. Raises RecordTorn if it is damaged."""
+        numbers, _ = self._live_numbers()
         return self._newest(numbers[-1]) if numbers else None
 
     def moves(self) -> tuple[Manifest, list[Manifest]] | None:
-        """The newest manifest, and those that are not published yet, oldest first; None before the
-        first. Without the windows that a person took back: who moves the memory to an earlier one
-        says that the later ones are to be written again."""
-        numbers, mark = self._believed()
+        """Return the newest manifest and the unpublished ones, oldest first. None if none exists.
+
+        Windows that a later `adopt` took back are left out, since they will be written again.
+        """
+        numbers, mark = self._live_numbers()
         if not numbers:
             return None
         newest = self._newest(numbers[-1])
@@ -110,14 +121,14 @@ class Manifests:
             unpublished.append(newest)
         return newest, list(_valid(unpublished))
 
-    def _believed(self) -> tuple[list[int], int]:
-        """The numbers at or above the mark, ascending, and the mark."""
+    def _live_numbers(self) -> tuple[list[int], int]:
+        """Return the sorted manifest numbers at or above the mark, and the mark."""
         self._records.sync()
-        # The mark first: what is listed after it has the newest manifest, which is never purged.
+        # Read the mark first: a later listing must then include a manifest at or above it.
         mark = self.mark()
         numbers = [number for number in self._numbers() if number >= mark]
         if mark and not numbers:
-            # Restored in part, or lost: to begin anew would publish windows a second time.
+            # The folder was partly lost or restored. Starting over would publish windows twice.
             name = records.record_name(mark)
             raise RecordTorn(name=name, expected="the newest manifest", found="nothing")
         return numbers, mark
@@ -125,25 +136,25 @@ class Manifests:
     def _newest(self, number: int) -> Manifest:
         found = self.read(number)
         if found is None:
-            # By a roll-up, perhaps, which moves no memory and hinders no driver.
-            numbers, _ = self._believed()
+            # A roll-up may have purged it, which changes no ledger entry and must not fence us.
+            numbers, _ = self._live_numbers()
             found = self.read(numbers[-1])
             if found is None or found.rolled is None:
                 raise self._fenced(f"manifest {number} was purged while it was read")
         return found
 
     def mark(self) -> int:
-        """Up to this manifest everything is published; 0 before the first window."""
+        """Return the number of the last published manifest, or 0."""
         return self._marks.newest(0)
 
     def read(self, number: int) -> Manifest | None:
-        """A manifest, durable; None if it is below the mark by now, and so published long ago."""
+        """Return a manifest, synced, or None if the mark has passed it."""
         name = records.record_name(number)
         try:
             data = self._records.read(name)
             if codec.digest(data) not in self._durable:
                 self._records.sync(name)
-                self._know(data)
+                self._remember_durable(data)
         except RecordNotFound:
             if self.mark() > number:
                 return None
@@ -151,21 +162,20 @@ class Manifests:
         return _from_bytes(number, data) if self.mark() <= number else None
 
     def move(self, newest: Manifest | None, moved: Manifest) -> Manifest:
-        """Create the manifest after `newest`, exclusively. Fenced if another driver was faster, or
-        has gone past it."""
+        """Create the manifest after `newest`. Raises Fenced if another driver got there first."""
         number = 0 if newest is None else newest.number + 1
         previous = "" if newest is None else newest.digest
         data = codec.encode(KIND, number, _to_json(moved, previous))
         if not create_exclusively(self._records, records.record_name(number), data):
             raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
-        self._know(data)
+        self._remember_durable(data)
         mark = self.mark()
         if mark > number:
             raise self._fenced(f"the low-water mark is {mark}, past our manifest {number}")
         return _from_bytes(number, data)
 
     def move_past_roll_ups(self, newest: Manifest | None, moved: Manifest) -> Manifest:
-        """The same, after roll-ups that came in between: they move no memory."""
+        """Like `move`, but take the next number if only roll-ups came in between."""
         while True:
             try:
                 return self.move(newest, moved)
@@ -173,28 +183,28 @@ class Manifests:
                 later = self.newest()
                 if later is None or later.rolled is None or newest is None:
                     raise
-                if later.number <= newest.number or later.memories != newest.memories:
+                if later.number <= newest.number or later.ledgers != newest.ledgers:
                     raise
                 newest = later
 
     def published(self, number: int) -> None:
-        """Manifests up to this one are published, durably: the mark first, then older ones go."""
+        """Advance the mark to this durably published manifest, then delete older ones."""
         reached = self._marks.advance(number)
         for older in self._numbers():
             if older < min(number, reached):
                 self._records.delete(records.record_name(older), durable=False)
 
     def describe(self) -> str:
-        """Where they are."""
+        """Return the location for messages."""
         return self._storage.describe()
 
     def close(self) -> None:
-        """What is called next is a new start."""
+        """Close the storage and forget what was synced."""
         self._durable.clear()
         with suppress(Exception):
             self._storage.close()
 
-    def _know(self, data: bytes) -> None:
+    def _remember_durable(self, data: bytes) -> None:
         self._durable = [*self._durable[-KNOWN_MAX:], codec.digest(data)]
 
     def _numbers(self) -> list[int]:
@@ -205,7 +215,7 @@ def _valid(moves: list[Manifest]) -> Iterator[Manifest]:
     for at, move in enumerate(moves):
         window_id = move.held.window_id
         taken_back = any(later.held.window_id < window_id for later in moves[at + 1 :])
-        # A roll-up is always looked at: nobody may do it later.
+        # Always settle a roll-up, or a paused driver could still carry it out later.
         if move.rolled is not None or not taken_back:
             yield move
 
@@ -215,7 +225,7 @@ def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
     body: dict[str, Json] = {
         "pipeline": manifest.pipeline,
         "sink": manifest.sink,
-        "memories": {name: _held_to_json(held) for name, held in manifest.memories.items()},
+        "memories": {name: _held_to_json(held) for name, held in manifest.ledgers.items()},
         "folder": staged.folder,
         "files": _files_to_json(staged.files),
         "rows": staged.rows,
@@ -245,7 +255,7 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
         number,
         body["pipeline"],
         body["sink"],
-        {sink: _held(memory) for sink, memory in body["memories"].items()},
+        {sink: _held(entry) for sink, entry in body["memories"].items()},
         Staged(body["folder"], _files(body["files"]), body["rows"]),
         _rolled(body["rolled"]) if "rolled" in body else None,
         codec.digest(data),

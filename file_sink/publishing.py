@@ -1,4 +1,4 @@
-"""What is held becomes visible, by renames that never overwrite; and what is in the way."""
+"""Publishes held windows by renames that never overwrite, and checks what is in their way."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from windowlog.retry import Backoff
 if TYPE_CHECKING:
     from file_sink.layout import Places
     from file_sink.manifests import Manifests, Rolled, StagedFile
-    from file_sink.rollup import Look, Rolling
+    from file_sink.rollup import Rolling, RollUpPlan
     from file_sink.settings import Settings
     from file_sink.staging import Staging
     from file_sink.tree import Tree
@@ -41,12 +41,11 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# What stands at a sink's places already: files where folders should be, folders with which readers
-# could not read the sink's own, windows that would come a second time.
+# Checks of what the folder already contains
 
 
 def refuse_file(tree: Tree, places: Places, sink: str) -> None:
-    """FolderUnsuitable if a file stands where one of the sink's folders should be."""
+    """Raise FolderUnsuitable if the published or staging path is a file."""
     for path in (places.path, places.staging):
         if tree.kind(path) == "file":
             raise FolderUnsuitable(
@@ -58,15 +57,16 @@ def refuse_file(tree: Tree, places: Places, sink: str) -> None:
 
 
 def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> None:
-    """FolderUnsuitable if there are folders beside which no reader finds this sink's rows.
+    """Raise FolderUnsuitable if existing top-level folders would hide this sink's rows.
 
-    Readers take `day=…` for a column, and want the same ones everywhere: of other folders Spark
-    says CONFLICTING_PARTITION_COLUMN_NAMES or CONFLICTING_DIRECTORY_STRUCTURES, and passes over
-    files beside them without a word. Only the folder's own names are looked at."""
+    Readers turn `day=…` into a column and expect the same columns everywhere. Otherwise Spark
+    raises CONFLICTING_PARTITION_COLUMN_NAMES or CONFLICTING_DIRECTORY_STRUCTURES, or silently skips
+    the files next to such folders.
+    """
     ours = _first_column(settings)
     names = [e.name for e in tree.list(places.path) if e.kind == "folder"]
-    others = [name for name in names if _is_read(name) and _disturbs(name, ours)]
-    # Empty folders disturb nobody; one that is not is found soon.
+    others = [name for name in names if _is_read(name) and _conflicts(name, ours)]
+    # Empty folders are harmless.
     found = next((name for name in others if tree.list(join_path(places.path, name))), None)
     if found is None:
         return
@@ -78,19 +78,19 @@ def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> N
         reason=f"it contains the folder {found}{more}, which layout"
         f" {settings.layout!r}{_by(settings.partition_by)} does not use, and readers"
         f" cannot read that together with {rows}",
-        remedy=_beside(settings, {_column(name) for name in others}),
+        remedy=_mixed_remedy(settings, {_column(name) for name in others}),
     )
 
 
 def _first_column(settings: Settings) -> str | None:
-    """What the names of this sink's folders begin with; None if it makes none."""
+    """Return the column of this sink's top-level folders, or None if it creates none."""
     if settings.layout == WINDOWS:
         return WINDOW_COLUMN
     return settings.partition_by[0] if settings.partition_by else None
 
 
 def _is_read(name: str) -> bool:
-    """Names that Hadoop's readers leave out are nobody's rows."""
+    """Return False for names that Hadoop's readers skip."""
     return not name.startswith(".") and not (name.startswith("_") and "=" not in name)
 
 
@@ -99,7 +99,7 @@ def _column(name: str) -> str:
     return unquote(name.partition("=")[0]) if "=" in name else ""
 
 
-def _disturbs(name: str, ours: str | None) -> bool:
+def _conflicts(name: str, ours: str | None) -> bool:
     # Files beside folders without a column are read together with those.
     column = _column(name)
     return column != "" if ours is None else column.lower() != ours.lower()
@@ -109,7 +109,7 @@ def _by(columns: Sequence[str]) -> str:
     return f" with partition_by={list(columns)!r}" if columns else ""
 
 
-def _beside(settings: Settings, columns: set[str]) -> str:
+def _mixed_remedy(settings: Settings, columns: set[str]) -> str:
     move = "Choose another path, or move those folders away"
     if {column.lower() for column in columns} == {WINDOW_COLUMN}:
         return f"{move}, or keep layout={WINDOWS!r}."
@@ -123,7 +123,7 @@ def _beside(settings: Settings, columns: set[str]) -> str:
 
 
 def newest_window(tree: Tree, places: Places, layout: str) -> int:
-    """The newest window that readers see; 0 if there is none."""
+    """Return the newest published window, or 0."""
     if layout == WINDOWS:
         names = [e.name for e in tree.list(places.path) if e.kind == "folder"]
     else:
@@ -132,8 +132,7 @@ def newest_window(tree: Tree, places: Places, layout: str) -> int:
 
 
 def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_id: int) -> None:
-    """No window is published twice: a memory that is moved back to `window_id` needs a folder
-    without what comes after. FolderTaken."""
+    """Raise FolderTaken if continuing after `window_id` would publish a window twice."""
     newest = newest_window(tree, places, layout)
     if newest > window_id:
         raise FolderTaken(
@@ -142,14 +141,14 @@ def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_
             reason=f"it already contains windows up to {newest}, but the sink would continue"
             f" with window {window_id + 1} and duplicate rows",
             remedy=_remedy(_joined_files(tree, places, layout, window_id + 1), window_id),
-            choices=[_go_on(sink, newest)],
+            choices=[_continue_choice(sink, newest)],
         )
 
 
 def files_from(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
-    """The published files that have rows of this window, or of a later one."""
+    """Return the published files with rows of this window or a later one."""
     if layout == WINDOWS:
-        # Others have only windows before it, and may be many.
+        # Skip the folders of earlier windows, of which there may be many.
         folders = [e.name for e in tree.list(places.path) if e.kind == "folder"]
         late = [name for name in folders if newest_published(layout, [name]) >= window_id]
         found = [file for name in late for file in walk(tree, places.path, name)]
@@ -160,17 +159,17 @@ def files_from(tree: Tree, places: Places, layout: str, window_id: int) -> list[
 
 
 def _joined_files(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
-    """Those of them that were joined from several windows."""
+    """Like `files_from`, but only files that were joined from several windows."""
     return [f for f in files_from(tree, places, layout, window_id) if f.first < f.last]
 
 
-def _go_on(sink: str, newest: int) -> Choice:
+def _continue_choice(sink: str, newest: int) -> Choice:
     why = f"if the log has these windows, let {sink} continue after them"
     return why, pipeline_command("adopt", sink, "--from", str(newest + 1))
 
 
 def _remedy(joined: Sequence[PublishedFile], window_id: int) -> str:
-    """Files that also have windows before are not to be moved away: those would not come again."""
+    """Say what to move away, without losing earlier windows that share a joined file."""
     before = window_id
     while cut := [file for file in joined if file.first <= before < file.last]:
         before = min(file.first for file in cut) - 1
@@ -187,10 +186,7 @@ def _remedy(joined: Sequence[PublishedFile], window_id: int) -> str:
 
 
 # ----------------------------------------------------------------------------
-# What is held becomes visible: the staged folder, or its files, by renames that never overwrite.
-#
-# Repeatable: whoever is told again, a driver that was killed in between or one that was paused,
-# finds what is published already, and goes on with the rest.
+# Publishing one window
 
 _RESTORE = (
     "Restore the published folder and the staging folder from the same backup. Or move the"
@@ -206,39 +202,41 @@ _MOVE = "Move it away and start the pipeline again to publish the window."
 
 
 class Publishing:
-    """Publishes for one sink. `is_past(number)`: has somebody published this manifest meanwhile?"""
+    """Publishes a sink's windows. Idempotent: a killed or paused driver's work can be resumed.
+
+    `is_past(number)` returns whether any driver has published that manifest by now.
+    """
 
     def __init__(
         self,
         tree: Tree,
         places: Places,
         kind: str,
-        who: SinkContext,
+        context: SinkContext,
         is_past: Callable[[int], bool],
     ) -> None:
-        self._run_id = who.run_id
+        self._run_id = context.run_id
         self._tree = tree
         self._places = places
         self._kind = kind
-        self._sink = who.sink
+        self._sink = context.sink
         self._is_past = is_past
-        # What readers have of the first window that is published here, and of later ones. What
-        # comes meanwhile is named by a manifest.
-        self._there: list[PublishedFile] | None = None
+        # The files of this run's first window and later ones that were already published. One
+        # listing is enough, because everything published afterwards has a manifest.
+        self._existing: list[PublishedFile] | None = None
 
     def publish(self, manifest: Manifest) -> None:
-        """Let readers see this window; durable. RowsLost if its files are gone, or others stand in
-        their place."""
+        """Publish a window durably. Raises RowsLost if its files are missing or different."""
         if not manifest.staged.folder:
             return
         try:
-            self._refuse_others(manifest)
+            self._refuse_duplicates(manifest)
             if self._kind == layout.WINDOWS:
-                self._show_folder(manifest)
+                self._publish_folder(manifest)
             else:
-                self._show_files(manifest)
+                self._publish_files(manifest)
         except (RowsLost, RecordNotFound):
-            # Readers may take published files away: another driver was told the same, and faster.
+            # Another driver may have published it first, and a reader may have removed the files.
             if not self._is_past(manifest.number):
                 raise
         else:
@@ -251,16 +249,18 @@ class Publishing:
                 len(manifest.staged.files),
             )
 
-    def _refuse_others(self, manifest: Manifest) -> None:
-        """Rows of this window that are there under other names: one that was joined with others has
-        left its own, and one that an older memory writes again may have other partitions."""
+    def _refuse_duplicates(self, manifest: Manifest) -> None:
+        """Raise RowsLost if this window is already published under other names.
+
+        This happens with a restored ledger, after a roll-up or if a replay has other partitions.
+        """
         window_id = manifest.held.window_id
-        if self._there is None:
-            self._there = []
-            # A look at all folders of an HDFS, which joins nothing, would take too long.
+        if self._existing is None:
+            self._existing = []
+            # Listing every folder would take too long on HDFS, which has no roll-ups.
             if isinstance(self._tree, ExchangingTree):
-                self._there = files_from(self._tree, self._places, self._kind, window_id)
-        found = [file for file in self._there if file.first <= window_id <= file.last]
+                self._existing = files_from(self._tree, self._places, self._kind, window_id)
+        found = [file for file in self._existing if file.first <= window_id <= file.last]
         if not found:
             return
         names = {
@@ -271,55 +271,57 @@ class Publishing:
             if place not in names:
                 raise self._lost(manifest, f"{place} already contains rows of this window", _OLDER)
 
-    def _show_folder(self, manifest: Manifest) -> None:
+    def _publish_folder(self, manifest: Manifest) -> None:
         source = self._places.staged(manifest.staged.folder)
         target = self._places.window(manifest.held.window_id)
         try:
             self._check_staged(manifest, source)
             self._tree.rename(source, target)
         except RecordExists:
-            # An older backup was put back, and the window was published before; or it is foreign.
+            # Either a restored backup repeats a published window, or the folder is foreign.
             self._check(manifest, target, _MOVE)
             self._tree.remove(source)
         except (RecordNotFound, RowsLost):
             self._refuse_gone(manifest)
             if self._tree.kind(source) is not None:
                 raise
-            # It was renamed before, or just now, by another driver that was told the same.
-            self._check_shown(manifest, target)
+            # An earlier or concurrent driver has already renamed it.
+            self._check_published(manifest, target)
         self._tree.sync(self._places.path)
         self._tree.sync(self._places.staged())
 
     def _check_staged(self, manifest: Manifest, source: str) -> None:
-        # What this run has staged itself was read back a moment ago.
+        # Files that this run staged were verified a moment ago.
         if manifest.held.run_id != self._run_id:
             self._check(manifest, source, _RESTORE)
 
-    def _check_shown(self, manifest: Manifest, target: str) -> None:
+    def _check_published(self, manifest: Manifest, target: str) -> None:
         if self._tree.kind(target) is None:
             finding = f"they are neither in {self._places.staging} nor in {self._places.path}"
             raise self._lost(manifest, finding, _RESTORE)
         self._check(manifest, target, _RESTORE)
 
     def _refuse_gone(self, manifest: Manifest) -> None:
-        """Never made anew here: whoever took the published folder away took windows away."""
+        """Raise RowsLost if the folder is missing. Recreating it would hide the lost windows."""
         if self._tree.kind(self._places.path) != "folder":
             raise self._lost(manifest, f"{self._places.path} is missing", _RESTORE)
 
-    def _show_files(self, manifest: Manifest) -> None:
+    def _publish_files(self, manifest: Manifest) -> None:
         source = self._places.staged(manifest.staged.folder)
         self._refuse_gone(manifest)
         self._make_folders(manifest)
         for file in manifest.staged.files:
             target = layout.join_path(self._places.path, file.name)
-            self._show_file(manifest, file, layout.join_path(source, file.name), target)
+            self._publish_file(manifest, file, layout.join_path(source, file.name), target)
         for below in sorted({layout.parent_of(file.name) for file in manifest.staged.files}):
             self._tree.sync(layout.join_path(self._places.path, below))
         self._tree.remove(source)
 
     def _make_folders(self, manifest: Manifest) -> None:
-        """Those of the partitions, durable before a file moves into one: a power cut would take it
-        from both places. Also where they were there: who made them may have died before."""
+        """Make partition folders durable first, or a power cut could lose files moved into them.
+
+        Existing folders are synced too, because their creator may have died before syncing them.
+        """
         folders = layout.folders_of(file.name for file in manifest.staged.files)
         inner = [below for below in folders if below]
         for below in inner:
@@ -327,7 +329,7 @@ class Publishing:
         for above in sorted({layout.parent_of(below) for below in inner}):
             self._tree.sync(layout.join_path(self._places.path, above))
 
-    def _show_file(self, manifest: Manifest, file: StagedFile, source: str, target: str) -> None:
+    def _publish_file(self, manifest: Manifest, file: StagedFile, source: str, target: str) -> None:
         try:
             if manifest.held.run_id != self._run_id:
                 self._compare(manifest, file, source, _RESTORE)
@@ -341,7 +343,7 @@ class Publishing:
             self._compare(manifest, file, target, _RESTORE)
 
     def _check(self, manifest: Manifest, folder: str, remedy: str) -> None:
-        """Are these the files that the manifest names, and no others?"""
+        """Raise RowsLost unless the folder has exactly the manifest's files."""
         expected = {file.name for file in manifest.staged.files}
         found = {name for name, _ in walk(self._tree, folder)}
         if expected != found:
@@ -366,7 +368,7 @@ class Publishing:
 
 
 # ----------------------------------------------------------------------------
-# What is held becomes visible, in the order of moves; and files are joined once all of it is.
+# Carrying out manifests in order
 
 Moves: TypeAlias = "Callable[[], tuple[Manifest, list[Manifest]] | None]"
 Proposed: TypeAlias = tuple[list[str], Callable[[], None] | None]
@@ -379,8 +381,10 @@ _MAX_LOST_RACES = 100
 
 
 class Committing:
-    """For one run of one sink. `moves` reads the manifests; `rolling` is None where folders cannot
-    be exchanged."""
+    """Publishes windows and roll-ups in manifest order, for one run of one sink.
+
+    `moves` reads the manifests. `rolling` is None if the file system cannot exchange folders.
+    """
 
     def __init__(
         self,
@@ -407,48 +411,48 @@ class Committing:
         rolled = self._rolling.take_built()
         if rolled is not None:
             self._roll(newest, rolled)
-            self._rolling.tell_unswitched()
-        # Only where everything is settled: it sweeps.
-        self._rolling.go_on(window_id)
+            self._rolling.warn_if_unswitched()
+        # A new roll-up sweeps old ones, so it may start only when all manifests are settled.
+        self._rolling.start_if_due(window_id)
 
     def _publish(self, window_id: int) -> Manifest | None:
-        """The newest manifest, if everything that is held is published now, durably."""
-        debris = [] if self._swept or self._rolling is None else self._rolling.there()
+        """Publish up to this window. Return the newest manifest, or None if some still wait."""
+        debris = [] if self._swept or self._rolling is None else self._rolling.existing()
         moves = self._moves()
         if moves is None:
             return None
         newest, unpublished = moves
-        # At a start, what a dead driver did not come to remove goes as well.
+        # On the first call, also delete the manifests that a dead driver left behind.
         published = 0 if self._swept else self._manifests.mark()
         waiting: list[Manifest] = []
         for manifest in unpublished:
-            # A roll-up waits for nothing but what was held before it.
+            # A roll-up waits only for the windows that were held before it.
             if waiting or (manifest.rolled is None and manifest.held.window_id > window_id):
                 waiting.append(manifest)
                 continue
-            self._show(manifest)
+            self._apply(manifest)
             published = manifest.number
         if published:
             self._manifests.published(published)
         self._swept = True
-        # What can never be held any more, but for what is held and not yet published.
+        # Delete attempts that can no longer be held, but keep held windows that still wait.
         kept = {move.staged.folder for move in waiting}
         self._staging.sweep(newest.held.window_id + 1, kept)
         if self._rolling is not None:
             self._rolling.sweep(debris, unpublished)
         return None if waiting else newest
 
-    def _show(self, manifest: Manifest) -> None:
+    def _apply(self, manifest: Manifest) -> None:
         if manifest.rolled is None:
             self._publishing.publish(manifest)
             if self._rolling is not None and manifest.staged.folder:
-                self._rolling.since += 1
+                self._rolling.new_windows += 1
             return
         assert self._rolling is not None, "it was rolled up here"
         self._rolling.settle(manifest)
 
     def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
-        """Let a twin be the next move, and switch. False if another driver was faster."""
+        """Record a roll-up and switch to it. Return False if another driver was faster."""
         moved = replace(newest, number=0, sink=self._sink, staged=Staged(), rolled=rolled)
         try:
             self._manifests.move(newest, moved)
@@ -462,37 +466,36 @@ class Committing:
         return moves[1] if moves is not None else []
 
     def propose(self) -> Proposed:
-        """What a roll-up would do, in words, and what does it; None if there is nothing to join.
-        RollUpRefused."""
+        """Implement `FileSink.roll_up`."""
         moves = self._moves()
-        if moves is None or self._sink not in moves[0].memories:
+        if moves is None or self._sink not in moves[0].ledgers:
             return ["nothing is published yet"], None
         assert self._rolling is not None, "the sink has refused"
         newest, unpublished = moves
         held = [move.held.window_id - 1 for move in unpublished if move.rolled is None]
         up_to = min([newest.held.window_id, *held])
-        look = self._rolling.look(up_to)
-        if not look.joins:
-            return ["there are no small files to join", *look.left_lines()], None
-        lines = look.lines()
-        if rest_s := self._rolling.rest_s():
+        plan = self._rolling.plan(up_to)
+        if not plan.joins:
+            return ["there are no small files to join", *plan.skipped_lines()], None
+        lines = plan.lines()
+        if grace_s := self._rolling.grace_s():
             lines.append(
                 "readers may still be listing the folder that the last roll-up replaced, so"
-                f" this roll-up starts in {math.ceil(rest_s)} s"
+                f" this roll-up starts in {math.ceil(grace_s)} s"
             )
-        return lines, partial(self._roll_up, self._rolling, look, up_to)
+        return lines, partial(self._roll_up, self._rolling, plan, up_to)
 
-    def _roll_up(self, rolling: Rolling, look: Look, up_to: int) -> None:
+    def _roll_up(self, rolling: Rolling, plan: RollUpPlan, up_to: int) -> None:
         if any(move.rolled is not None for move in self._unpublished()):
-            # What a dead driver has begun is settled before anything is swept.
+            # Settle a dead driver's roll-up before anything is swept.
             self._publish(0)
-            look = rolling.look(up_to)
-            if not look.joins:
+            plan = rolling.plan(up_to)
+            if not plan.joins:
                 return
-        rolling.rest()
-        built = rolling.begin(look, up_to, self._unpublished())
+        rolling.wait_for_readers()
+        built = rolling.begin(plan, up_to, self._unpublished())
         if built.failure is not None:
-            rolling.tell(built.failure)
+            rolling.warn_once(built.failure)
         for _ in range(_MAX_LOST_RACES):
             newest = self._wait_until_published()
             if newest is None:

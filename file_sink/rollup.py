@@ -26,7 +26,7 @@ from file_sink.layout import (
     published_file,
 )
 from file_sink.manifests import Rolled, StagedFile
-from file_sink.rollup_files import TWIN, LeftAlone, Sweeping, Switching
+from file_sink.rollup_files import TWIN, NotJoinable, Sweeping, Switching
 from file_sink.tree import walk
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.records import staged_name
@@ -42,20 +42,22 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Which published files a roll-up joins, and into which. Pure functions, no I/O.
+# Choosing the files to join (pure functions)
 #
-# Windows that follow each other and are small are joined, newest first, until a file is large
-# enough. A file that was joined before is joined again only with as many bytes as it has itself: so
-# each row is written again only as often as the whole doubles.
+# Consecutive small windows are grouped, newest first, until a file is large enough. A joined file
+# is joined again only with at least as many new bytes, so a row is rewritten only when the total
+# doubles. Otherwise windows of 100 kB would rewrite a 128 MiB file a thousand times.
 
-# A manifest names them, some 60 bytes each, and readers wait for no more than so many links.
+# The most files that one roll-up replaces. The manifest lists them, at about 60 bytes each.
 REPLACED_MAX = 10_000
 
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """What is joined whole or not at all: the files of one window, or of windows joined before,
-    in one place (layout `files`: in one folder)."""
+    """The files of one window or joined range of windows, which are joined together or not at all.
+
+    In layout `files`, each folder has its own units.
+    """
 
     first: int
     last: int
@@ -63,13 +65,13 @@ class Unit:
 
     @property
     def bytes(self) -> int:
-        """Of all its files."""
+        """The total size of the files."""
         return sum(file.bytes for file in self.files)
 
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """These files become the file `target`; paths below the published folder."""
+    """One output file and its sources, as paths relative to the published folder."""
 
     target: str
     sources: tuple[str, ...]
@@ -77,7 +79,7 @@ class Join:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Files of so many bytes are large enough; none gets more rows than `rows`."""
+    """The target size of a joined file, and its maximum number of rows."""
 
     bytes: int
     rows: int | None = None
@@ -86,7 +88,7 @@ class Limits:
 def sort_published(
     layout: str, found: Iterable[tuple[str, int]]
 ) -> tuple[list[PublishedFile], list[str]]:
-    """The files of a published folder that are ours, and the paths of those that are not."""
+    """Split a listing into this sink's files and the paths of foreign files."""
     ours, foreign = [], []
     for path, size in found:
         file = published_file(layout, path, size)
@@ -103,9 +105,10 @@ def group_units(
     limits: Limits,
     key: Callable[[Unit], object | None],
 ) -> tuple[list[list[Unit]], bool]:
-    """Units to be joined with each other, oldest first; and are there more than are joined at once?
-    `key` tells what kind a unit's files are: only equal ones are joined, and none for which it
-    is None."""
+    """Return the groups to join, oldest first, and whether REPLACED_MAX left some out.
+
+    Units are joined only if their `key` is equal and not None.
+    """
     places: dict[str, list[PublishedFile]] = {}
     for file in files:
         place = "" if layout == WINDOWS else parent_of(file.path)
@@ -132,7 +135,7 @@ def _units(files: Iterable[PublishedFile]) -> list[Unit]:
 def _runs(
     units: list[Unit], limits: Limits, key: Callable[[Unit], object | None]
 ) -> Iterator[list[Unit]]:
-    """From the newest unit back; a new run begins where the next one does not go with it."""
+    """Yield runs of consecutive units that fit together, starting from the newest."""
     run: list[Unit] = []
     size, kind = 0, None
     for unit in reversed(units):
@@ -156,13 +159,15 @@ def plan_joins(
     group: Sequence[Unit],
     rows: Mapping[str, int],
     limits: Limits,
-    there: Iterable[PublishedFile],
+    existing: Iterable[PublishedFile],
 ) -> list[Join]:
-    """The files that a group becomes; none if they would be no fewer. `there` are all published
-    files: none of their names is given again."""
+    """Return the files that a group becomes, or [] if that would not reduce their number.
+
+    `existing` lists all published files, whose names must not be reused.
+    """
     first, last = min(unit.first for unit in group), group[-1].last
     numbers: Counter[str] = Counter()
-    for file in there:
+    for file in existing:
         if (file.first, file.last) == (first, last):
             above = parent_of(file.path)
             numbers[above] = max(numbers[above], file.number + 1)
@@ -185,7 +190,7 @@ def plan_joins(
 def _pieces(
     files: Sequence[PublishedFile], rows: Mapping[str, int], limits: Limits
 ) -> Iterator[list[PublishedFile]]:
-    """Files in order, cut where one more would make too many rows."""
+    """Split the files, in order, into batches within the row limit."""
     some: list[PublishedFile] = []
     count = 0
     for file in files:
@@ -198,20 +203,26 @@ def _pieces(
 
 
 # ----------------------------------------------------------------------------
-# A roll-up's slow part: which files are joined, and the twin of the published folder beside it.
+# Building the twin
 #
-# The twin has every published file under a second name (a hard link), but for those that are
-# joined. Nothing here touches the published folder, and nothing needs a lock: what is not whole in
-# the end, is not used.
+# The twin is a copy of the published folder with the joined files and hard links to all others.
+# Building it needs no lock: the published folder is only read, and an incomplete twin is not used.
 
-# As large as a block of HDFS and a split of Spark: larger files are read no faster.
+# The size of an HDFS block and of a Spark split. Larger files are not read any faster.
 TARGET_BYTES = 128 * 2**20
 
 
 @dataclass(frozen=True)
-class Look:
-    """What is to be joined. `windows` were never joined before; `left` says why how many files stay
-    as they are; `more`: there are more small files than are joined at once."""
+class RollUpPlan:
+    """What a roll-up will join.
+
+    Attributes:
+        joins: The files to write.
+        rows: The row count of each source file.
+        windows: How many windows are joined for the first time.
+        left: How many files are skipped, by reason.
+        more: Whether small files remain for another roll-up.
+    """
 
     joins: tuple[Join, ...]
     rows: dict[str, int]
@@ -220,24 +231,23 @@ class Look:
     more: bool
 
     def lines(self) -> list[str]:
-        """In words."""
+        """Describe the plan for the `rollup` command."""
         sources = sum(len(join.sources) for join in self.joins)
         rows = sum(self.rows[source] for join in self.joins for source in join.sources)
         more = (
             ["more small files remain: run `rollup --apply` again afterwards"] if self.more else []
         )
-        said = f"{sources} files become {len(self.joins)} ({rows} rows)"
-        return [said, *more, *self.left_lines()]
+        summary = f"{sources} files become {len(self.joins)} ({rows} rows)"
+        return [summary, *more, *self.skipped_lines()]
 
-    def left_lines(self) -> list[str]:
-        """In words, what stays as it is."""
+    def skipped_lines(self) -> list[str]:
+        """Describe the skipped files."""
         return [f"{count} files are skipped: {why}" for why, count in self.left.items()]
 
 
 @dataclass(frozen=True, slots=True)
 class Built:
-    """A twin in `folder`, not yet complete: what is published meanwhile is missing. `failure` says
-    why some files were not joined."""
+    """A twin that lacks windows published since. `failure` says why some files were not joined."""
 
     folder: str
     replaced: tuple[str, ...]
@@ -246,8 +256,7 @@ class Built:
 
 
 class RollUp:
-    """Looks and builds for one run of one sink. Each method may be called in any thread, one at a
-    time."""
+    """Plans roll-ups and builds their twins. Any thread may use it, but only one at a time."""
 
     def __init__(
         self, tree: ExchangingTree, places: Places, settings: Settings, sink: str, run_id: str
@@ -261,9 +270,11 @@ class RollUp:
             settings.target_file_bytes or TARGET_BYTES, settings.max_records_per_file
         )
 
-    def look(self, up_to: int, check: Callable[[], None]) -> Look:
-        """What can be joined of windows up to this one. Only reads. `check` is called now and then,
-        and may raise. RollUpRefused."""
+    def plan(self, up_to: int, check: Callable[[], None]) -> RollUpPlan:
+        """Plan a roll-up of the windows up to this one, without writing anything.
+
+        `check` is called regularly and may raise to cancel. Raises RollUpRefused for foreign files.
+        """
         layout = self._settings.layout
         ours, foreign = sort_published(layout, walk(self._tree, self._places.path))
         if foreign:
@@ -283,19 +294,18 @@ class RollUp:
             unit.last for group, made in found for unit in group if made and unit.first == unit.last
         }
         joined = tuple(join for _, made in found for join in made)
-        return Look(joined, kinds.rows, len(fresh), kinds.left, are_more)
+        return RollUpPlan(joined, kinds.rows, len(fresh), kinds.left, are_more)
 
     def name(self, up_to: int) -> str:
-        """For a new one."""
+        """Return a new, unique name for a working folder."""
         return staged_name(up_to, self._run_id, uuid4().hex)
 
-    def build(self, look: Look, folder: str, check: Callable[[], None]) -> Built:
-        """The twin, durable. `check` as in `look`. RollUpRefused where no file can be joined: parts
-        that cannot be read, or a joined file with other rows than its parts."""
+    def build(self, plan: RollUpPlan, folder: str, check: Callable[[], None]) -> Built:
+        """Build and sync the twin. Raises RollUpRefused if every join fails."""
         twin = join_path(self._places.rolled(folder), TWIN)
         self._tree.make(self._places.rolled())
-        files, replaced, failure = self._join_all(twin, look, check)
-        # A foreign file gets no second name: it would come back when its owner moves it away.
+        files, replaced, failure = self._join_all(twin, plan, check)
+        # Do not link foreign files: they would come back after their owner moved them away.
         ours, _ = sort_published(self._settings.layout, walk(self._tree, self._places.path))
         kept = [file.path for file in ours if file.path not in replaced]
         self._make(twin, kept)
@@ -308,16 +318,16 @@ class RollUp:
         return Built(folder, tuple(replaced), tuple(files), failure)
 
     def _join_all(
-        self, twin: str, look: Look, check: Callable[[], None]
+        self, twin: str, plan: RollUpPlan, check: Callable[[], None]
     ) -> tuple[list[StagedFile], dict[str, None], RollUpRefused | None]:
         """The joined files, what they replace, and why some were not joined."""
-        self._make(twin, [join.target for join in look.joins])
+        self._make(twin, [join.target for join in plan.joins])
         files: list[StagedFile] = []
         replaced: dict[str, None] = {}
         failure: RollUpRefused | None = None
-        for join in look.joins:
+        for join in plan.joins:
             try:
-                files.append(self._join(twin, join, look, check))
+                files.append(self._join(twin, join, plan, check))
             except RollUpRefused as refused:
                 # One damaged file is no reason to leave all others small.
                 self._tree.remove(join_path(twin, join.target))
@@ -329,16 +339,18 @@ class RollUp:
         return files, replaced, failure
 
     def complete(self, built: Built) -> Rolled | None:
-        """Short: add to the twin what was published since, durably. To be called where nothing is
-        published in between. None if it can no longer be used: files came or went."""
+        """Add newly published files to the twin. Return None if it no longer fits the folder.
+
+        Call this only while all held windows are published.
+        """
         place = self._places.rolled(built.folder)
         twin, replaced = join_path(place, TWIN), set(built.replaced)
         joined = {file.name: file.bytes for file in built.files}
         ours, foreign = sort_published(self._settings.layout, walk(self._tree, self._places.path))
-        there = {file.path: file.bytes for file in ours}
-        if foreign or not replaced <= there.keys():
+        existing = {file.path: file.bytes for file in ours}
+        if foreign or not replaced <= existing.keys():
             return None
-        kept = {name: size for name, size in there.items() if name not in replaced}
+        kept = {name: size for name, size in existing.items() if name not in replaced}
         linked = {name for name, _ in walk(self._tree, twin)} - joined.keys()
         if linked != kept.keys():
             for name in sorted(linked - kept.keys()):
@@ -349,18 +361,18 @@ class RollUp:
                 self._tree.link(self._path(name), join_path(twin, name))
             self._sync(twin, [*added, *(linked - kept.keys())])
         if dict(walk(self._tree, twin)) != {**kept, **joined}:
-            return None  # swept by another driver, which took it for a dead one's
+            return None  # another driver took it for abandoned and swept it
         return Rolled(built.folder, built.replaced, built.files)
 
     def refused(self, reason: str, remedy: str) -> RollUpRefused:
-        """The error for a roll-up that cannot be."""
+        """Build a RollUpRefused for this sink."""
         return RollUpRefused(sink=self._sink, path=self._places.path, reason=reason, remedy=remedy)
 
     def _path(self, name: str) -> str:
         return join_path(self._places.path, name)
 
     def _make(self, twin: str, names: Iterable[str]) -> None:
-        """The folders of these files, for the same users as those that readers have."""
+        """Create these files' folders in the twin, with the published folders' permissions."""
         for below in reversed(folders_of(names)):
             folder, like = join_path(twin, below), self._path(below)
             self._tree.make(folder, durable=False)
@@ -376,10 +388,12 @@ class RollUp:
             if self._tree.kind(folder) is not None:
                 self._tree.sync(folder)
 
-    def _join(self, twin: str, join: Join, look: Look, check: Callable[[], None]) -> StagedFile:
+    def _join(
+        self, twin: str, join: Join, plan: RollUpPlan, check: Callable[[], None]
+    ) -> StagedFile:
         path = join_path(twin, join.target)
         joiner = rollup_files.joiner(self._settings, self._tree.open)
-        unreadable: tuple[type[Exception], ...] = (LeftAlone, *_unreadable())
+        unreadable: tuple[type[Exception], ...] = (NotJoinable, *_unreadable())
         try:
             with self._tree.create(path) as stream:
                 joiner.join([self._path(source) for source in join.sources], stream, check)
@@ -387,13 +401,13 @@ class RollUp:
             self._tree.sync(path)
             rows = joiner.inspect(path).rows
         except KitError:
-            raise  # of the file system, and not of these files
+            raise  # a fault of the file system, not of these files
         except unreadable as error:
             raise self.refused(
                 f"{join.target} cannot be written, or its source files cannot be read ({error})",
                 "Check the source files, and restore or move away any that are damaged.",
             ) from error
-        expected = sum(look.rows[source] for source in join.sources)
+        expected = sum(plan.rows[source] for source in join.sources)
         if rows != expected:
             raise self.refused(
                 f"{join.target} has {rows} rows, but its source files have {expected}",
@@ -407,12 +421,12 @@ class RollUp:
 def _unreadable() -> tuple[type[Exception], ...]:
     import pyarrow
 
-    # ValueError: codecs that pyarrow cannot even name.
+    # pyarrow raises ValueError for codecs that it does not know.
     return pyarrow.ArrowException, zlib.error, EOFError, OSError, ValueError
 
 
 class _Kinds:
-    """What kind of files units have, and how many rows each; why some are left as they are."""
+    """Inspects units, and collects their row counts and the reasons for skipping some."""
 
     def __init__(
         self,
@@ -429,10 +443,10 @@ class _Kinds:
         self.left: dict[str, int] = {}
 
     def of(self, unit: Unit) -> object | None:
-        """None for a unit that is left as it is."""
+        """Return a key that is equal for units that can be joined, or None to skip the unit."""
         try:
             kinds = {self._kind(file) for file in unit.files}
-        except LeftAlone as left:
+        except NotJoinable as left:
             self._leave(unit, str(left))
             return None
         if len(kinds) > 1:
@@ -446,94 +460,93 @@ class _Kinds:
     def _kind(self, file: PublishedFile) -> object:
         self._check()
         if self._ending not in file.ending:
-            raise LeftAlone("they have a different format")
+            raise NotJoinable("they have a different format")
         try:
             inspected = self._joiner.inspect(self._path_of(file.path))
         except RecordNotFound:
-            raise LeftAlone("they were removed during the roll-up") from None
+            raise NotJoinable("they were removed during the roll-up") from None
         except _unreadable() as error:
-            raise LeftAlone(f"they cannot be read ({error})") from error
+            raise NotJoinable(f"they cannot be read ({error})") from error
         self.rows[file.path] = inspected.rows
         return file.ending, inspected.kind
 
 
 # ----------------------------------------------------------------------------
-# When files are rolled up: by a person's command, or in a run, once there are many small ones.
+# Running roll-ups
 #
-# In a run the slow part is done by a thread beside it. What is left for the run itself, once all
-# that is held is published: to add what was published since, the manifest, and the switch.
+# The `rollup` command does all the work in its own thread. In a run, a background thread builds the
+# twin, and the run itself only completes it, writes the manifest and switches the folders.
 
 _AGAIN = "Run `rollup --apply` again."
 
 
 class Stopped(Exception):
-    """The run is over; what was begun is debris."""
+    """Cancels the background roll-up when the run ends."""
 
 
 class Rolling:
-    """Roll-ups of one run of one sink. `is_past` as in Switching."""
+    """Starts, finishes and cleans up the roll-ups of one run. See Switching for `is_past`."""
 
     def __init__(
         self,
         tree: ExchangingTree,
         places: Places,
         settings: Settings,
-        who: SinkContext,
+        context: SinkContext,
         is_past: Callable[[int], bool],
     ) -> None:
         self._tree = tree
         self._places = places
         self._every = settings.rollup
-        self._run_id = who.run_id
-        # For what the thread does: its failures end no window, not even a failed sync.
+        self._run_id = context.run_id
+        # The thread has its own tree, so that even a failed sync there cannot fail a window.
         self._apart = tree.apart()
-        self._rollup = RollUp(self._apart, places, settings, who.sink, who.run_id)
+        self._rollup = RollUp(self._apart, places, settings, context.sink, context.run_id)
         self._sweeping = Sweeping(tree, places, settings.layout)
         self._sweeping_apart = Sweeping(self._apart, places, settings.layout)
         self._switching = Switching(tree, places, self._sweeping.bring_over, is_past)
-        # Windows published since the last look. What a run before has left counts as well: the
-        # first look is at once.
-        self.since = settings.rollup or 0
+        # Windows published since the last plan. It starts at the threshold, so that the small files
+        # of earlier runs are found at once.
+        self.new_windows = settings.rollup or 0
         self._stop = threading.Event()
         self._thread: threading.Thread | None = None
         self._built: Built | None = None
         self._own = ""
         self._failure: Exception | None = None
-        self._sink = who.sink
-        self._told = False
+        self._sink = context.sink
+        self._warned = False
 
-    def look(self, up_to: int) -> Look:
-        """What there is to join, up to this window. RollUpRefused."""
-        return self._rollup.look(up_to, self._check)
+    def plan(self, up_to: int) -> RollUpPlan:
+        """Plan a roll-up of the windows up to this one."""
+        return self._rollup.plan(up_to, self._check)
 
-    def begin(self, look: Look, up_to: int, unsettled: Iterable[Manifest] = ()) -> Built:
-        """Sweep, but for what an unsettled manifest names, and build the twin; in this thread.
-        RollUpRefused where the file system cannot."""
+    def begin(self, plan: RollUpPlan, up_to: int, unsettled: Iterable[Manifest] = ()) -> Built:
+        """Sweep old roll-ups except the unsettled ones, then build the twin in this thread."""
         self._own = ""
         sweeping = self._sweeping_apart
-        sweeping.sweep(sorted(set(sweeping.there()) - _named(unsettled)))
-        if sweeping.rest_s():
+        sweeping.sweep(sorted(set(sweeping.existing()) - _named(unsettled)))
+        if sweeping.grace_s():
             raise self.refused("readers may still be listing the previous folder", _AGAIN)
         self._own = self._rollup.name(up_to)
         try:
             self._probe(self._apart, up_to)
-            return self._rollup.build(look, self._own, self._check)
+            return self._rollup.build(plan, self._own, self._check)
         except (RecordNotFound, RecordExists) as changed:
             raise self.refused(
                 "files were added or removed during the roll-up", _AGAIN
             ) from changed
 
-    def rest_s(self) -> float:
-        """How long a roll-up has to wait for readers that may still list the folder before."""
-        return self._sweeping_apart.rest_s()
+    def grace_s(self) -> float:
+        """Return the seconds for which readers may still be listing the previous folder."""
+        return self._sweeping_apart.grace_s()
 
-    def rest(self) -> None:
-        """Wait for them."""
-        while rest_s := self.rest_s():
-            time.sleep(rest_s)
+    def wait_for_readers(self) -> None:
+        """Wait until no reader can still be listing the previous folder."""
+        while grace_s := self.grace_s():
+            time.sleep(grace_s)
 
     def complete(self, built: Built) -> Rolled | None:
-        """As RollUp does: only while everything that is held is published."""
+        """Complete the twin as `RollUp.complete` does, and remember that it is our own."""
         try:
             rolled = self._rollup.complete(built)
         except (RecordNotFound, RecordExists):
@@ -543,7 +556,7 @@ class Rolling:
         return rolled
 
     def take_built(self) -> Rolled | None:
-        """What the thread has built, complete; None if there is nothing yet."""
+        """Complete and return the thread's twin, or None if none is ready."""
         if self._thread is None or self._thread.is_alive():
             return None
         self._thread = None
@@ -555,17 +568,17 @@ class Rolling:
                 failure = failure or built.failure
                 rolled = self.complete(built)
         except KitError as error:
-            # It hinders no window: the twin is debris. (After a failed sync the next step says so.)
+            # Give up the twin, not the window. After a failed sync, the next step raises.
             failure = error
         if failure is not None:
-            self.tell(failure)
+            self.warn_once(failure)
         return rolled
 
-    def tell(self, failure: Exception) -> None:
-        """Why files are not joined, once in a run: for ever, perhaps."""
-        if self._told or isinstance(failure.__cause__, RecordNotFound | RecordExists):
-            return  # the latter pass
-        self._told = True
+    def warn_once(self, failure: Exception) -> None:
+        """Warn of a failed roll-up, only once a run because the cause may be permanent."""
+        if self._warned or isinstance(failure.__cause__, RecordNotFound | RecordExists):
+            return  # a file that appeared or vanished is transient
+        self._warned = True
         reason = str(failure).partition("\n")[0] or "no reason given"
         text = (
             f"Small files of sink {self._sink} were not rolled up. No rows are missing, and"
@@ -578,12 +591,11 @@ class Rolling:
         """Switch, or make sure that nobody ever does."""
         self._switching.settle(manifest)
 
-    def go_on(self, up_to: int) -> None:
-        """In a run, where all windows up to `up_to` are published: begin a roll-up beside it, when
-        it is time."""
-        if self._every is None or self._thread is not None or self.since < self._every:
+    def start_if_due(self, up_to: int) -> None:
+        """Start a background roll-up if one is due. Windows up to `up_to` must be published."""
+        if self._every is None or self._thread is not None or self.new_windows < self._every:
             return
-        self.since = 0
+        self.new_windows = 0
         self._thread = threading.Thread(
             target=self._work, args=(up_to,), name="roll-up", daemon=True
         )
@@ -591,16 +603,15 @@ class Rolling:
 
     def _work(self, up_to: int) -> None:
         try:
-            if self.rest_s():
-                return  # asked first: a look reads the footer of every small file
-            look = self.look(up_to)
-            if look.windows >= (self._every or 0) and look.joins:
-                self._built = self.begin(look, up_to)
+            if self.grace_s():
+                return  # checked first, because planning reads every small file's footer
+            plan = self.plan(up_to)
+            if plan.windows >= (self._every or 0) and plan.joins:
+                self._built = self.begin(plan, up_to)
         except Stopped:
             return
-        except Exception as error:  # noqa: BLE001 (of pyarrow, or no memory)
-            # It hinders no window: what was begun is debris, and it is tried again after as many
-            # windows.
+        except Exception as error:  # noqa: BLE001 (pyarrow errors, MemoryError)
+            # No window depends on a roll-up. The next one sweeps the leftovers and tries again.
             self._failure = error
 
     def _check(self) -> None:
@@ -608,7 +619,7 @@ class Rolling:
             raise Stopped
 
     def probe(self, up_to: int) -> None:
-        """RollUpRefused where the published folder cannot be exchanged."""
+        """Raise RollUpRefused if the published folder cannot be exchanged."""
         self._probe(self._tree, up_to)
 
     def _probe(self, tree: ExchangingTree, up_to: int) -> None:
@@ -626,16 +637,16 @@ class Rolling:
             )
 
     def refused(self, reason: str, remedy: str) -> RollUpRefused:
-        """The error for a roll-up that cannot be."""
+        """Build a RollUpRefused for this sink."""
         return self._rollup.refused(reason, remedy)
 
-    def tell_unswitched(self) -> None:
-        """Why the switch just settled did not come to be, if it was a fault."""
+    def warn_if_unswitched(self) -> None:
+        """Warn if an error prevented the last switch."""
         if self._switching.failure is not None:
-            self.tell(self._switching.failure)
+            self.warn_once(self._switching.failure)
 
     def unswitched(self) -> RollUpRefused:
-        """The error for a roll-up that was begun, and that readers do not have."""
+        """Build the error for a roll-up that was built but not switched to."""
         failure = self._switching.failure
         if failure is None:
             return self.refused("files were added or removed during the roll-up", _AGAIN)
@@ -645,15 +656,15 @@ class Rolling:
         )
 
     def is_switched(self, rolled: Rolled) -> bool:
-        """Do readers have the twin?"""
+        """Return whether the joined files are published."""
         return self._tree.kind(join_path(self._places.path, rolled.files[0].name)) is not None
 
-    def there(self) -> list[str]:
-        """The roll-ups of which something is there."""
-        return self._sweeping.there()
+    def existing(self) -> list[str]:
+        """Return the names of all working folders."""
+        return self._sweeping.existing()
 
     def sweep(self, names: Iterable[str], unsettled: Iterable[Manifest] = ()) -> None:
-        """Remove these, but for what an unsettled manifest names."""
+        """Delete these working folders, except our own and those of unsettled manifests."""
         self._sweeping.sweep(sorted(set(names) - _named(unsettled) - {self._own}))
 
     def close(self) -> None:

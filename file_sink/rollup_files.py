@@ -1,6 +1,4 @@
-"""Files and folders of a roll-up: joined without Spark, exchanged with the published folder,
-cleaned up.
-"""
+"""The file operations of a roll-up: joining files, switching folders and cleaning up."""
 
 from __future__ import annotations
 
@@ -29,10 +27,10 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Files joined without Spark: pyarrow's Parquet and ORC a piece at a time, lines as bytes.
+# Joining files
 #
-# A file is left as it is where what is joined would not be what a reader had before: `LeftAlone`
-# says why.
+# Spark is not used: the `rollup` command has no session, and a join must not take executors away
+# from a run. A file is skipped if joining it would change what readers get.
 
 Opens = Callable[[str], BinaryIO]
 """Opens a file to read from."""
@@ -40,13 +38,13 @@ Opens = Callable[[str], BinaryIO]
 _PIECE_BYTES = 2**20
 
 
-class LeftAlone(Exception):
-    """Why a file is not joined."""
+class NotJoinable(Exception):
+    """A file cannot be joined. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Inspected:
-    """What files must have in common to be joined, and how many rows (of text: lines) this has."""
+    """A file's row or line count, and a key that must be equal for files that are joined."""
 
     kind: object
     rows: int
@@ -56,15 +54,14 @@ class Joiner(Protocol):
     """Joins files of one format."""
 
     def inspect(self, path: str) -> Inspected:
-        """What kind of file this is. LeftAlone."""
+        """Return the file's kind and row count, or raise NotJoinable."""
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
-        """Write the rows of these files, which are of one kind, in this order; `check` is called
-        now and then, and may raise."""
+        """Write the rows of these files of one kind, in order. `check` may raise to cancel."""
 
 
 def cannot_join(settings: Settings) -> str | None:
-    """Why files of this format, with these options, are not joined; None if they are."""
+    """Return why files with these settings cannot be joined, or None if they can."""
     if settings.format == "avro":
         others = ", ".join(name for name in FORMATS if name != "avro")
         return f"avro files cannot be joined without Spark (supported formats: {others})"
@@ -75,7 +72,7 @@ def cannot_join(settings: Settings) -> str | None:
 
 
 def check_rollup(settings: Settings, tree: object) -> None:
-    """BadArgument for `rollup` where it cannot be."""
+    """Raise BadArgument if `rollup=` is set but the format or file system rules it out."""
     if settings.rollup is None:
         return
     reason = cannot_join(settings)
@@ -87,9 +84,9 @@ def check_rollup(settings: Settings, tree: object) -> None:
 
 
 def joiner(settings: Settings, opens: Opens) -> Joiner:
-    """Who joins files of these settings, for which `cannot_join` has nothing to say."""
+    """Return the joiner for settings that `cannot_join` accepts."""
     if settings.format in LINES:
-        header = settings.format == "csv" and settings.says_true("header")
+        header = settings.format == "csv" and settings.is_enabled("header")
         return _Lines(opens, LINES[settings.format], header)
     if settings.format == "orc":
         return OrcJoiner(opens)
@@ -98,7 +95,7 @@ def joiner(settings: Settings, opens: Opens) -> Joiner:
 
 
 class _Lines:
-    """Text of whole lines, plain or in gzip, whose members may follow each other in one file."""
+    """Joins line-based files by concatenation, which is also valid for gzip members."""
 
     def __init__(self, opens: Opens, ending: str, header: bool) -> None:
         self._opens = opens
@@ -106,25 +103,25 @@ class _Lines:
         self._header = header
 
     def inspect(self, path: str) -> Inspected:
-        """By its lines, and its header."""
+        """Read the header and count the lines."""
         packed = path.endswith(f"{self._ending}.gz")
         if not packed and not path.endswith(self._ending):
-            raise LeftAlone("roll-ups do not support their compression")
+            raise NotJoinable("roll-ups do not support their compression")
         if packed and self._header:
-            raise LeftAlone("they are compressed and each has a header")
+            raise NotJoinable("they are compressed and each has a header")
         lines, last = 0, b"\n"
         with self._opens(path) as stream, _unpacked(stream, packed) as text:
             header = text.readline() if self._header else b""
             while piece := text.read(_PIECE_BYTES):
                 lines, last = lines + piece.count(b"\n"), piece[-1:]
         if last != b"\n" or header[-1:] not in (b"", b"\n"):
-            raise LeftAlone("they do not end with a newline")
+            raise NotJoinable("they do not end with a newline")
         if header.count(b'"') % 2:
-            raise LeftAlone("their header has more than one line")
+            raise NotJoinable("their header has more than one line")
         return Inspected((packed, header), lines)
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
-        """Bytes after bytes."""
+        """Concatenate the files, keeping only the first header."""
         for path in paths:
             with self._opens(path) as source:
                 if self._header and path != paths[0]:
@@ -139,35 +136,34 @@ def _unpacked(stream: BinaryIO, packed: bool) -> AbstractContextManager[Any]:
 
 
 # ----------------------------------------------------------------------------
-# Parquet files joined: the same columns, stored as they were, in fewer and larger row groups.
+# Parquet
 
-# Rows are written when so many bytes of them are in memory: as large as Spark's own row groups are
-# on average, and memory stays bounded.
+# Bytes buffered for one row group. This is about Spark's average, and bounds the memory used.
 _PARQUET_PIECE_BYTES = 2**26
-# Written as many rows at most at once, whatever they weigh.
+# The most rows that are read in one batch.
 _ROWS_AT_ONCE = 2**16
 
 
 class ParquetJoiner:
-    """Obeys `Joiner`."""
+    """Joins Parquet files into larger row groups, keeping their physical types."""
 
     def __init__(self, opens: Opens) -> None:
         self._opens = opens
         self._faithful: dict[object, bool] = {}
 
     def inspect(self, path: str) -> Inspected:
-        """By its footer. LeftAlone where pyarrow would store a column in another way."""
+        """Read the footer. Raises NotJoinable if pyarrow would store a column differently."""
         with self._opens(path) as stream:
             file = _file(stream)
             kind = _kind(file)
             if kind not in self._faithful:
                 self._faithful[kind] = _is_faithful(file)
             if not self._faithful[kind]:
-                raise LeftAlone("pyarrow would change how their columns are stored")
+                raise NotJoinable("pyarrow would change how their columns are stored")
             return Inspected(kind, int(file.metadata.num_rows))
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
-        """Piece by piece."""
+        """Copy the rows batch by batch."""
         import pyarrow
 
         with self._opens(paths[0]) as first:
@@ -191,13 +187,13 @@ class ParquetJoiner:
 def _file(stream: BinaryIO) -> Any:
     import pyarrow.parquet
 
-    # Spark's INT96 has years that nanoseconds have not.
+    # Spark's INT96 covers years that would overflow as nanoseconds.
     return pyarrow.parquet.ParquetFile(stream, coerce_int96_timestamp_unit="us")
 
 
 def _kind(file: Any) -> object:
     metadata = file.schema_arrow.metadata or {}
-    # Its first line is where the object is in memory.
+    # The first line contains the object's memory address.
     columns = str(file.schema).partition("\n")[2]
     return columns, tuple(sorted(metadata.items())), _codec(file)
 
@@ -225,7 +221,7 @@ def _writer(file: Any, stream: BinaryIO) -> Any:
 
 
 def _is_faithful(file: Any) -> bool:
-    """Is what pyarrow writes of no rows stored as this file is?"""
+    """Write an empty table to test whether pyarrow reproduces this file's schema."""
     written = io.BytesIO()
     with _writer(file, written) as writer:
         writer.write_table(file.schema_arrow.empty_table())
@@ -233,29 +229,31 @@ def _is_faithful(file: Any) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# ORC files joined, stripe by stripe.
+# ORC
 
 
 class OrcJoiner:
-    """Obeys `Joiner`."""
+    """Joins ORC files."""
 
     def __init__(self, opens: Opens) -> None:
         self._opens = opens
 
     def inspect(self, path: str) -> Inspected:
-        """By its footer. LeftAlone for moments: Spark writes them in its own time zone, pyarrow in
-        UTC, and readers shift them by what the file says."""
+        """Read the footer. Raises NotJoinable for timestamp columns.
+
+        Spark writes them in its own time zone and pyarrow in UTC, so readers would see a shift.
+        """
         import pyarrow.orc
         import pyarrow.types
 
         with self._opens(path) as stream:
             file = pyarrow.orc.ORCFile(stream)
-            if any(map(_has_moment, (field.type for field in file.schema))):
-                raise LeftAlone("they have timestamp columns, which depend on a time zone in ORC")
+            if any(map(_has_timestamp, (field.type for field in file.schema))):
+                raise NotJoinable("they have timestamp columns, which depend on a time zone in ORC")
             return Inspected((str(file.schema), str(file.compression)), int(file.nrows))
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
-        """Stripe by stripe."""
+        """Copy the rows stripe by stripe."""
         import pyarrow
         import pyarrow.orc
 
@@ -270,37 +268,39 @@ class OrcJoiner:
                         writer.write(pyarrow.Table.from_batches([file.read_stripe(stripe)]))
 
 
-def _has_moment(kind: pyarrow.DataType) -> bool:
+def _has_timestamp(kind: pyarrow.DataType) -> bool:
     import pyarrow.types as types
 
     inner = [kind.field(at).type for at in range(kind.num_fields)]
-    return types.is_timestamp(kind) or any(map(_has_moment, inner))
+    return types.is_timestamp(kind) or any(map(_has_timestamp, inner))
 
 
 # ----------------------------------------------------------------------------
-# The switch of a roll-up: the published folder and its twin take each other's place, once.
+# Switching the published folder and its twin
 #
-#     rolled/NAME/twin      the twin, until somebody takes it
-#     rolled/NAME/TOKEN     taken by this driver, which alone exchanges what has this name: the twin
-#                           before, the folder that readers had after
-#     rolled/NAME/void      the twin, never to be exchanged
+#     rolled/NAME/twin      the twin, until a driver claims it
+#     rolled/NAME/TOKEN     claimed: the twin before the exchange, the previous folder after it
+#     rolled/NAME/void      a twin that must never be exchanged
 #
-# To take it is a rename, from whatever name it has: a driver that was paused then finds nothing
-# under its own name, and cannot exchange a second time. Which of both folders it is, the joined
-# files tell: only the twin has them. Repeatable, as publishing is.
+# An exchange is unconditional, and a second one would undo the first. A driver therefore claims the
+# folder by renaming it to its own token, and exchanges it only under that name. A paused driver
+# finds nothing under its token. The joined files show which folder is the twin; inode numbers would
+# not survive a copy of both folders. Like publishing, switching is idempotent.
 
 TWIN = "twin"
 VOID = "void"
-# Each other driver that takes the folder at the same moment costs one; more is a fault.
+# Each rival driver that claims the folder at the same moment costs one attempt, without a wait.
 _ATTEMPTS = 100
-# A listing may miss a name that is changed just then; not so often.
-_EMPTY_LOOKS = 3
+# A listing can miss a name that is being renamed, but not this many times.
+_EMPTY_LISTINGS = 3
 
 
 class Switching:
-    """Switches for one run of one sink. `is_past(number)`: has somebody settled this manifest
-    meanwhile? `own` are the roll-ups that this run made itself, whose bytes it need not look at.
-    `bring_over` as in Sweeping."""
+    """Switches to the twins that manifests name, for one run of one sink.
+
+    `is_past(number)` returns whether any driver has settled that manifest by now. `bring_over` is
+    `Sweeping.bring_over`. `own` names the twins that this run built and need not verify.
+    """
 
     def __init__(
         self,
@@ -315,18 +315,17 @@ class Switching:
         self._is_past = is_past
         self._token = uuid4().hex
         self.own: set[str] = set()
-        # Why the folders were not exchanged, the last time.
+        # The error that prevented the last exchange, if any.
         self.failure: KitError | None = None
 
     def settle(self, manifest: Manifest) -> None:
-        """Exchange the folders, or make sure that they never are; durable. Not exchanged are those
-        that no longer fit: a file was taken away meanwhile, or a foreign one came."""
+        """Durably exchange the folders, or void the twin if files were added or removed since."""
         rolled = manifest.rolled
         assert rolled is not None, "it is a roll-up"
         self.failure = None
         self._settle(manifest.number, rolled, self._places.rolled(rolled.folder))
-        # Whoever has exchanged them may have died before this: what is published next must not be
-        # durable before.
+        # The driver that exchanged them may have died before syncing. The switch must be durable
+        # before the next window is published.
         self._tree.sync(parent_of(self._places.path) or "/")
 
     def _settle(self, number: int, rolled: Rolled, place: str) -> None:
@@ -336,13 +335,13 @@ class Switching:
             if not names:
                 empty += 1
                 gone = self._tree.kind(place) is None or self._is_past(number)
-                if gone or empty == _EMPTY_LOOKS:
+                if gone or empty == _EMPTY_LISTINGS:
                     return
                 continue
-            # Another driver may take it at any moment: then once more.
+            # Another driver may claim it at any moment. If so, try again.
             with suppress(RecordNotFound, RecordExists):
                 if VOID not in names:
-                    self._take(rolled, place, names[0])
+                    self._claim(rolled, place, names[0])
                 self._tree.sync(place)
                 return
         raise StorageFailed(
@@ -351,7 +350,7 @@ class Switching:
             remedy="Stop other drivers and `rollup` commands on this folder, then start again.",
         )
 
-    def _take(self, rolled: Rolled, place: str, name: str) -> None:
+    def _claim(self, rolled: Rolled, place: str, name: str) -> None:
         mine = join_path(place, self._token)
         if name != self._token:
             self._tree.rename(join_path(place, name), mine)
@@ -362,7 +361,7 @@ class Switching:
         else:
             self._tree.sync(place)
             self._tree.sync(parent_of(self._places.path) or "/")
-            self.failure = None  # it was done, whatever was told
+            self.failure = None  # the exchange happened, even if it reported an error
             logger.info(
                 "Rolled up %d files into %d in %s",
                 len(rolled.replaced),
@@ -372,9 +371,9 @@ class Switching:
             self._bring_over(mine)
 
     def _is_twin(self, rolled: Rolled, mine: str) -> bool:
-        """RecordNotFound if another driver has taken it."""
+        """Return whether our claim is still the twin. Raises RecordNotFound if we lost it."""
         found = self._tree.kind(join_path(mine, rolled.files[0].name)) is not None
-        # Asked last: what was taken once never has this name again.
+        # Check this last: once another driver has claimed the folder, our name stays gone.
         if self._tree.kind(mine) is None:
             raise RecordNotFound(name=self._token, where=parent_of(mine))
         return found
@@ -385,8 +384,7 @@ class Switching:
         except RecordNotFound:
             raise
         except KitError as error:
-            # A right that was taken meanwhile is no reason to stop: readers have all rows. Whether
-            # it was done, the folders tell.
+            # Readers have all rows either way, so carry on. The caller checks whether it happened.
             self.failure = error
 
     def _can_be_ready(self, rolled: Rolled, mine: str) -> bool:
@@ -395,8 +393,8 @@ class Switching:
         except (RecordNotFound, RecordExists):
             raise
         except KitError as error:
-            # What cannot be looked at is not exchanged: a start that waited for it would wait for
-            # ever. (After a failed sync the next step says so.)
+            # Void a twin that cannot be checked, or it could block every start. After a failed
+            # sync, the next step raises.
             self.failure = error
             return False
 
@@ -411,42 +409,43 @@ class Switching:
         )
 
     def _fits(self, rolled: Rolled, mine: str) -> bool:
-        """Do readers have exactly the files whose rows are in the twin?"""
+        """Return whether the twin has the rows of exactly the published files."""
         twin = {name for name, _ in walk(self._tree, mine)}
         joined = {file.name for file in rolled.files}
-        there = {name for name, _ in walk(self._tree, self._places.path)}
-        return joined <= twin and there == (twin - joined) | set(rolled.replaced)
+        existing = {name for name, _ in walk(self._tree, self._places.path)}
+        return joined <= twin and existing == (twin - joined) | set(rolled.replaced)
 
 
 # ----------------------------------------------------------------------------
-# What roll-ups leave beside the published folder goes; foreign files in it do not.
+# Cleaning up
 
-# How long a reader may take to list the published folder. It lists by names, one folder after the
-# other, and passes over those that have gone (DuckDB 1.5, pyarrow 26): were the folder that it is
-# in emptied under it, or exchanged a second time, it would miss rows, and not know. DuckDB lists
-# 100,000 folders in 3 s.
+# How long a reader may take to list the published folder. DuckDB 1.5 and pyarrow 26 list one folder
+# after another and skip those that have vanished. They would silently miss rows if the previous
+# folder were emptied, or a second switch came, while they list. The time is measured by the working
+# folder's mtime, which survives a restart and needs no record.
 LISTING_S = 60.0
 _DEBRIS = ".debris"
 
 
 class Sweeping:
-    """Sweeps for one run of one sink, in the thread whose tree this is."""
+    """Deletes the working folders of roll-ups, but never a foreign file in them."""
 
     def __init__(self, tree: ExchangingTree, places: Places, layout: str) -> None:
         self._tree = tree
         self._places = places
         self._layout = layout
 
-    def there(self) -> list[str]:
-        """The roll-ups that anybody has begun, or finished."""
+    def existing(self) -> list[str]:
+        """Return the names of all working folders."""
         return [entry.name for entry in self._tree.list(self._places.rolled())]
 
     def sweep(self, names: Iterable[str]) -> None:
-        """Remove these, but for what readers may still be listing. By a rename first: who still
-        builds one, or is about to switch, finds nothing under its name any more, and what is
-        removed is never seen by a reader."""
+        """Delete these working folders, unless readers may still be listing them.
+
+        Each is renamed first, so that no other driver can switch to a half-deleted twin.
+        """
         places = [self._set_aside(name) for name in names]
-        debris = [place for place in places if not self._rest_s(place)]
+        debris = [place for place in places if not self._grace_s(place)]
         if not debris or not self._is_durable():
             return
         for place in debris:
@@ -454,14 +453,16 @@ class Sweeping:
             if all(map(self.bring_over, inner)):
                 self._tree.remove(place)
 
-    def rest_s(self) -> float:
-        """How long readers may still be listing the folder before; 0 if nobody can be."""
-        return max((self._rest_s(self._places.rolled(name)) for name in self.there()), default=0.0)
+    def grace_s(self) -> float:
+        """Return the seconds for which readers may still be listing a previous folder."""
+        return max(
+            (self._grace_s(self._places.rolled(name)) for name in self.existing()), default=0.0
+        )
 
-    def _rest_s(self, place: str) -> float:
+    def _grace_s(self, place: str) -> float:
         shown = any(entry.name not in (TWIN, VOID) for entry in self._tree.list(place))
         age_s = self._tree.age_s(place)
-        # What comes from a time far ahead, tells of a clock that was moved.
+        # A time far in the future means that a clock was changed.
         if not shown or age_s is None or not -LISTING_S < age_s < LISTING_S:
             return 0.0
         return LISTING_S - max(age_s, 0.0)
@@ -475,9 +476,11 @@ class Sweeping:
         return f"{place}{_DEBRIS}"
 
     def _is_durable(self) -> bool:
-        """Who switched one of them may have died before that was durable: a power cut would then
-        bring back the folder that is removed here, and nothing in it. What cannot be synced, stays
-        for a later sweep."""
+        """Sync earlier switches, and return whether that worked.
+
+        Their driver may have died before syncing. A power cut would then bring back the previous
+        folder after we have emptied it.
+        """
         try:
             self._tree.sync(parent_of(self._places.path) or "/")
             self._tree.sync(self._places.rolled())
@@ -486,9 +489,10 @@ class Sweeping:
         return True
 
     def bring_over(self, folder: str) -> bool:
-        """Foreign files that came in the very moment of the switch, from a folder that readers no
-        longer see into the one that they do. False if one had to stay: its name is taken, or it
-        cannot be moved."""
+        """Move foreign files that arrived during the switch into the new published folder.
+
+        Return False if one had to stay, because its name is taken or it cannot be moved.
+        """
         try:
             return self._bring_over(folder)
         except KitError:

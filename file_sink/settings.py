@@ -1,4 +1,4 @@
-"""FileSink's arguments, checked: format, layout, and the file system that a path is on."""
+"""Validates FileSink's arguments, and checks schemas against its format and layout."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# FileSink's arguments, checked: argument, value, what is allowed.
+# Arguments
 
 FORMATS = ("parquet", "orc", "csv", "json", "text", "avro")
 
-# Those that Spark 4 names for each, in any case.
+# The codecs that Spark 4 supports for each format. Names are case-insensitive.
 _PLAIN = ("none", "uncompressed")
 _LINES_CODECS = (*_PLAIN, "bzip2", "deflate", "gzip", "lz4", "snappy")
 _CODECS = {
@@ -35,7 +35,7 @@ _CODECS = {
     "avro": ("uncompressed", "deflate", "snappy", "bzip2", "xz", "zstandard"),
 }
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):/")
-# Their rename copies file by file, or overwrites: no reader could trust it.
+# Object stores rename by copying file by file, or overwrite the target.
 _OBJECT_STORES = {
     **dict.fromkeys(("s3", "s3a", "s3n"), "Amazon S3"),
     **dict.fromkeys(("gs", "gcs"), "Google Cloud Storage"),
@@ -48,8 +48,8 @@ _PLACES = (
     "Pass a local folder, a folder that the driver and all executors have mounted, or"
     f" {WITH_STORAGE}"
 )
-# What has an argument of its own, or would write elsewhere.
-_OWN = {
+# Spark options that are refused, each with its remedy.
+_RESERVED_OPTIONS = {
     "path": "Use FileSink's argument path= instead",
     "compression": "Use FileSink's argument compression= instead",
     "codec": "Use FileSink's argument compression= instead",
@@ -72,23 +72,23 @@ class Settings:
     max_records_per_file: int | None
     rollup: int | None = None
 
-    def says_true(self, option: str) -> bool:
-        """Is this option on? As Spark reads it: name and value in any case."""
+    def is_enabled(self, option: str) -> bool:
+        """Return whether the option is "true", ignoring case as Spark does."""
         return (self.option(option) or "").lower() == "true"
 
     def option(self, name: str) -> str | None:
-        """An option's value, its name in any case; None if it is not given."""
+        """Return an option's value or None. `name` is in lower case and matches any case."""
         return next((v for n, v in self.options.items() if n.lower() == name), None)
 
     def identity(self, path: str) -> SinkIdentity:
-        """The folder's name, not where it is: its memory stands beside it, and moves with it."""
+        """Return the sink's identity. These strings are stored, so they must never change."""
         name = path.rstrip("/").rpartition("/")[2]
         by = f" by {', '.join(self.partition_by)}" if self.partition_by else ""
         return SinkIdentity(f"folder {name}", f"{self.format} {self.layout}{by}")
 
 
 def checked_settings(**given: Any) -> Settings:
-    """All but the path, checked. BadArgument."""
+    """Validate all of FileSink's arguments except `path` and `storage`."""
     _one_of("format", given["format"], FORMATS)
     _one_of("layout", given["layout"], LAYOUTS)
     for argument in ("target_file_bytes", "max_records_per_file"):
@@ -116,7 +116,7 @@ def checked_settings(**given: Any) -> Settings:
 
 
 def local_path(path: str | PathLike[str]) -> str:
-    """The path without `file:`. BadArgument for other schemes, and for what is no folder's name."""
+    """Return the path without `file:`. Raises BadArgument if it cannot be a local folder."""
     text: Any = fspath(path) if isinstance(cast(object, path), str | PathLike) else None
     if not isinstance(text, str) or not text.strip() or "\0" in text:
         raise BadArgument(argument="path", value=path, allowed=_PLACES)
@@ -134,7 +134,7 @@ def local_path(path: str | PathLike[str]) -> str:
 
 def _folder(path: Any, text: str) -> str:
     stripped = text.rstrip("/")
-    # Spark leaves out what begins so, and `..` has no name to stand beside.
+    # The staging folder is named after the last part of the path.
     if stripped.rpartition("/")[2] in ("", ".", ".."):
         allowed = f"The path must end with the folder's name. {_PLACES}"
         raise BadArgument(argument="path", value=path, allowed=allowed)
@@ -179,30 +179,29 @@ def _options(given: Any) -> dict[str, str]:
     for name, value in given.items():
         if not isinstance(name, str) or not isinstance(value, str | int | float | bool):
             raise BadArgument(argument="options", value=name, allowed=allowed)
-        if name.lower() in _OWN:
+        if name.lower() in _RESERVED_OPTIONS:
             raise BadArgument(
                 argument=f"options[{name!r}]",
                 value=value if name.lower() != "path" else shown_place(value),
-                allowed=_OWN[name.lower()],
+                allowed=_RESERVED_OPTIONS[name.lower()],
             )
     return {n: str(v).lower() if isinstance(v, bool) else str(v) for n, v in given.items()}
 
 
 # ----------------------------------------------------------------------------
-# What each format takes, and how many rows one of its files says it has.
+# Row counts and schema checks
 
-# Formats whose files say how many rows they have.
+# Formats with a row count in the footer.
 COUNTED = ("parquet", "orc")
-# Formats of one line for each row, and how their files end; in the last two a value may hold more
-# line ends.
+# Line-based formats and their extensions. In csv and text, a value may contain newlines.
 LINES = {"json": ".json", "csv": ".csv", "text": ".txt"}
-# Options that make lines end, or be written, in another way.
+# Options that change line endings, the encoding or the number of lines for a row.
 _OTHER_LINES = ("linesep", "encoding", "charset", "multiline", "pretty")
 _PIECE_BYTES = 2**20
 
 
 def row_counter(settings: Settings, name: str) -> Callable[[BinaryIO], int] | None:
-    """What counts the rows of the file `name`: its footer, or its lines. None where nobody can."""
+    """Return a function that counts the rows of file `name`, or None if they cannot be counted."""
     if settings.format in COUNTED:
         return lambda stream: rows_in(settings.format, stream)
     plain = name.endswith(LINES.get(settings.format, "\0"))
@@ -210,19 +209,17 @@ def row_counter(settings: Settings, name: str) -> Callable[[BinaryIO], int] | No
 
 
 def other_lines(settings: Settings) -> list[str]:
-    """The options, of those given, with which a file is not lines of one row each."""
+    """Return the given options under which a file may not have one line for each row."""
     return [option for option in settings.options if option.lower() in _OTHER_LINES]
 
 
 def can_hold(settings: Settings, rows: int, counted: int) -> bool:
-    """Can files in which so many rows were counted hold exactly `rows`? Lines may be more than
-    rows: headers, and line ends in values."""
+    """Return whether `counted` fits `rows`. Headers and newlines in values can add lines."""
     return counted == rows or (settings.format in ("csv", "text") and counted > rows)
 
 
 def rows_in(name: str, stream: BinaryIO) -> int:
-    """The rows of one file of a counted format, by its footer. OSError or pyarrow.ArrowException
-    for a file that is none."""
+    """Read the row count from a Parquet or ORC footer. `name` is the format."""
     if name == "parquet":
         import pyarrow.parquet
 
@@ -240,7 +237,7 @@ def _lines_in(stream: BinaryIO) -> int:
 
 
 def schema_findings(settings: Settings, schema: pyarrow.Schema) -> list[str]:
-    """Everything for which rows of this schema cannot be written; empty if nothing is wrong."""
+    """Return every reason why rows of this schema cannot be written."""
     return [*_name_findings(settings, schema.names), *_type_findings(settings, schema)]
 
 
@@ -306,12 +303,11 @@ def _is_binary(kind: pyarrow.DataType) -> bool:
 
 
 # ----------------------------------------------------------------------------
-# Which file system a sink's path is on.
+# Choosing the file system
 
 
 def tree_of(path: str | PathLike[str], storage: Tree | str | None) -> tuple[str, Tree]:
-    """FileSink's path, checked, and who renames there. BadArgument where they do not go together.
-    Touches nothing."""
+    """Return the validated path and its Tree, without any I/O. Raises BadArgument."""
     refuse_here(path, storage)
     if isinstance(storage, str):
         with naming_argument(url="storage"):

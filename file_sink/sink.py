@@ -53,12 +53,12 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Two sinks of one run never write into one folder: found before anything is written.
+# Sinks that share a folder
 #
-# A sink that is renamed takes its folder along, so what a folder remembers cannot tell this mistake
-# from a decision; that both sinks are open in one run can.
+# In the manifests, two sinks on one folder look like one renamed sink. The mistake shows only in
+# both being open in the same run, so open sinks are tracked here.
 
-# Sink -> where it writes, and for whom. One process runs a run.
+# A run never spans processes, so a registry in this process is enough.
 _open: WeakKeyDictionary[object, tuple[Places, SinkContext]] = WeakKeyDictionary()
 _lock = threading.Lock()
 
@@ -70,13 +70,13 @@ def remember_open(sink: object, places: Places, context: SinkContext) -> None:
 
 
 def forget_open(sink: object) -> None:
-    """Forget it."""
+    """Forget a sink that is closed."""
     with _lock:
         _open.pop(sink, None)
 
 
 def check_not_shared(sink: object) -> None:
-    """FolderTaken if another sink of the same run is open on the same folder, or one inside it."""
+    """Raise FolderTaken if the folders of another sink in the same run overlap this sink's."""
     with _lock:
         places, context = _open[sink]
         others = [(p, c) for each, (p, c) in _open.items() if each is not sink]
@@ -95,11 +95,11 @@ def check_not_shared(sink: object) -> None:
 
 
 # ----------------------------------------------------------------------------
-# One run of one sink on its folder: what it remembers, stages, holds and publishes.
+# One run of a sink
 #
-# Invariants kept here: I3 the memory moves only from n-1 to n, of the same log and from the same
-# digest, and names the rows in the same record. I7 after an unresolved manifest nothing more is
-# done. I8 below the low-water mark nothing is believed or published (manifests.py).
+# I3: the ledger moves only from n-1 to n, with the same log and digest, in the record that names
+# the rows. I7: nothing more is done after a commit with an unknown outcome. I8: manifests below the
+# low-water mark are ignored (manifests.py).
 
 _Answer = TypeVar("_Answer")
 
@@ -110,7 +110,7 @@ _NO_ROLL_UP = (
 
 
 class SinkRun:
-    """Places, settings and memory of a sink, for one run."""
+    """The state and work of a FileSink between `open` and `close`."""
 
     def __init__(
         self,
@@ -146,27 +146,27 @@ class SinkRun:
         self._failure: str | None = None
 
     def held(self) -> Held | None:
-        """What the newest manifest says of this sink. FolderTaken if it is another pipeline's."""
+        """Return the ledger entry. Raises FolderTaken if the folder is another pipeline's."""
         newest = self._newest()
-        return None if newest is None else newest.memories.get(self._context.sink)
+        return None if newest is None else newest.ledgers.get(self._context.sink)
 
     def target(self) -> TargetState:
-        """As the contract says."""
+        """Implement `Sink.target`."""
         newest, context = self._newest(), self._context
-        memories = newest.memories if newest is not None else {}
+        ledgers = newest.ledgers if newest is not None else {}
         others = {
             name: held.window_id
-            for name, held in sorted(memories.items())
+            for name, held in sorted(ledgers.items())
             if name != context.sink and held.log_id == context.log_id
         }
         exists = self._tree.kind(self._places.path) == "folder"
         return TargetState(exists, tuple(others), tuple(others.values()))
 
     def adopt(self, before: Held | None, after: Held) -> None:
-        """Compare, and create the next manifest, without rows."""
+        """Compare the ledger with `before`, then create a manifest without rows."""
         self._usable()
         newest = self._newest()
-        held = None if newest is None else newest.memories.get(self._context.sink)
+        held = None if newest is None else newest.ledgers.get(self._context.sink)
         if before != held:
             raise self._fenced(f"{self._at(held)}, not {_position(before)}")
         layout, sink = self._settings.layout, self._context.sink
@@ -182,7 +182,7 @@ class SinkRun:
         self._move(newest, after, Staged())
 
     def prepare(self, schema: pyarrow.Schema) -> None:
-        """Check the schema, make the folders, see that a rename between them is one step."""
+        """Check the schema, create the folders, and check that renames between them are atomic."""
         self._usable()
         if schema == self._prepared:
             return
@@ -209,13 +209,13 @@ class SinkRun:
         self._prepared = schema
 
     def stage(self, window: Window, frame: Frame) -> None:
-        """Write the window's files, in the place of those that were staged before."""
+        """Write the window's files, replacing anything staged earlier."""
         self._usable()
         self.abandon()
         try:
             self._staged = window.id, self._staging.stage(frame, window)
         except Exception as error:
-            # Who holds the window meanwhile sweeps what others have staged for it.
+            # A driver that holds this window by now may have swept our files.
             held = None
             with suppress(Exception):
                 held = self.held()
@@ -224,17 +224,17 @@ class SinkRun:
             raise
 
     def hold(self, window: Window) -> None:
-        """The manifest after n-1 of this log, from its digest, with this identity."""
+        """Create the next manifest if log, previous window, digest and identity all match."""
         self._usable()
         assert self._staged is not None, "stage() comes first"
         window_id, staged = self._staged
         assert window_id == window.id, "one window in flight"
         newest = self._newest()
-        held = None if newest is None else newest.memories.get(self._context.sink)
+        held = None if newest is None else newest.ledgers.get(self._context.sink)
         expected = (window.log_id, window.id - 1, window.previous, self._identity)
         if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
             raise self._fenced(f"{self._at(held)}, not window {window.id - 1}")
-        # After the memory was read: who sweeps later has moved it, and taken our number.
+        # Check after reading the ledger: a driver that sweeps later also takes our manifest number.
         if not self._staging.is_there(staged):
             raise self._not_held(window, "its staged files were deleted by another process")
         after = Held(
@@ -250,10 +250,10 @@ class SinkRun:
             self._move(newest, after, staged)
         except Fenced:
             raise
-        except Exception as error:  # noqa: BLE001 (every way out is a verdict)
+        except Exception as error:  # noqa: BLE001 (_resolve decides the outcome)
             self._resolve(window, error)
         except BaseException:
-            # Stopped from outside: whether the manifest is there, only a new start finds out (I7).
+            # Interrupted. Only a new start can find out whether the manifest exists (I7).
             self._failure, self._staged = f"window {window.id}: the commit was interrupted", None
             raise
         self._staged = None
@@ -270,7 +270,7 @@ class SinkRun:
         self._committing.committed(window_id)
 
     def propose_roll_up(self) -> Proposed:
-        """As `FileSink.roll_up` says."""
+        """Implement `FileSink.roll_up`."""
         self._usable()
         reason = rollup_files.cannot_join(self._settings)
         if self._rolling is None:
@@ -282,7 +282,7 @@ class SinkRun:
         return self._committing.propose()
 
     def close(self) -> None:
-        """Leave nothing behind that is not held."""
+        """Delete what is staged but not held, and stop any roll-up."""
         self.abandon()
         if self._rolling is not None:
             self._rolling.close()
@@ -306,21 +306,23 @@ class SinkRun:
             ) from torn
 
     def _is_past(self, number: int) -> bool:
-        """Has somebody published this move?"""
+        """Return whether any driver has published this manifest."""
         return self._manifests.mark() >= number
 
     def _move(self, newest: Manifest | None, after: Held, staged: Staged) -> None:
-        memories = dict(newest.memories) if newest is not None else {}
-        memories[self._context.sink] = after
-        moved = Manifest(0, self._context.pipeline, self._context.sink, memories, staged)
+        ledgers = dict(newest.ledgers) if newest is not None else {}
+        ledgers[self._context.sink] = after
+        moved = Manifest(0, self._context.pipeline, self._context.sink, ledgers, staged)
         self._manifests.move_past_roll_ups(newest, moved)
 
     def _resolve(self, window: Window, error: Exception) -> None:
-        """The manifest may be there or not: look. Returns if the window is held. After a failed
-        fsync there is nothing to be seen: it would say yes to what was lost (I7)."""
+        """Find out whether a failed commit took effect, and return only if it did.
+
+        After a failed fsync the storage refuses to answer, as it could report lost data (I7).
+        """
         try:
             held = self.held()
-        except Exception as unreadable:  # noqa: BLE001 (whatever hides the answer)
+        except Exception as unreadable:  # noqa: BLE001 (any error leaves it unknown)
             self._failure, self._staged = f"window {window.id}: {unreadable}", None
             raise CommitUnknown(
                 sink=self._context.sink, window_id=window.id, reason=unreadable
@@ -365,27 +367,52 @@ def _position(held: Held | None) -> str:
 
 
 # ----------------------------------------------------------------------------
-# FileSink: staged files, held by a manifest, published by renames.
+# FileSink
 
 
 class FileSink(Sink):
-    """Writes each window's rows as files into a folder that any reader may read at any time.
+    """Writes each window as files into a folder that any reader can read at any time.
 
-    Guarantee: exactly once, whatever the source and the transform do, in a pipeline with one sink;
-    readers see whole windows, once, and nothing else of this sink (layout "files": files of one
-    window appear one after the other).
+    In a pipeline with one sink, each window is published exactly once, whatever the input and the
+    transform do. Readers never see unfinished files: those and the sink's ledger are kept in
+    `<path>.staging`. See docs/file_sink.md.
 
-    `path` is a folder of this machine, or of a file system that driver and executors have mounted;
-    what is not yet published stands in `<path>.staging`. `format` is "parquet", "orc", "csv",
-    "json", "text" or "avro". `layout` is "windows", one folder `window_id=00000042` for each
-    window, or "files", all windows' files in one folder. `partition_by` are columns that become
-    folders (`day=2024-05-01`), `sort_by` columns by which the rows of each file are sorted.
-    `options` are those of Spark's writer for the format, `compression` its codec.
-    `target_file_bytes`: of windows whose inputs say their size, so many bytes read make one file;
-    `max_records_per_file` cuts long files. `rollup`: whenever so many windows with small files are
-    there, these are joined into few large ones, beside the run. On HDFS `path` is as Spark sees it,
-    `hdfs://namenode:8020/out`, and `storage` where the driver renames, `webhdfs://namenode:9870`;
-    an HdfsTree; or any other `file_sink.tree.Tree`. Raises BadArgument for everything else."""
+    Args:
+        path: A local folder, a folder that the driver and all executors have mounted, or an HDFS
+            path as Spark sees it, such as `hdfs://namenode:8020/out`.
+        format: "parquet" (default), "orc", "csv", "json", "text" or "avro".
+        layout: "windows" (default) publishes each window atomically as a folder such as
+            `window_id=00000042`. With "files", windows share folders and files appear one by one.
+        partition_by: Columns that become folders such as `day=2024-05-01`. Default: none.
+        sort_by: Columns by which the rows of each file are sorted. Default: none.
+        options: Options for Spark's writer of this format. Default: none.
+        compression: The codec, by Spark's name. Default: the format's default in Spark.
+        target_file_bytes: Input bytes for each writing task, if the inputs report sizes. Also the
+            size of rolled-up files. Default: the frame's own partitions, and 128 MiB for roll-ups.
+        max_records_per_file: The most rows in one file. Default: no limit.
+        rollup: Join small files in the background whenever this many windows have them. Not
+            available on HDFS. Default: never.
+        storage: How the driver reaches HDFS: a URL such as `webhdfs://namenode:9870`, an
+            `HdfsTree`, or any other `file_sink.tree.Tree`. Default: port 9870 for an HDFS path on
+            port 8020, and the local file system for a local path.
+
+    Raises:
+        BadArgument: An argument is invalid, or the path is on an object store.
+
+    Example:
+        >>> from pathlib import Path
+        >>> from windowed import Pipeline
+        >>> from windowed.testing import RowsInput
+        >>> summary = Pipeline(
+        ...     "words",
+        ...     inputs={"rows": RowsInput([[("a", 1)]], schema="word string, n bigint")},
+        ...     transform=lambda rows: rows,
+        ...     sinks={"out": FileSink("out", format="json")},
+        ...     log="log",
+        ... ).run(None, progress=False)
+        >>> Path("out/window_id=00000001/part-00000001-00000-000.json").read_text().strip()
+        '{"word":"a","n":1}'
+    """
 
     _run: SinkRun | None = None
 
@@ -421,13 +448,11 @@ class FileSink(Sink):
         return f"FileSink({self._path!r}, format={self._settings.format!r})"
 
     def identity(self) -> SinkIdentity:
-        """The folder's name, format and layout. Not where the folder is: the memory stands beside
-        it, and moves with it."""
+        """Return the folder's name, format and layout. The full path may change, so is left out."""
         return self._settings.identity(self._path)
 
     def files(self) -> Sequence[str]:
-        """Absolute paths like those that it writes, one for each of its places: published, staged,
-        where Spark writes, and where files are joined."""
+        """Return a sample path each for published, staged, Spark's and rolled-up files."""
         places = Places(self._tree.place(self._path))
         name = layout.file_name(1, 0, 0, f".{self._settings.format}")
         attempt = records.staged_name(1, "0", "0" * 32)
@@ -439,45 +464,43 @@ class FileSink(Sink):
         )
 
     def folders(self) -> Sequence[str]:
-        """The folders that are its own: absolute paths; on HDFS URLs as those of a log."""
+        """Return the published and the staging folder, as absolute paths or WebHDFS URLs."""
         places = Places(self._tree.place(self._path))
         url = self._tree.url if isinstance(self._tree, HdfsTree) else str
         return url(places.path), url(places.staging)
 
     def open(self, context: SinkContext) -> None:
-        """Begin a run. FolderUnsuitable if the path is a file. Creates nothing."""
+        """Begin a run without creating anything. Raises FolderUnsuitable if the path is a file."""
         self.close()
         places = Places(self._tree.place(self._path))
         self._run = SinkRun(self._tree, places, self._settings, self.identity(), context)
         remember_open(self, places, context)
 
     def held(self) -> Held | None:
-        """What the newest manifest says of this sink."""
+        """Return this sink's ledger entry from the newest manifest."""
         return self._opened().held()
 
     def place(self) -> SinkPlace:
-        """Both folders, in full."""
+        """Return the full paths of the published and the staging folder."""
         places = Places(self._tree.place(self._path))
         return SinkPlace(f"folder {places.path}", f"the folder {places.staging}")
 
     def free_from(self) -> int:
-        """The window after the newest one that readers see."""
+        """Return the window after the newest published one."""
         places = Places(self._tree.place(self._path))
         return newest_window(self._tree, places, self._settings.layout) + 1
 
     def target(self) -> TargetState:
-        """Whether the folder is there, and which other sinks of this log have filled it."""
+        """Return whether the folder exists, and which other sinks of this log wrote to it."""
         return self._opened().target()
 
     def adopt(self, before: Held | None, after: Held) -> None:
-        """The next manifest, without rows. FolderTaken if windows after it are there already, or
-        another sink of this run writes there."""
+        """Move the ledger. Raises FolderTaken if later windows or another sink use the folder."""
         check_not_shared(self)
         self._opened().adopt(before, after)
 
     def prepare(self, schema: pyarrow.Schema) -> None:
-        """Make the folder, and check that it, the format and the layout can take such rows. Done
-        once for a schema."""
+        """Create the folders, and check that the format and layout support this schema."""
         check_not_shared(self)
         self._opened().prepare(schema)
 
@@ -486,7 +509,7 @@ class FileSink(Sink):
         self._opened().stage(window, frame)
 
     def hold(self, window: Window) -> None:
-        """The next manifest, exclusively."""
+        """Commit the window by creating the next manifest exclusively."""
         self._opened().hold(window)
 
     def abandon(self, window: Window) -> None:
@@ -495,14 +518,16 @@ class FileSink(Sink):
             self._run.abandon()
 
     def committed(self, window_id: int) -> None:
-        """Publish what is held up to this window, in order; then let go of older manifests and of
-        debris."""
+        """Publish held windows up to this one, in order, then delete what is no longer needed."""
         self._opened().committed(window_id)
 
     def roll_up(self) -> tuple[Sequence[str], Callable[[], None] | None]:
-        """What joining small files of published windows would do, in words, and what does it (None:
-        there is nothing to join). Raises RollUpRefused, both of them: foreign files, a format or a
-        file system with which it cannot be."""
+        """Plan a roll-up. Return its description and a function that runs it, if there is work.
+
+        Raises:
+            RollUpRefused: The folder has foreign files, or the format or file system does not
+                support roll-ups. The returned function can raise it too.
+        """
         return self._opened().propose_roll_up()
 
     def close(self) -> None:

@@ -1,6 +1,4 @@
-"""A window's rows, written where no reader looks: whole, counted and durable before they are
-held.
-"""
+"""Writes, counts and syncs a window's files in a folder that readers do not see."""
 
 from __future__ import annotations
 
@@ -34,8 +32,7 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Where rows are written before anybody may read them: what a sink's folders and a state's have in
-# common; and those of a state. Pure functions, no I/O.
+# Staging folders. A sink's are in layout.py, and a state's are:
 #
 # PATH/LOG/checkpoints/000000000040.json                       the state after window 40, saved
 # PATH/LOG/states/000000000042.RUN.TOKEN/part-00000042-…       the rows of a state, staged or saved
@@ -43,56 +40,55 @@ logger = logging.getLogger(__name__)
 
 
 class StagingPlaces(Protocol):
-    """Where rows are written before anybody may read them."""
+    """The folders that Staging needs, for a sink or for a state."""
 
     @property
     def path(self) -> str:
-        """What a person calls the place."""
+        """The path that the user gave."""
 
     @property
     def staging(self) -> str:
-        """The folder that the others are in."""
+        """The parent of the folders below."""
 
     def staged(self, name: str = "") -> str:
-        """Where whole files are; without a name, all of them."""
+        """Return the folder of one staged attempt, or the parent of all of them."""
 
     def spark(self, name: str = "") -> str:
-        """Where Spark writes."""
+        """Return Spark's output folder."""
 
 
 @dataclass(frozen=True, slots=True)
 class StatePlaces:
-    """The folders of one log's states, below `path`, the store's own."""
+    """The folders of one log's states, below FileState's `path`."""
 
     path: str
     log_id: str
 
     @property
     def staging(self) -> str:
-        """What is this log's."""
+        """The folder of this log."""
         return join_path(self.path, self.log_id)
 
     def staged(self, name: str = "") -> str:
-        """Where whole states are, saved or not; without a name, all of them."""
+        """Return the folder of one staged or saved state, or the parent of all of them."""
         return join_path(self.staging, STATES, name)
 
     def spark(self, name: str = "") -> str:
-        """Where Spark writes."""
+        """Return Spark's output folder."""
         return join_path(self.staging, "spark", name)
 
 
 # ----------------------------------------------------------------------------
-# A window's rows, written where no reader looks: whole, counted and durable before they are held.
+# Staging
 
-# A manifest lists them, some 150 bytes each, and is read at each start.
+# The manifest lists every file, at about 150 bytes each, and is read at each start.
 FILES_MAX = 100_000
-# A file is synced, which waits for the disk, while it and others are read back for their digests,
-# which wait for a core.
+# Threads let syncing, which waits for the disk, overlap with hashing, which needs the CPU.
 _READERS = 4
 
 
 class Staging:
-    """Stages for one run of one sink."""
+    """Stages files for one run of a sink or state."""
 
     def __init__(
         self, tree: Tree, places: StagingPlaces, settings: Settings, sink: str, run_id: str
@@ -104,8 +100,7 @@ class Staging:
         self._run_id = run_id
 
     def stage(self, frame: DataFrame | pyarrow.Table, window: Window) -> Staged:
-        """Everything slow: written, durable, counted. CountsDiffer, TooManyFiles, and what writers
-        raise; what is left then is debris."""
+        """Write, sync and verify a window's files. On failure, delete them."""
         sizes = [plan.bytes for plan in window.plans.values() if plan.bytes is not None]
         written = self.write(frame, window.id, sum(sizes) if sizes else None)
         try:
@@ -117,8 +112,7 @@ class Staging:
     def write(
         self, frame: DataFrame | pyarrow.Table, window_id: int, input_bytes: int | None = None
     ) -> Staged:
-        """The files in a clean folder, whole, and not durable yet; nothing is known of them but
-        how many rows were written. `input_bytes`: as for spark_writing.write."""
+        """Write the files into a new folder, without syncing. The result lists no files yet."""
         import pyarrow
 
         name = records.staged_name(window_id, self._run_id, uuid4().hex)
@@ -149,7 +143,7 @@ class Staging:
         except OSError as error:
             raise explain_os_error(error, self._places.staging, "writing the rows") from error
         except (pyarrow.ArrowException, ArithmeticError, TypeError, ValueError) as error:
-            # Python has no words for some values: nanoseconds in JSON, a zero byte in a name.
+            # Some values cannot be represented: nanoseconds in JSON, a NUL in a folder name.
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error
@@ -164,16 +158,15 @@ class Staging:
                 input_bytes,
                 self._sink,
             )
-        except writers.NoLine as error:
+        except writers.BlankCsvRows as error:
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error
 
     def _collect(self, name: str, rows: int, window_id: int) -> Staged:
-        """Exactly the files that Spark has finished, into a folder that it never knew: executors
-        that outlive their driver write where nothing is taken from."""
+        """Move Spark's finished files to a folder that orphaned executors do not know."""
         if not rows and self._settings.format not in COUNTED:
-            return Staged()  # a file may be there all the same, with a header and nothing else
+            return Staged()  # Spark may still have written a file with only a header
         source, target = self._places.spark(name), self._places.staged(name)
         made: set[str] = set()
         for path, size in walk(self._tree, source):
@@ -200,8 +193,7 @@ class Staging:
         return Staged(name, rows=rows)
 
     def settle(self, written: Staged, window_id: int, *, keep_empty: bool = False) -> Staged:
-        """What `write` has written, durable and read back, and what a manifest says of it. Without
-        `keep_empty` files without rows go."""
+        """Sync, count and fingerprint written files. Delete empty ones unless `keep_empty`."""
         name, rows = written.folder, written.rows
         if not name:
             return Staged()
@@ -225,7 +217,7 @@ class Staging:
         counted = [file.rows for file in files if file.rows is not None]
         if len(counted) == len(files):
             self._compare(rows, sum(counted), window_id)
-        # Spark leaves a file without rows, where its first task had none.
+        # Spark's first task writes a file even if it has no rows.
         for empty in [file for file in files if file.rows == 0 and not keep_empty]:
             self._tree.remove(layout.join_path(folder, empty.name))
             files.remove(empty)
@@ -241,8 +233,7 @@ class Staging:
         return Staged(name, tuple(files), rows)
 
     def seen(self, written: Staged, window_id: int) -> list[str]:
-        """The files of what was written, in a format whose files say how many rows they have.
-        CountsDiffer where the driver does not see all rows."""
+        """Return the written files' names. Raises CountsDiffer if their footers lack rows."""
         folder = self._places.staged(written.folder)
         names = [name for name, _ in walk(self._tree, folder)]
         with ThreadPoolExecutor(_READERS) as pool:
@@ -272,16 +263,16 @@ class Staging:
             )
 
     def drop(self, staged: Staged) -> None:
-        """Remove what was staged and is surely not held."""
+        """Delete staged files that are certainly not held."""
         if staged.folder:
             self._tree.remove(self._places.staged(staged.folder))
 
     def is_there(self, staged: Staged) -> bool:
-        """Has nobody swept it?"""
+        """Return whether the staged folder still exists."""
         return not staged.folder or self._tree.kind(self._places.staged(staged.folder)) == "folder"
 
     def sweep(self, floor: int, kept: Collection[str]) -> None:
-        """Remove what was staged for windows before `floor`, but for the folders `kept`."""
+        """Delete what was staged for windows before `floor`, except the folders in `kept`."""
         for place in (self._places.staged(), self._places.spark()):
             names = [entry.name for entry in self._tree.list(place)]
             for name in records.removable_names(names, kept, floor):

@@ -1,4 +1,4 @@
-"""FileState: the state of a pipeline as Parquet files, on this machine or on HDFS."""
+"""FileState: the state of a pipeline as Parquet files, in a local folder or on HDFS."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# The columns of a state: as they are given, as Spark and Arrow call them, as records keep them.
+# The schema
 
 _SCHEMA = 'Pass a Spark DDL string such as "word string, n long", or a pyarrow.Schema'
 _TIMESTAMPS = "spark.sql.parquet.outputTimestampType"
-# Of Spark's error: stacks of Java follow.
-_MAX_TOLD = 300
-# Types that a session's spark.sql.execution.arrow.useLargeVarTypes gives other names, and that
-# files have once. What a colon follows is a field's name.
+# Cuts the Java stack trace off Spark's error message.
+_MAX_ERROR_CHARS = 300
+# spark.sql.execution.arrow.useLargeVarTypes renames these types, but the files are the same. A word
+# before a colon is a field name, not a type.
 _LARGE = re.compile(r"\blarge_(string|binary|list)\b(?!:)")
 
 
 class Columns:
-    """`given` is Spark's DDL or a pyarrow.Schema. BadArgument for anything else."""
+    """A state's schema, given as Spark DDL or as a pyarrow.Schema."""
 
     def __init__(self, given: str | pyarrow.Schema) -> None:
         import pyarrow
@@ -59,11 +59,11 @@ class Columns:
 
     @property
     def names(self) -> list[str] | None:
-        """The columns' names; None where only Spark can tell."""
+        """The column names, or None until Spark has parsed the DDL."""
         return None if self._known is None else list(self._known.names)
 
     def settings(self, compression: str | None) -> Settings:
-        """How the files are written: Parquet, in one folder."""
+        """Return the settings for writing Parquet files into one folder."""
         return checked_settings(
             format="parquet",
             layout=FILES,
@@ -77,7 +77,7 @@ class Columns:
         )
 
     def empty(self, spark: SparkSession | None) -> DataFrame | pyarrow.Table:
-        """A frame without rows. BadArgument for DDL without a session, or that Spark refuses."""
+        """Return an empty frame. Raises BadArgument for invalid DDL, or DDL without a session."""
         if spark is None:
             if self._known is None:
                 allowed = "Pass a pyarrow.Schema when the pipeline runs without Spark"
@@ -87,20 +87,21 @@ class Columns:
         try:
             return _frame(spark, given)
         except Exception as error:
-            _frame(spark, "any int")  # or Spark does nothing at all
+            _frame(spark, "any int")  # raises if the session is broken rather than the schema
             raise self._refused(error) from error
 
     def _refused(self, error: Exception) -> BadArgument:
         allowed = (
             f"{_SCHEMA}, with types that Spark can convert to Arrow. Spark reported:"
-            f" {str(error)[:_MAX_TOLD]}"
+            f" {str(error)[:_MAX_ERROR_CHARS]}"
         )
         return BadArgument(argument="schema", value=self._given, allowed=allowed)
 
     def recorded(self, spark: SparkSession | None) -> dict[str, str] | None:
-        """Column -> Arrow's word for its type, as records have it, whoever writes the rows; None
-        where only Spark could tell, and there is no session (a command only looks).
-        FrameUnsuitable for what Parquet cannot take."""
+        """Return each column's Arrow type name, as checkpoints store it.
+
+        Return None for DDL without a session, which is how commands open the state.
+        """
         if self._known is None and spark is not None:
             empty: Any = self.empty(spark)
             try:
@@ -113,7 +114,7 @@ class Columns:
         return {field.name: _LARGE.sub(r"\1", str(field.type)) for field in self._known}
 
     def check_session(self, where: str, frame: DataFrame) -> None:
-        """FrameUnsuitable where the session that writes this frame would cut what is in it."""
+        """Raise FrameUnsuitable if the frame's session would truncate its timestamps."""
         kinds = self.recorded(frame.sparkSession) or {}
         cut = [name for name, kind in kinds.items() if "timestamp[us, tz=" in kind]
         if cut and str(frame.sparkSession.conf.get(_TIMESTAMPS)).upper() == "TIMESTAMP_MILLIS":
@@ -124,7 +125,7 @@ class Columns:
             raise FrameUnsuitable(sink=_NAME, path=where, findings=findings)
 
     def check(self, where: str, spark: SparkSession | None, made: Settings) -> None:
-        """FrameUnsuitable for columns that Parquet cannot take; BadArgument as `empty`."""
+        """Raise FrameUnsuitable or BadArgument if this schema cannot be stored."""
         self.empty(spark)
         self.recorded(spark)
         assert self._known is not None, "a run has a session, or a schema of Arrow's"
@@ -133,13 +134,13 @@ class Columns:
             raise FrameUnsuitable(sink=_NAME, path=where, findings="; ".join(findings))
 
     def cast(self, table: pyarrow.Table) -> pyarrow.Table:
-        """The table with just these columns and types."""
+        """Select and cast the table's columns to this schema."""
         assert self._known is not None, "without Spark it is given"
         return table.select(self._known.names).cast(self._known)
 
 
 def _frame(spark: SparkSession, given: Any) -> DataFrame:
-    """Without rows."""
+    """Return an empty DataFrame for a DDL string or an empty Arrow table."""
     from pyspark.sql.types import StructType
 
     if isinstance(given, str):
@@ -150,7 +151,7 @@ def _frame(spark: SparkSession, given: Any) -> DataFrame:
 
 
 def key_of(key: Any, columns: Columns) -> tuple[str, ...]:
-    """The key's columns, each once, and of the schema as far as that is known. BadArgument."""
+    """Validate `key=`, against the schema too if its columns are known yet."""
     names = (key,) if isinstance(key, str) else () if key is None else key
     good = isinstance(names, Sequence) and all(isinstance(name, str) and name for name in names)
     if not good or len(set(names)) < len(names):
@@ -168,15 +169,15 @@ def key_of(key: Any, columns: Columns) -> tuple[str, ...]:
 
 
 # ----------------------------------------------------------------------------
-# The files of one run's states: written by who writes a sink's, saved, found again.
+# One run of a state store
 
-# What errors that are made for sinks call it.
+# Stands for the sink's name in errors that sinks and states share.
 _NAME = "(the state)"
 _READERS = 4
-# Some seconds of reading and digesting; on HDFS only checksums are asked for.
-TOLD_BYTES = 2 * 2**30
-# Without the first, folders of a path like .../day=1/... would become columns. The others are
-# what a session may be set to: a state would lose rows, and nobody would hear of it.
+# Verifying more than this takes seconds, so the user is told. HDFS only fetches checksums.
+NOTICE_BYTES = 2 * 2**30
+# The first option keeps a path like .../day=1/... from adding a column. The others override session
+# settings under which a state would silently lose rows.
 _READING = {
     "recursiveFileLookup": "true",
     "ignoreMissingFiles": "false",
@@ -208,20 +209,20 @@ class StateFiles:
         self.records = self._records_of(context.log_id)
         self._empty: Frame | None = None
         self._ready = False
-        # Folder -> what is known of its files: of states that were written or loaded in this run.
+        # The states that this run wrote or loaded, by folder.
         self._written: dict[str, Written] = {}
         self._saved: dict[str, Saved] = {}
-        # Folders that a record may name, also where its creation failed.
+        # Folders that a record may refer to, even if creating the record raised an error.
         self._named: set[str] = set()
 
     def _records_of(self, log_id: str) -> CheckpointRecords:
         return CheckpointRecords(self._storage, self._context.pipeline, log_id)
 
     def checkpoints(self) -> tuple[Checkpoint, ...]:
-        """All of this log, each looked at."""
+        """Return this log's checkpoints after verifying each."""
         found, all_saved = [], self.records.all()
         size = sum(file.bytes for saved in all_saved for file in saved.files)
-        if size > TOLD_BYTES and not isinstance(self._tree, HdfsTree):
+        if size > NOTICE_BYTES and not isinstance(self._tree, HdfsTree):
             tell(f"verifying {size / 2**30:,.1f} GiB of state checkpoints in {self._path}")
         for saved in all_saved:
             problem = saved.checkpoint.problem or self._problem(saved)
@@ -267,9 +268,9 @@ class StateFiles:
             return ""
 
     def load(self, checkpoint: Checkpoint | None) -> Staged:
-        """Exactly the files that the record names."""
+        """Return a frame over exactly the files that the checkpoint lists."""
         self._columns.check(self._path, self._context.spark, self._settings)
-        key_of(self._key, self._columns)  # Spark's words are known only now
+        key_of(self._key, self._columns)  # the DDL has only now been parsed
         if checkpoint is None or not checkpoint.folder:
             return Staged("", self._without_rows())
         saved = self._known(checkpoint)
@@ -281,7 +282,7 @@ class StateFiles:
         return self._saved[checkpoint.folder]
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
-        """Write, and say how it is read."""
+        """Write a state, and return a frame that reads it back."""
         if self._context.spark is not None:
             self._columns.check_session(self._path, cast("Any", frame))
         self._make_ready()
@@ -292,7 +293,7 @@ class StateFiles:
         folder = layout.join_path(self._context.log_id, STATES, written.folder)
         self._written[folder] = written
         try:
-            # Not only when it is saved: the next window is made of what is seen of this one.
+            # Count now, not only at a checkpoint: the next window builds on these files.
             return self._staged(folder, self._staging.seen(written, window_id))
         except BaseException:
             self._staging.drop(written)
@@ -304,7 +305,7 @@ class StateFiles:
         return self._empty
 
     def _make_ready(self) -> None:
-        """Once a run, before anything is written."""
+        """Create the folders before the run's first write."""
         if not self._ready:
             for folder in (self._path, self._places.staging, self._places.staged()):
                 self._tree.make(folder)
@@ -317,10 +318,12 @@ class StateFiles:
             return Staged(folder, self._columns.cast(_table(self._tree, files)))
         schema = self._without_rows().schema
         reader = spark.read.schema(schema).options(**_READING)
-        return Staged(folder, reader.parquet(*(_as_it_is(self._tree.spark_path(f)) for f in files)))
+        return Staged(
+            folder, reader.parquet(*(_escape_glob(self._tree.spark_path(f)) for f in files))
+        )
 
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
-        """Durable, read back, recorded; of a state that was saved before, only recorded."""
+        """Sync and verify the files unless they were saved before, then create the record."""
         self._make_ready()
         self._named.add(staged.folder)
         files: tuple[SavedFile, ...] = ()
@@ -329,7 +332,7 @@ class StateFiles:
             before = self._saved[staged.folder]
             files, rows = before.files, before.checkpoint.rows
         elif staged.folder:
-            # What the frame reads stays, a file without rows too.
+            # Keep empty files too, because the state's frame refers to them.
             written = self._written[staged.folder]
             if not self._staging.is_there(written):
                 evidence = f"it has removed {layout.join_path(self._path, staged.folder)}"
@@ -351,26 +354,26 @@ class StateFiles:
         return saved.checkpoint
 
     def drop(self, staged: Staged) -> None:
-        """Remove its folder."""
+        """Delete a state that this run staged."""
         written = self._written.pop(staged.folder, None)
         if written is not None:
             self._staging.drop(written)
 
     def let_go(self, floor: int) -> None:
-        """Records, then folders."""
+        """Delete the records before `floor`, then the folders that no record refers to."""
         self.records.let_go(floor)
         folders = {saved.checkpoint.folder for saved in self.records.all()}
         self._staging.sweep(floor, [folder.rpartition("/")[2] for folder in folders])
         self._saved = {f: saved for f, saved in self._saved.items() if f in folders}
-        self._written = {f: one for f, one in self._written.items() if self._may_be(f, floor)}
+        self._written = {f: one for f, one in self._written.items() if self._may_exist(f, floor)}
 
-    def _may_be(self, folder: str, floor: int) -> bool:
-        """May this state of this run still be there?"""
+    def _may_exist(self, folder: str, floor: int) -> bool:
+        """Return whether this folder can have survived a sweep up to `floor`."""
         window_id = staged_window(folder.rpartition("/")[2])
         return folder in self._saved or (window_id is not None and window_id >= floor)
 
     def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
-        """A record of the other log that names the same files."""
+        """Create a record for the other log that refers to the same files."""
         saved = self._known(checkpoint)
         handed = replace(checkpoint, window_id=window_id, digest=digest, attempt=0)
         run_id = self._context.run_id
@@ -378,8 +381,7 @@ class StateFiles:
         self._records_of(log_id).create(made)
 
     def close(self) -> None:
-        """Release connections. What this run staged and no record names is of no use to anyone: a
-        pipeline that fails and is started again and again would fill the disk."""
+        """Close, and delete unsaved states so that repeated failures cannot fill the disk."""
         for folder, written in self._written.items():
             if folder not in self._named:
                 with suppress(Exception):
@@ -388,13 +390,13 @@ class StateFiles:
         self._storage.close()
 
 
-def _as_it_is(path: str) -> str:
-    """A path in which Spark's reader takes no sign for a pattern."""
+def _escape_glob(path: str) -> str:
+    """Escape the characters that Spark's reader treats as a glob pattern."""
     return re.sub(r"([\\{}\[\]*?])", r"\\\1", path)
 
 
 def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
-    """The rows of Parquet files, in the order of their names."""
+    """Read Parquet files into one table, in the given order."""
     import pyarrow
     import pyarrow.parquet
 
@@ -406,25 +408,34 @@ def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
 
 
 # ----------------------------------------------------------------------------
-# FileState: the state of a pipeline as Parquet files, on this machine or on HDFS.
+# FileState
 
 
 class FileState(StateStore):
-    """Keeps the state of a pipeline as Parquet files: `Pipeline(…, state=FileState("state/totals",
-    schema="word string, n long", key=["word"]))`.
+    """Keeps the state of a pipeline as Parquet files. Pass it to `Pipeline` as `state=`.
 
-    Spark's tasks write the state after each window, so it may be larger than the driver's memory;
-    after every `checkpoint_every` windows it is made durable, read back byte by byte (on HDFS by
-    its checksums), and named by a record. Each log has its states in a folder of its own below
-    `path`, so pipelines may share one.
+    Spark's tasks write the state after each window, so it can be larger than the driver's memory.
+    Every `checkpoint_every` windows it is synced, read back (on HDFS: checksummed) and recorded as
+    a checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
+    before the first state is written. See docs/state.md.
 
-    `path` is a folder of this machine, or of a file system that driver and executors have mounted;
-    or `hdfs://namenode:8020/state` as Spark sees it, and `storage` where the driver looks,
-    `webhdfs://namenode:9870`, or an HdfsTree, or any other `file_sink.tree.Tree`. `schema` are the
-    columns, as Spark's DDL ("word string, n long") or as a pyarrow.Schema, which a pipeline without
-    Spark needs. `key` are those of them that tell rows apart in `state.change`. `compression` is
-    Parquet's codec. Raises BadArgument for everything else. Creates nothing until the first window
-    with a row."""
+    Args:
+        path: A local folder, a folder that the driver and all executors have mounted, or an HDFS
+            path as Spark sees it, such as `hdfs://namenode:8020/state`.
+        schema: The columns, as Spark DDL such as "word string, n long" or as a `pyarrow.Schema`. A
+            pipeline without Spark needs a `pyarrow.Schema`.
+        key: The columns that identify a row, which `state.change` needs. Default: none.
+        compression: The Parquet codec. Default: Spark's default.
+        storage: How the driver reaches HDFS, as for `FileSink`.
+
+    Raises:
+        BadArgument: An argument is invalid. DDL is checked when the pipeline starts.
+
+    Example:
+        >>> state = FileState("state/totals", schema="word string, n long", key="word")
+        >>> state.key
+        ('word',)
+    """
 
     _files: StateFiles | None = None
 
@@ -446,11 +457,11 @@ class FileState(StateStore):
         return f"FileState({self._path!r})"
 
     def describe(self) -> str:
-        """The folder, in full."""
+        """Return the folder's full path."""
         return self._tree.place(self._path)
 
     def folders(self) -> Sequence[str]:
-        """The folder that is its own: an absolute path; on HDFS a URL as that of a log."""
+        """Return the folder, as an absolute path or a WebHDFS URL."""
         place = self._tree.place(self._path)
         return (self._tree.url(place) if isinstance(self._tree, HdfsTree) else place,)
 
@@ -463,40 +474,39 @@ class FileState(StateStore):
         )
 
     def checkpoints(self) -> tuple[Checkpoint, ...]:
-        """Each with the size and fingerprint of all its files."""
+        """Return all checkpoints after verifying the size and fingerprint of their files."""
         return self._opened().checkpoints()
 
     def present(self) -> set[tuple[int, int]]:
-        """By their names."""
+        """Return each checkpoint's window and attempt, from the record names alone."""
         return self._opened().records.present()
 
     def load(self, checkpoint: Checkpoint | None) -> Staged:
-        """A frame that reads exactly the checkpoint's files."""
+        """Return a frame over exactly the checkpoint's files."""
         return self._opened().load(checkpoint)
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
-        """Files in a folder of their own."""
+        """Write the state into a new folder."""
         return self._opened().stage(window_id, frame)
 
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
-        """Sync, count, read back; then the record. CountsDiffer where executors wrote what the
-        driver does not see."""
+        """Create a checkpoint. Raises CountsDiffer if the driver cannot see all written rows."""
         return self._opened().save(window_id, digest, staged)
 
     def drop(self, staged: Staged) -> None:
-        """Its files go."""
+        """Delete a staged state's files."""
         self._opened().drop(staged)
 
     def let_go(self, floor: int) -> None:
-        """As the contract says."""
+        """Delete checkpoints and unsaved states before window `floor`."""
         self._opened().let_go(floor)
 
     def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
-        """The files stay where they are, in the other log's folder: remove none of that."""
+        """Share a checkpoint with another log. Its files stay in this log's folder, so keep it."""
         self._opened().hand_on(checkpoint, log_id, window_id, digest)
 
     def close(self) -> None:
-        """Release the file system. What was staged and not saved is swept by a later run."""
+        """Delete this run's unsaved states, and close the file system."""
         files, self._files = self._files, None
         if files is not None:
             files.close()

@@ -1,6 +1,4 @@
-"""Tree: folders and files, as a driver makes, renames and syncs them; and LocalTree, those of
-this machine.
-"""
+"""Tree, the file operations that the driver needs, and LocalTree for local folders."""
 
 from __future__ import annotations
 
@@ -27,15 +25,14 @@ from windowlog.errors import (
 from windowlog.storage.local import Disk, LocalStorage, explain_os_error
 
 # ----------------------------------------------------------------------------
-# Tree: folders and files, as a driver makes, renames and syncs them. One class for each file
-# system.
+# The interface
 
 Kind: TypeAlias = Literal["file", "folder"]
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """What a folder has under one name; `bytes` is 0 for a folder."""
+    """One entry of a folder listing. `bytes` is 0 for a folder."""
 
     name: str
     kind: Kind
@@ -44,93 +41,88 @@ class Entry:
 
 @runtime_checkable
 class Tree(Protocol):
-    """A file system whose rename is one step. Paths are absolute, with slashes, none at the end.
+    """A file system with atomic renames. Paths are absolute and do not end with a slash.
 
-    Errors: RecordNotFound where a path is missing, RecordExists where one is taken; errors of the
-    outside are KitErrors too, and never mean "not there". A verb that raises may have taken effect
-    or not. After a failed sync an object refuses work until `close` (I7).
+    Methods raise RecordNotFound for a missing path and RecordExists for one that is taken. Any
+    other failure is a different KitError and never means "missing". A method that raises may have
+    taken effect. After a failed sync, the object refuses work until `close` (I7).
     """
 
     def place(self, path: str) -> str:
-        """The absolute path of what a user wrote. Looks at links, and touches nothing."""
+        """Resolve a user's path to an absolute one, following links and changing nothing."""
 
     def spark_path(self, path: str) -> str:
-        """How Spark is told of this path, whatever its own default file system is."""
+        """Return the path in a form that does not depend on Spark's default file system."""
 
     def kind(self, path: str) -> Kind | None:
-        """What stands there; None if nothing does."""
+        """Return "file" or "folder", or None if the path does not exist."""
 
     def list(self, folder: str) -> list[Entry]:
-        """What is in a folder, by name; empty if the folder is not there."""
+        """Return a folder's entries sorted by name, or [] if it does not exist."""
 
     def make(self, folder: str, *, durable: bool = True) -> None:
-        """Make a folder, and those above it. Nothing happens if it is there. RecordExists if a file
-        is. Not durable: until the folders above it are synced."""
+        """Create a folder and its parents if needed. Raises RecordExists if the path is a file.
+
+        With `durable=False`, the caller must sync the parents.
+        """
 
     def create(self, path: str) -> BinaryIO:
-        """A new file to write to, in a folder that is there. RecordExists if the name is taken.
-        Durable once it is closed and synced."""
+        """Create a file exclusively in an existing folder. It is durable once closed and synced."""
 
     def open(self, path: str) -> BinaryIO:
-        """A file to read from, at any place in it."""
+        """Open a file as a seekable stream."""
 
     def rename(self, source: str, target: str) -> None:
-        """Move a file or folder in one step, inside one file system. Never overwrites. Durable once
-        both folders are synced."""
+        """Move a path atomically, never overwriting. It is durable once both parents are synced."""
 
     def sync(self, path: str) -> None:
-        """Make durable: a file's bytes, or which names a folder has."""
+        """Make a file's content or a folder's entries durable."""
 
     def remove(self, path: str) -> None:
-        """Remove a file, or a folder with all that is in it; nothing happens if it is not there.
-        It may come back after a power cut."""
+        """Delete a path recursively if it exists. A power cut may bring it back."""
 
     def fingerprint(self, path: str) -> str:
-        """What tells this file's bytes from any others."""
+        """Return a checksum of the file's content."""
 
     def one_system(self, path: str, other: str) -> bool:
-        """Are both, which are there, on one file system, so that a rename between them is one
-        step?"""
+        """Return whether two existing paths are on the same file system."""
 
     def records(self, folder: str) -> Storage:
-        """Durable records in a folder of this tree."""
+        """Return a storage for durable records in this folder."""
 
     def close(self) -> None:
-        """Release connections. What is called next is a new start."""
+        """Release connections. The object can be used again afterwards."""
 
 
 @runtime_checkable
 class ExchangingTree(Tree, Protocol):
-    """A tree that can exchange two folders in one step, and give a file a second name."""
+    """A tree with hard links and an atomic exchange of two folders, which roll-ups need."""
 
     def apart(self) -> ExchangingTree:
-        """Another object on the same file system, for another thread: what fails there, a sync even
-        (I7), ends no work here."""
+        """Return a tree for another thread, whose failed syncs (I7) do not block this one."""
 
     def cannot_exchange(self, folder: str, scratch: str) -> str | None:
-        """Why `folder` cannot be exchanged with one in `scratch`, an empty folder of its file
-        system, in which this is tried; None if it can. StorageFailed where that cannot be told
-        now."""
+        """Return why `folder` cannot be exchanged, or None if it can.
+
+        The test runs in `scratch`, an empty folder on the same file system. A transient failure
+        raises StorageFailed.
+        """
 
     def exchange(self, folder: str, other: str) -> None:
-        """Let two folders take each other's place, in one step. Durable once the folders that both
-        are in are synced."""
+        """Swap two folders atomically. It is durable once both parents are synced."""
 
     def age_s(self, folder: str) -> float | None:
-        """How long ago something last came into a folder or left it, in seconds, by the clocks of
-        this machine and of the file system; None if it is not there."""
+        """Return the seconds since the folder's entries last changed, or None if it is missing."""
 
     def link(self, source: str, target: str) -> None:
-        """Give a file a second name. RecordExists if it is taken. Durable once its folder is
-        synced."""
+        """Create a hard link exclusively. It is durable once its folder is synced."""
 
     def like(self, source: str, target: str) -> None:
-        """Let the same users read and write `target` as `source`."""
+        """Give `target` the permissions of `source`."""
 
 
 def walk(tree: Tree, folder: str, below: str = "") -> list[tuple[str, int]]:
-    """(relative path, bytes) of all files in a folder and its sub-folders, in order of their
-    paths."""
+    """Return the relative path and size of every file below a folder, in path order."""
     found: list[tuple[str, int]] = []
     for entry in tree.list(f"{folder}/{below}" if below else folder):
         path = f"{below}/{entry.name}" if below else entry.name
@@ -142,9 +134,9 @@ def walk(tree: Tree, folder: str, below: str = "") -> list[tuple[str, int]]:
 
 
 # ----------------------------------------------------------------------------
-# Renames of this machine: one that never overwrites, and one of two folders at once.
+# Renames
 
-_HERE = -100  # AT_FDCWD: paths are as for any other call
+_HERE = -100  # AT_FDCWD: relative paths start at the working directory
 _NO_REPLACE = 1  # RENAME_NOREPLACE
 _EXCHANGE = 2  # RENAME_EXCHANGE
 # The kernel, the C library or the file system does not know the call, or the flag.
@@ -152,8 +144,7 @@ _UNKNOWN = {errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP}
 
 
 def rename_exclusively(source: str, target: str) -> None:
-    """Move a file or folder. FileExistsError if the target is there, FileNotFoundError if the
-    source is not. OSError."""
+    """Move a file or folder. Raises FileExistsError instead of overwriting."""
     if _RENAMEAT2 is not None:
         number = _call(_RENAMEAT2, source, target, _NO_REPLACE)
         if number == 0:
@@ -164,8 +155,7 @@ def rename_exclusively(source: str, target: str) -> None:
 
 
 def exchange_folders(folder: str, other: str) -> None:
-    """Let two folders of one file system take each other's place, in one step. FileNotFoundError if
-    one is not there; OSError, also where system or file system cannot."""
+    """Swap two folders atomically. Raises OSError if the system does not support it."""
     number = errno.ENOSYS
     if _RENAMEAT2 is not None:
         number = _call(_RENAMEAT2, folder, other, _EXCHANGE)
@@ -174,15 +164,17 @@ def exchange_folders(folder: str, other: str) -> None:
 
 
 def _call(function: Callable[..., int], source: str, target: str, flags: int) -> int:
-    """The error's number, 0 for none. The audit of Python's own os.rename knows nothing of it: no
-    harm."""
+    """Call renameat2 and return errno, or 0. Unlike os.rename, this raises no audit event."""
     failed = function(_HERE, os.fsencode(source), _HERE, os.fsencode(target), flags)
     return ctypes.get_errno() if failed else 0
 
 
 def _rename_portably(source: str, target: str) -> None:
-    """Where the system has no such call. A file by link and unlink: a kill in between leaves both
-    names. A folder by rename, which replaces an empty folder, and nothing else."""
+    """Rename without renameat2.
+
+    A file is linked and unlinked, so a kill in between leaves both names. A folder is renamed,
+    which can at worst replace an empty folder.
+    """
     if not os.path.isdir(source):
         os.link(source, target)
         os.unlink(source)
@@ -216,36 +208,34 @@ _RENAMEAT2 = _find()
 
 
 # ----------------------------------------------------------------------------
-# Who may read and write what stands in the place of something else: the same as before.
+# Permissions
 
 # Access control lists, where a file system has them.
-_LISTS = ("system.posix_acl_access", "system.posix_acl_default")
+_ACLS = ("system.posix_acl_access", "system.posix_acl_default")
 
 
-def copy_rights(source: str, target: str) -> None:
-    """Give `target` the owner, mode and access lists of `source`. OSError, where this user may not:
-    better no twin than one that others can no longer read."""
+def copy_permissions(source: str, target: str) -> None:
+    """Copy owner, mode and ACLs. Raises OSError rather than lock existing readers out."""
     wanted, found = os.stat(source), os.stat(target)
     if (wanted.st_uid, wanted.st_gid) != (found.st_uid, found.st_gid):
         os.chown(target, wanted.st_uid, wanted.st_gid)
     if wanted.st_mode != found.st_mode:
         os.chmod(target, wanted.st_mode & 0o7777)
     if hasattr(os, "getxattr"):
-        for name in _LISTS:
+        for name in _ACLS:
             with suppress(OSError):  # most have none
                 value = os.getxattr(source, name)
                 os.setxattr(target, name, value)
 
 
 # ----------------------------------------------------------------------------
-# LocalTree: folders of this machine, or of a file system that driver and executors have mounted.
+# LocalTree
 #
-# A rename is one system call that refuses a name that is taken (renaming.py). What it takes from
-# the world is what the log's storage takes: fsync of files and folders survives a power cut.
+# Like the log's storage, it assumes that fsync of files and folders survives a power cut.
 
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-# What says nothing of what a file system can: there is no room now, or the disk is unwell.
-_PASSING = {
+# Errors that do not show whether the file system supports an operation.
+_TRANSIENT = {
     errno.EDQUOT,
     errno.EIO,
     errno.EMFILE,
@@ -254,35 +244,37 @@ _PASSING = {
     errno.ENOSPC,
     errno.ESTALE,
 }
-# Read at once for a fingerprint: as fast as larger pieces, and little memory.
+# The read size for fingerprints. Larger reads are no faster.
 _PIECE_BYTES = 2**20
 
 
 class LocalTree:
-    """Obeys `ExchangingTree`. Use from one thread; `fingerprint` from several."""
+    """The `ExchangingTree` for local or mounted folders.
+
+    Use it from one thread. `open`, `sync` and `fingerprint` may be called from several.
+    """
 
     def __init__(self) -> None:
         self._disk = Disk()
-        # A transform, or the user's own loop, may change it.
+        # Remember it now, because user code may change the working directory later.
         self._working_folder = ""
-        with suppress(OSError):  # it is gone: only absolute paths can be meant
+        with suppress(OSError):  # if it was deleted, only absolute paths make sense
             self._working_folder = os.getcwd()
 
     def apart(self) -> LocalTree:
-        """Knows nothing yet."""
+        """Return a new, independent tree."""
         return LocalTree()
 
     def place(self, path: str) -> str:
-        """Absolute, from the working folder of when this object was made; `~` expanded, links
-        followed: what is renamed must be on the links' side."""
+        """Resolve `~` and links, so that staging happens on the target's file system."""
         return os.path.realpath(os.path.join(self._working_folder, os.path.expanduser(path)))
 
     def spark_path(self, path: str) -> str:
-        """With its scheme."""
+        """Prefix the path with `file:`."""
         return f"file:{path}"
 
     def kind(self, path: str) -> Kind | None:
-        """By stat, links followed."""
+        """Stat the path, following links."""
         with self._explaining(path, "reading its status"):
             try:
                 mode_is_folder = os.path.isdir(path)
@@ -293,7 +285,7 @@ class LocalTree:
         return "folder" if mode_is_folder else "file"
 
     def list(self, folder: str) -> list[Entry]:
-        """By scandir; a link is a file, wherever it leads."""
+        """List a folder. A link counts as a file, wherever it points."""
         with self._explaining(folder, "listing it"):
             try:
                 with os.scandir(folder) as entries:
@@ -303,7 +295,7 @@ class LocalTree:
         return sorted(found, key=lambda entry: entry.name)
 
     def make(self, folder: str, *, durable: bool = True) -> None:
-        """By mkdir, and fsync of the folders above."""
+        """Create a folder, and fsync its parents if `durable`."""
         with self._explaining(folder, "creating it"):
             try:
                 os.mkdir(folder)
@@ -315,12 +307,12 @@ class LocalTree:
                         name=os.path.basename(folder), where=_above(folder)
                     ) from None
             if durable:
-                # Also where it was there: who made it may have died before it was durable.
+                # Sync an existing folder too: its creator may have died before syncing it.
                 self._disk.sync_folder(_above(folder))
                 self._disk.settle(_above(folder))
 
     def create(self, path: str) -> BinaryIO:
-        """With O_EXCL."""
+        """Create a file with O_EXCL."""
         with self._explaining(path, "creating it"):
             try:
                 return os.fdopen(os.open(path, _NEW_FILE, 0o666), "wb")
@@ -330,7 +322,7 @@ class LocalTree:
                 raise self._missing(_above(path)) from None
 
     def open(self, path: str) -> BinaryIO:
-        """For reading."""
+        """Open a file for reading."""
         with self._explaining(path, "reading it"):
             try:
                 return open(path, "rb")
@@ -338,7 +330,7 @@ class LocalTree:
                 raise self._missing(path) from None
 
     def rename(self, source: str, target: str) -> None:
-        """One step, and never over anything."""
+        """Rename atomically, without overwriting."""
         with self._explaining(source, f"renaming it to {target}"):
             try:
                 rename_exclusively(source, target)
@@ -349,7 +341,7 @@ class LocalTree:
                 raise self._missing(missing) from None
 
     def sync(self, path: str) -> None:
-        """By fsync."""
+        """Call fsync on a file or folder."""
         with self._explaining(path, "syncing it"):
             try:
                 if os.path.isdir(path):
@@ -360,8 +352,7 @@ class LocalTree:
                 raise self._missing(path) from None
 
     def remove(self, path: str) -> None:
-        """All of it that can be removed: an executor that outlives its driver may write into a
-        folder just now, and what stays is swept later."""
+        """Delete what can be deleted. An orphaned executor's late files are swept later."""
         if os.path.isdir(path) and not os.path.islink(path):
             shutil.rmtree(path, ignore_errors=True)
         else:
@@ -369,7 +360,7 @@ class LocalTree:
                 os.unlink(path)
 
     def fingerprint(self, path: str) -> str:
-        """SHA-256 of all bytes."""
+        """Return the file's SHA-256."""
         digest = hashlib.sha256()
         with self._explaining(path, "reading it"):
             try:
@@ -381,7 +372,7 @@ class LocalTree:
         return digest.hexdigest()
 
     def cannot_exchange(self, folder: str, scratch: str) -> str | None:
-        """Tried with two folders and a file."""
+        """Try a hard link and an exchange in `scratch`."""
         above, (one, other) = _above(folder), (f"{scratch}/one", f"{scratch}/other")
         if not os.access(above, os.R_OK | os.W_OK | os.X_OK):
             return f"this user has no permission to write to {above}"
@@ -392,7 +383,7 @@ class LocalTree:
             self.link(f"{one}/file", f"{other}/file")
             self.exchange(one, other)
         except (StorageUnsuitable, StorageFailed) as error:
-            if isinstance(error.__cause__, OSError) and error.__cause__.errno in _PASSING:
+            if isinstance(error.__cause__, OSError) and error.__cause__.errno in _TRANSIENT:
                 raise
             return str(error.values["reason"])
         finally:
@@ -401,7 +392,7 @@ class LocalTree:
         return None
 
     def exchange(self, folder: str, other: str) -> None:
-        """By renameat2, of Linux."""
+        """Swap two folders with Linux's renameat2."""
         with self._explaining(folder, f"exchanging it with {other}"):
             try:
                 exchange_folders(folder, other)
@@ -409,7 +400,7 @@ class LocalTree:
                 raise self._missing(other if os.path.isdir(folder) else folder) from None
 
     def age_s(self, folder: str) -> float | None:
-        """By stat."""
+        """Compare the folder's mtime with this machine's clock."""
         with self._explaining(folder, "reading its status"):
             try:
                 return time.time() - os.stat(folder).st_mtime
@@ -417,7 +408,7 @@ class LocalTree:
                 return None
 
     def link(self, source: str, target: str) -> None:
-        """A hard link."""
+        """Create a hard link."""
         with self._explaining(source, f"linking it to {target}"):
             try:
                 os.link(source, target)
@@ -428,24 +419,24 @@ class LocalTree:
                 raise self._missing(missing) from None
 
     def like(self, source: str, target: str) -> None:
-        """Owner, mode and access lists."""
+        """Copy owner, mode and ACLs."""
         with self._explaining(target, f"copying the permissions of {source} to it"):
             try:
-                copy_rights(source, target)
+                copy_permissions(source, target)
             except FileNotFoundError:
                 raise self._missing(source) from None
 
     def one_system(self, path: str, other: str) -> bool:
-        """By device number."""
+        """Compare the device numbers."""
         with self._explaining(path, "reading its status"):
             return os.stat(path).st_dev == os.stat(other).st_dev
 
     def records(self, folder: str) -> LocalStorage:
-        """As the log's."""
+        """Return a LocalStorage."""
         return LocalStorage(folder)
 
     def close(self) -> None:
-        """Know nothing: as in a new process."""
+        """Forget earlier syncs and failures."""
         self._disk.forget()
 
     def _missing(self, path: str) -> RecordNotFound:
@@ -465,7 +456,7 @@ class LocalTree:
 
 
 def _entry(found: os.DirEntry[str]) -> Entry | None:
-    """None for a file that went while its folder was listed: the others are there all the same."""
+    """Return None for a file that vanished during the listing, so that the rest is still listed."""
     if found.is_dir(follow_symlinks=False):
         return Entry(found.name, "folder", 0)
     with suppress(FileNotFoundError):

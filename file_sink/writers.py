@@ -1,4 +1,4 @@
-"""Rows into files: by Spark, or by pyarrow where there is no session."""
+"""Writes rows to files with Spark, or with pyarrow if there is no session."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# Rows as JSON, one object a line, as Spark writes them. Pure functions.
+# JSON lines, as Spark writes them
 
 
 class Pairs(list[tuple[Any, Any]]):
-    """A map's keys and values: pyarrow gives a list, which would be written as one."""
+    """Marks a map's items. pyarrow returns a plain list, which would become a JSON array."""
 
 
 def rows_of(part: pyarrow.RecordBatch) -> list[dict[str, Any]]:
-    """Rows for `to_json`."""
+    """Convert a batch to rows for `to_json`."""
     rows: list[dict[str, Any]] = part.to_pylist()
     for field in part.schema:
         if _has_maps(field.type):
@@ -63,21 +63,21 @@ def _with_pairs(value: Any, kind: pyarrow.DataType) -> Any:
 
 
 def to_json(value: Any) -> str:
-    """A value as JSON: bytes as base64, moments in ISO 8601, decimals with all their digits, a
-    struct's fields without a value left out."""
+    """Encode a value: bytes as base64, times in ISO 8601, exact decimals, no null struct fields."""
     if isinstance(value, Mapping):
         fields = (f"{json.dumps(k)}:{to_json(v)}" for k, v in value.items() if v is not None)
         return "{" + ",".join(fields) + "}"
     if isinstance(value, Pairs):
-        # A key is a word in JSON, and what it has is there though it be null.
+        # JSON keys must be strings. Unlike a struct, a map keeps its null values.
         pairs = (
-            f"{json.dumps(_word(key), ensure_ascii=False)}:{to_json(item)}" for key, item in value
+            f"{json.dumps(_json_key(key), ensure_ascii=False)}:{to_json(item)}"
+            for key, item in value
         )
         return "{" + ",".join(pairs) + "}"
     if isinstance(value, list | tuple):
         return "[" + ",".join(map(to_json, value)) + "]"
     if isinstance(value, float) and not math.isfinite(value):
-        # JSON has no such numbers; Spark writes these words, and reads them.
+        # JSON has no such numbers. Spark writes and reads these strings instead.
         words = {math.inf: "Infinity", -math.inf: "-Infinity"}
         return json.dumps(words.get(value, "NaN"))
     if isinstance(value, bytes):
@@ -89,22 +89,22 @@ def to_json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def _word(key: Any) -> str:
+def _json_key(key: Any) -> str:
     return key if isinstance(key, str) else to_json(key).strip('"')
 
 
 # ----------------------------------------------------------------------------
-# Rows for which csv has no line: those of one column in which there is nothing.
+# Blank lines in single-column CSV files
 
 
-class NoLine(ValueError):
-    """Rows for which csv has no line: a reader would have fewer of them. Its text says why."""
+class BlankCsvRows(ValueError):
+    """Rows would become blank CSV lines, which Spark drops and readers skip."""
 
 
-def refuse_no_line(count: int, column: str) -> None:
-    """NoLine, unless `count` is 0: rows whose only column in the files is this one, empty."""
+def refuse_blank_rows(count: int, column: str) -> None:
+    """Raise BlankCsvRows if `count` rows have no value in the files' only column."""
     if count:
-        raise NoLine(
+        raise BlankCsvRows(
             f"{count} rows have no value in {column}, the only column of the files, and would"
             " be lost as blank csv lines; fill in a value, use another format or, with Spark,"
             f" pass options={{'nullValue': 'NULL'}}"
@@ -112,15 +112,15 @@ def refuse_no_line(count: int, column: str) -> None:
 
 
 def only_column(settings: Settings, names: Sequence[str]) -> str | None:
-    """The only column that csv files have; None for more, and for other formats."""
+    """Return the column of a single-column CSV file, and None for any other file."""
     inner = [name for name in names if name not in settings.partition_by]
     return inner[0] if settings.format == "csv" and len(inner) == 1 else None
 
 
 # ----------------------------------------------------------------------------
-# Rows of a pyarrow.Table into files, without Spark: what `pipeline.run(None)` writes.
+# Writing with pyarrow
 
-# Formats that compress as a whole: pyarrow's name of the codec, and how such files end.
+# For formats that compress the whole file: pyarrow's codec name and the file extension.
 _WHOLE = {"none": (None, ""), "gzip": ("gzip", ".gz"), "bzip2": ("bz2", ".bz2")}
 _INNER = {
     "parquet": ("none", "snappy", "gzip", "zstd", "lz4", "brotli"),
@@ -128,17 +128,16 @@ _INNER = {
 }
 _DEFAULT = {"parquet": "snappy", "orc": "zstd"}
 _CSV_OPTIONS = ("header", "sep")
-# Lines are joined so many at once.
+# How many lines are encoded at a time.
 _ROWS_AT_ONCE = 10_000
 
 
 def write_table(
     table: pyarrow.Table, folder: str, window_id: int, settings: Settings, tree: Tree, sink: str
 ) -> None:
-    """Write all rows below `folder`, which is there. FormatUnavailable for what only Spark can,
-    NoLine for rows that readers would pass over."""
+    """Write a table into an existing folder. Raises FormatUnavailable or BlankCsvRows."""
     only = only_column(settings, table.column_names)
-    refuse_no_line(table.column(only).null_count if only is not None else 0, only or "")
+    refuse_blank_rows(table.column(only).null_count if only is not None else 0, only or "")
     codec, ending = _codec(settings, sink)
     write_one = _writer(settings, codec, sink)
     if settings.sort_by:
@@ -155,13 +154,13 @@ def write_table(
 
 
 def check_writable(settings: Settings, sink: str) -> None:
-    """FormatUnavailable for what only Spark can, before anything is written."""
+    """Raise FormatUnavailable if these settings need Spark."""
     codec, _ = _codec(settings, sink)
     _writer(settings, codec, sink)
 
 
 def _codec(settings: Settings, sink: str) -> tuple[str | None, str]:
-    """The codec as pyarrow calls it, and how files end."""
+    """Return pyarrow's codec name and the file extension."""
     name, given = settings.format, settings.compression
     if name in _INNER:
         codec = "none" if given in ("none", "uncompressed") else given or _DEFAULT[name]
@@ -224,7 +223,7 @@ def _lines(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
         import pyarrow.csv
 
         options = pyarrow.csv.WriteOptions(
-            include_header=settings.says_true("header"),
+            include_header=settings.is_enabled("header"),
             delimiter=settings.options.get("sep", ","),
         )
         pyarrow.csv.write_csv(rows, stream, options)
@@ -240,25 +239,27 @@ def _text_line(row: dict[str, Any]) -> str:
 
 
 # ----------------------------------------------------------------------------
-# What Spark says of a write that failed, as errors that a person can act on. Pure.
+# Translating Spark's errors
 
 _PORT = (
     "The path needs the port of fs.defaultFS (usually 8020), not the web port that storage= uses"
     " (usually 9870)."
 )
-# A web server's answer, taken for a length. (Hadoop 3.4)
+# Hadoop 3.4 says this when it reads an HTTP response as an RPC length.
 _NO_RPC = "RPC response has a length of"
 
-# What file systems of Linux, and HDFS unless it is told otherwise, take for a name.
+# The longest file name on Linux file systems, and by default on HDFS.
 _NAME_BYTES_MAX = 255
-# What the messages of Hadoop have behind the name that could not be made.
+# What follows the offending name in Hadoop's messages.
 _BEHIND = re.compile(r" \(exists=| in directory ")
 _SHOWN = 40
 
 
 def unreached_error(error: Exception, folder: str, sink: str) -> KitError | None:
-    """An HDFS to which Spark does not come through: the driver reaches it by another way, and has
-    noticed nothing. None if the error is of something else."""
+    """Explain why Spark cannot reach HDFS, or return None if the error is about something else.
+
+    The driver uses WebHDFS, so it does not notice a wrong host or port in the path.
+    """
     place = urlsplit(folder)
     if place.scheme != "hdfs":
         return None
@@ -283,28 +284,26 @@ def unreached_error(error: Exception, folder: str, sink: str) -> KitError | None
 def name_too_long_error(
     error: Exception, folder: str, partition_by: Sequence[str], sink: str
 ) -> FrameUnsuitable | None:
-    """A value that a folder is named by, and that is too long for a name. None if there is none in
-    what the error says."""
-    text = str(error).replace(" of ", "/")  # HDFS tells no path, but the "limit of NAME=VALUE"
+    """Explain a partition value that is too long for a folder name, or return None."""
+    text = str(error).replace(" of ", "/")  # HDFS reports "limit of NAME=VALUE", not a path
     for column in partition_by:
         for found in re.findall(rf"/{re.escape(column)}=([^/\n]*)", text):
             value = _BEHIND.split(found)[0]
             size = len(f"{column}={value}".encode())
             if size > _NAME_BYTES_MAX:
-                told = (
+                explanation = (
                     f"a value of the partition column {column} needs a folder name of {size}"
                     f" bytes, but the limit is {_NAME_BYTES_MAX}: {value[:_SHOWN]}…"
                 )
-                return FrameUnsuitable(sink=sink, path=folder, findings=told)
+                return FrameUnsuitable(sink=sink, path=folder, findings=explanation)
     return None
 
 
 # ----------------------------------------------------------------------------
-# Rows of a DataFrame into files: Spark's own writer, and Spark's own count of what it wrote.
-# DataFrame API only, so Spark Connect too.
+# Writing with Spark, through the DataFrame API only so that Spark Connect works too
 
-# Hadoop puts a file of checksums beside each file of a local folder. Nobody would read them: what
-# is taken from there goes on without them. So another class of its own, for this write alone.
+# Hadoop writes a .crc file next to each local file. They would never be published, so this write
+# alone uses a file system class that leaves them out.
 _LOCAL = {
     "fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem",
     "fs.file.impl.disable.cache": "true",
@@ -314,18 +313,17 @@ _LOCAL = {
 def write_frame(
     frame: DataFrame, folder: str, settings: Settings, input_bytes: int | None, sink: str
 ) -> int:
-    """Write all rows into a new folder, as Spark is told of it; how many rows there were, counted
-    on their way. `input_bytes` is the size of the window's plans, None if it is not known. NoLine
-    for rows that Spark leaves out; FormatUnavailable; an HDFS that Spark does not reach is
-    StorageFailed or FolderUnsuitable."""
+    """Write a DataFrame into the new Spark path `folder`, and return Spark's own row count.
+
+    `input_bytes` is the size of the window's plans, or None if it is unknown.
+    """
     from pyspark.sql import Observation
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
     if settings.target_file_bytes and input_bytes is not None:
         frame = frame.coalesce(max(1, -(-input_bytes // settings.target_file_bytes)))
     if settings.sort_by:
-        # The partition columns first: Spark's writer wants its rows in their order, and sorts them
-        # again, the rest undone, if they are not.
+        # Sort by the partition columns first, or Spark's writer sorts again and loses our order.
         columns = [*settings.partition_by, *settings.sort_by]
         frame = frame.sortWithinPartitions(*(F.col(_quoted(column)) for column in columns))
     observation = Observation()
@@ -348,28 +346,27 @@ def write_frame(
         _explain(error, folder, settings, sink)
         raise
     if only is not None:
-        refuse_no_line(int(observation.get["left_out"]), only)
+        refuse_blank_rows(int(observation.get["left_out"]), only)
     return int(observation.get["rows"])
 
 
 def _explain(error: Exception, folder: str, settings: Settings, sink: str) -> None:
-    """Raise the kit's own word for it, if there is one."""
+    """Raise the kit's own error for this failure, if there is one."""
     if _lacks_format(error, settings):
         raise _missing_format(settings, sink) from error
-    told = unreached_error(error, folder, sink) or name_too_long_error(
+    explanation = unreached_error(error, folder, sink) or name_too_long_error(
         error, folder, settings.partition_by, sink
     )
-    if told is not None:
-        raise told from error
+    if explanation is not None:
+        raise explanation from error
 
 
 def _left_out(only: str, settings: Settings) -> Column:
-    """Is this a row of csv of which Spark makes no line? It says nothing, and writes the rest: one
-    whose only column becomes an empty text without quotes."""
+    """Return the condition under which Spark silently drops a row of a single-column CSV."""
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
     column, left_out = F.col(_quoted(only)), F.lit(False)
-    if settings.says_true("quoteall"):
+    if settings.is_enabled("quoteall"):
         return left_out
     if not (settings.option("nullvalue") or "").strip():
         left_out = column.isNull()

@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 from file_sink import FileSink
 from file_sink.hdfs_tree import HdfsTree
 from tests.file_sink.readers import paths, rows_by_pyarrow, rows_of_json
-from tests.file_sink.world import Moment, Told, World
+from tests.file_sink.world import Moment, WatchedStorage, World
 from tests.windowlog.storage.hdfs_world import ask
 from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed import Pipeline
@@ -75,8 +75,8 @@ class WatchedHdfs(HdfsTree):
         return lambda *given, **more: moment(f"{name} {given[0]}", lambda: verb(*given, **more))
 
     def records(self, folder: str) -> Any:
-        """Told, each verb."""
-        return Told(super().records(folder), self._moment)
+        """Route the step through `moment`."""
+        return WatchedStorage(super().records(folder), self._moment)
 
 
 @dataclass
@@ -101,7 +101,7 @@ class HdfsWorld(World):
             inputs={"rows": RowsInput(self.windows, schema=SCHEMA)},
             transform=lambda rows: rows,
             sinks={"out": FileSink(self.path, storage=tree, **self.arguments)},
-            log=WindowLog(self.storage if moment is None else Told(self.storage, moment)),
+            log=WindowLog(self.storage if moment is None else WatchedStorage(self.storage, moment)),
         )
 
     def seen(self) -> Counter[tuple[Any, ...]]:

@@ -179,7 +179,7 @@ def test_a_quota_that_is_used_up_stops_the_window_and_nothing_else(
     one.drain()
     one.windows.append(ROWS[1])
     ask(one.url, "PUT", "SETQUOTA", namespacequota=1)
-    with pytest.raises(StorageFailed, match=r"hdfs.*raise it"):
+    with pytest.raises(StorageFailed, match=r"hdfs.*raise the quota"):
         one.drain()
     assert one.seen() == Counter(ROWS[0])
     ask(one.url, "PUT", "SETQUOTA", namespacequota=1000)

@@ -23,9 +23,9 @@ from tests.file_sink.world import WatchedTree
 
 def roll_up(bench: Bench) -> list[str]:
     """What the command says, and does."""
-    lines, deed = bench.sink.roll_up()
-    if deed is not None:
-        deed()
+    lines, apply = bench.sink.roll_up()
+    if apply is not None:
+        apply()
     return list(lines)
 
 

@@ -15,7 +15,7 @@ import pytest
 from file_sink import rollup
 from file_sink.errors import NotRolledUp, RollUpRefused
 from file_sink.rollup import RollUp
-from file_sink.rollup_files import LeftAlone, ParquetJoiner
+from file_sink.rollup_files import NotJoinable, ParquetJoiner
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.test_fencing import Paused
@@ -47,12 +47,12 @@ def test_a_foreign_file_that_was_moved_away_as_told_stays_away(tmp_path: Path) -
     """It came between the look and the twin: the twin has no second name of it, which a sweep would
     bring over for ever."""
     bench = filled(tmp_path / "out", 3)
-    _, deed = bench.sink.roll_up()
+    _, apply = bench.sink.roll_up()
     foreign = bench.path / "README"
     foreign.write_text("ours")
-    assert deed is not None
+    assert apply is not None
     with pytest.raises(RollUpRefused, match="added or removed"):
-        deed()
+        apply()
     foreign.rename(tmp_path / "README")
     assert roll_up(bench) == ["3 files become 1 (3 rows)"]
     bench.die()
@@ -173,15 +173,15 @@ def test_a_joined_file_that_is_not_as_it_should_be_is_never_shown(
 ) -> None:
     """Looked at before anything is switched: a refusal, and all rows stay."""
     bench = filled(tmp_path / "out", 4)
-    _, deed = bench.sink.roll_up()
+    _, apply = bench.sink.roll_up()
 
     def other(*_: Any) -> Any:
-        raise LeftAlone("it is of another kind")
+        raise NotJoinable("it is of another kind")
 
     monkeypatch.setattr(ParquetJoiner, "inspect", other)
-    assert deed is not None
+    assert apply is not None
     with pytest.raises(RollUpRefused, match="of another kind"):
-        deed()
+        apply()
     assert Counter(rows_by_pyarrow(bench.path)) == rows(4)
 
 

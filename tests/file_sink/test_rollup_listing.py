@@ -111,7 +111,7 @@ def test_a_reader_that_lists_slowly_sees_every_row_once_or_an_error(
     bench, pauses = windows_of_two_kinds(tmp_path / "out"), 0
 
     def rest(self: rollup.Rolling) -> None:
-        if self.rest_s():
+        if self.grace_s():
             raise Waits
 
     def pause() -> None:
@@ -121,7 +121,7 @@ def test_a_reader_that_lists_slowly_sees_every_row_once_or_an_error(
             with suppress(Waits):
                 meanwhile(bench)
 
-    monkeypatch.setattr(rollup.Rolling, "rest", rest)
+    monkeypatch.setattr(rollup.Rolling, "wait_for_readers", rest)
     listed = walked(bench.path, pause, backwards=backwards)
     assert pauses > at
     with suppress(FileNotFoundError):  # which its reader is told

@@ -167,7 +167,7 @@ def test_a_defect_in_a_roll_up_is_told_and_hinders_no_window(
     def broken(*_: Any) -> Any:
         raise defect
 
-    monkeypatch.setattr(RollUp, "look", broken)
+    monkeypatch.setattr(RollUp, "plan", broken)
     with pytest.warns(NotRolledUp, match=type(defect).__name__) as told:
         publish(bench, range(1, 8), threads)
     # Others of this process may be warned meanwhile, of what was left open.

@@ -41,25 +41,25 @@ class WatchedTree(LocalTree):
         self._moment = moment
 
     def apart(self) -> LocalTree:
-        """Told too."""
+        """Route the step through `moment`."""
         return WatchedTree(self._moment)
 
     def kind(self, path: str) -> Kind | None:
-        """Told."""
+        """Route the step through `moment`."""
         kind: Kind | None = self._moment(f"kind {path}", lambda: LocalTree.kind(self, path))
         return kind
 
     def list(self, folder: str) -> list[Entry]:
-        """Told."""
+        """Route the step through `moment`."""
         found: list[Entry] = self._moment(f"list {folder}", lambda: LocalTree.list(self, folder))
         return found
 
     def make(self, folder: str, *, durable: bool = True) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"make {folder}", lambda: LocalTree.make(self, folder, durable=durable))
 
     def create(self, path: str) -> BinaryIO:
-        """Told."""
+        """Route the step through `moment`."""
         made: list[BinaryIO] = []
         try:
             self._moment(f"create {path}", lambda: made.append(LocalTree.create(self, path)))
@@ -70,54 +70,54 @@ class WatchedTree(LocalTree):
         return made[0]
 
     def age_s(self, folder: str) -> float | None:
-        """Told."""
+        """Route the step through `moment`."""
         age: float | None = self._moment(f"age {folder}", lambda: LocalTree.age_s(self, folder))
         return age
 
     def rename(self, source: str, target: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"rename {source}", lambda: LocalTree.rename(self, source, target))
 
     def sync(self, path: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"sync {path}", lambda: LocalTree.sync(self, path))
 
     def remove(self, path: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"remove {path}", lambda: LocalTree.remove(self, path))
 
     def fingerprint(self, path: str) -> str:
-        """Told."""
+        """Route the step through `moment`."""
         name = f"fingerprint {path}"
         return str(self._moment(name, lambda: LocalTree.fingerprint(self, path)))
 
     def exchange(self, folder: str, other: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"exchange {folder}", lambda: LocalTree.exchange(self, folder, other))
 
     def link(self, source: str, target: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"link {target}", lambda: LocalTree.link(self, source, target))
 
     def like(self, source: str, target: str) -> None:
-        """Told."""
+        """Route the step through `moment`."""
         self._moment(f"like {target}", lambda: LocalTree.like(self, source, target))
 
     def records(self, folder: str) -> Any:
-        """Told, each verb."""
-        return Told(super().records(folder), self._moment)
+        """Route the step through `moment`."""
+        return WatchedStorage(super().records(folder), self._moment)
 
 
-class Told:
+class WatchedStorage:
     """A storage whose verbs go through `moment`."""
 
     def __init__(self, inner: Storage, moment: Moment) -> None:
         self._inner = inner
         self._moment = moment
 
-    def within(self, folder: str) -> Told:
+    def within(self, folder: str) -> WatchedStorage:
         """Its sub-folders too."""
-        return Told(self._inner.within(folder), self._moment)
+        return WatchedStorage(self._inner.within(folder), self._moment)
 
     def __getattr__(self, name: str) -> Any:
         verb = getattr(self._inner, name)
@@ -154,7 +154,7 @@ class World:
     def driver(self, moment: Moment | None = None) -> Pipeline:
         """A driver; `moment` is asked before each step of its sink and its log."""
         tree = LocalTree() if moment is None else WatchedTree(moment)
-        storage = self.storage if moment is None else Told(self.storage, moment)
+        storage = self.storage if moment is None else WatchedStorage(self.storage, moment)
         return Pipeline(
             "files",
             inputs={"rows": RowsInput(self.windows, schema=SCHEMA)},
@@ -176,11 +176,11 @@ class World:
         sink = FileSink(self.out, storage=tree, **self.arguments)
         header = WindowLog(self.storage).open("files", "reader")
         sink.open(SinkContext("files", "out", header.log_id, str(uuid4())))
-        _, deed = sink.roll_up()
-        if deed is None:
+        _, apply = sink.roll_up()
+        if apply is None:
             return False
         meanwhile()
-        deed()
+        apply()
         sink.close()
         return True
 

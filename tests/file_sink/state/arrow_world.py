@@ -15,7 +15,7 @@ from file_sink import FileState
 from file_sink.tree import Tree
 from tests.file_sink.hdfs_world import WatchedHdfs
 from tests.file_sink.state.totals import WINDOWS, expected, held, rows_of
-from tests.file_sink.world import Moment, Told, WatchedTree
+from tests.file_sink.world import Moment, WatchedStorage, WatchedTree
 from windowed import Pipeline, State
 from windowed.testing import ListSink, RowsInput
 from windowed.testing.fakes import ListStore
@@ -62,7 +62,7 @@ class ArrowWorld:
             inputs={"lines": RowsInput(rows_of(self.windows), schema="word string")},
             transform=self.transform,
             sinks={name: ListSink(store) for name, store in self.stores.items()},
-            log=WindowLog(self.storage if moment is None else Told(self.storage, moment)),
+            log=WindowLog(self.storage if moment is None else WatchedStorage(self.storage, moment)),
             state=self.state(moment),
             checkpoint_every=self.every,
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -79,7 +80,7 @@ def test_a_key_that_is_put_twice_fails_the_window(tmp_path: Path, spark: SparkSe
 
     with pytest.raises(WrongOutputs, match="more than one row for key") as refused:
         made(tmp_path, windows, sink, transform=twice, every=1).run(spark)
-    assert '{"word":"a"}; group by the key' in str(refused.value)
+    assert re.search(r'{"word":"a"}.*group by the key', str(refused.value))
     assert sorted(sink.store.windows) == [1]
     assert checkpoints(tmp_path / "state") == ["000000000001.json"]
     made(tmp_path, windows, sink).run(spark)

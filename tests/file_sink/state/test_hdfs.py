@@ -103,7 +103,7 @@ def test_a_quota_that_is_used_up(tmp_path: Path, on_hdfs: str) -> None:
     world.drain()
     world.windows += more
     ask(f"{on_hdfs}/state", "PUT", "SETQUOTA", namespacequota=1)
-    with pytest.raises(StorageFailed, match=r"hdfs.*raise it"):
+    with pytest.raises(StorageFailed, match=r"hdfs.*raise the quota"):
         world.drain()
     ask(f"{on_hdfs}/state", "PUT", "SETQUOTA", namespacequota=1000)
     world.drain()
