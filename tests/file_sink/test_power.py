@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.file_sink.power import PoweredOs, powered
-from tests.file_sink.test_moments import STEPS, each, offset
+from tests.file_sink.test_crashes import STEPS, each, offset
 from tests.file_sink.variants import variants
 from tests.file_sink.world import LAYOUTS, World
 from tests.windowlog.storage.watched_os import Choose, PowerCut

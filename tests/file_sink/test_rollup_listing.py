@@ -20,7 +20,7 @@ from file_sink import rollup, rollup_files
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.test_commands import Place
 from tests.file_sink.test_rollup import filled, roll_up
-from tests.file_sink.test_rollup_places import old_trees
+from tests.file_sink.test_rollup_races import old_trees
 from tests.file_sink.test_rollup_runs import publish, threads
 from tests.sleeps import instead_of_sleep
 

@@ -11,9 +11,9 @@ import pytest
 
 from file_sink.errors import RollUpRefused
 from tests.file_sink.power import powered
-from tests.file_sink.test_moments import STEPS, each
+from tests.file_sink.test_crashes import STEPS, each
 from tests.file_sink.test_power import CHOICES, cut
-from tests.file_sink.test_rollup_moments import LAYOUTS, MORE, SMALL, check_all, check_end
+from tests.file_sink.test_rollup_crashes import LAYOUTS, MORE, SMALL, check_all, check_end
 from tests.file_sink.variants import variants
 from tests.file_sink.world import World
 from tests.windowlog.storage.watched_os import PowerCut

@@ -17,7 +17,7 @@ from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import paths, rows_by_pyarrow
 from tests.file_sink.test_commands import Place
 from tests.file_sink.test_rollup import roll_up, rows
-from tests.file_sink.test_rollup_places import old_trees
+from tests.file_sink.test_rollup_races import old_trees
 from windowed.commands.app import main
 from windowlog.errors import StorageFailed
 

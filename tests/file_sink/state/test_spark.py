@@ -50,7 +50,7 @@ def test_an_undisturbed_next_run_replays_nothing(tmp_path: Path, spark: SparkSes
     assert held(sink) == expected(WINDOWS[:2])
 
 
-# `make test` has one such crash with Spark below, and many without Spark in test_steps.py.
+# `make test` has one such crash with Spark below, and many without Spark in test_crashes.py.
 @pytest.mark.soak
 def test_a_driver_dies_and_the_next_goes_on(tmp_path: Path, spark: SparkSession) -> None:
     """Before and after what it does: the totals are those of every word once."""

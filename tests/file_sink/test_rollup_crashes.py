@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.file_sink.readers import paths
-from tests.file_sink.test_moments import SIDES, STEPS, each, offset
+from tests.file_sink.test_crashes import SIDES, STEPS, each, offset
 from tests.file_sink.variants import variants
 from tests.file_sink.world import World
 from windowed.testing.faults import Crash, Fuse
