@@ -1,1 +1,1 @@
-"""The sink of files."""
+"""Tests of FileSink and FileState."""

@@ -1,5 +1,4 @@
-"""A FileSink on a folder, open and enrolled, with a story of windows: what a loop would do by
-hand."""
+"""Bench: an open FileSink that a test drives step by step, as the loop would."""
 
 from __future__ import annotations
 

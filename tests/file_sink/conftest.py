@@ -1,5 +1,4 @@
-"""A quick folder without fsync, for tests that play thousands of crashes of their own; a proxy
-before HDFS."""
+"""Fixtures for fast crash tests, and an HDFS folder behind a proxy."""
 
 import pytest
 

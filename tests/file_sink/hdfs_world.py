@@ -1,4 +1,4 @@
-"""A world whose folder is on a real HDFS; what readers find there is asked without the sink."""
+"""A pipeline whose folder is on a real HDFS, and readers that bypass the sink."""
 
 from __future__ import annotations
 

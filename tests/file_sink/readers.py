@@ -1,4 +1,4 @@
-"""What readers find in a published folder, each asked in its own words, and never the sink."""
+"""Independent readers of a published folder."""
 
 from __future__ import annotations
 

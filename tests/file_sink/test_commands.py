@@ -1,5 +1,4 @@
-"""A person's mistake with folders: the refusal, the command that it prints, and a pipeline that
-goes on."""
+"""Mistakes with folders: the refusal, the command that it prints, and the recovery."""
 
 from __future__ import annotations
 
@@ -89,7 +88,7 @@ def test_a_memory_that_is_gone_goes_on_behind_what_is_there(
     assert place.command("adopt WHERE out --from oldest") != 0
     said = capsys.readouterr().err
     assert f"windows up to 2 are in folder {place.root}/out" in said
-    assert re.search(r"go on after them \(`python -m windowed adopt .* out --from now`\)", said)
+    assert re.search(r"Continue after them \(`python -m windowed adopt .* out --from now`\)", said)
     with pytest.raises(errors.LedgerLost):
         place.run()
     assert place.command("adopt WHERE out --from now") == 0
@@ -107,8 +106,8 @@ def test_a_lost_memory_is_named_and_only_what_can_work_is_offered(place: Place) 
     assert "ledger" not in said
     assert "table" not in said
     staging = f"the folder {place.root}/out.staging"
-    assert f"nothing is remembered of that in {staging}" in said
-    assert caught.value.choices[0] == (f"put back, moved or from a backup, {staging}", "")
+    assert f"there is no record of that in {staging}" in said
+    assert caught.value.choices[0] == (f"Restore {staging} from a backup, or move it back", "")
     assert [command[-len("--from now") :] for _, command in caught.value.choices[1:]] == [
         "--from now"
     ]
@@ -127,9 +126,9 @@ def test_more_than_the_log_has_is_for_another_folder(
     with pytest.raises(errors.LedgerLost) as caught:
         place.run()
     assert [command for _, command in caught.value.choices] == ["", ""]
-    assert "has windows up to 9, and the log ends at window 2" in str(caught.value)
+    assert "has windows up to 9, but the log ends at window 2" in str(caught.value)
     assert place.command("adopt WHERE out --from now") != 0
-    assert "Name another place for the sink" in capsys.readouterr().err
+    assert "Give the sink another location" in capsys.readouterr().err
 
 
 def test_another_layout_is_for_a_person_to_decide(

@@ -1,4 +1,4 @@
-"""Rows for which csv has no line."""
+"""Rows that would become blank lines in a single-column CSV file."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Two drivers at one folder, step against step: what the contract's tests and the moments cannot
-tell apart."""
+"""Two drivers on one folder, interleaved at chosen steps."""
 
 from __future__ import annotations
 

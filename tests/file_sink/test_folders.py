@@ -1,5 +1,4 @@
-"""What may stand in a folder already, and which places are refused: the second table of
-docs/file_sink.md."""
+"""What the sink does with existing, missing and shared folders."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""FileSink's path and storage on HDFS: what goes together, said on construction; and streams."""
+"""Validation of `path` and `storage` for HDFS, and the HDFS streams."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HdfsTree on a real HDFS: each verb, when all is well."""
+"""Each method of HdfsTree on a real HDFS."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HdfsTree when answers are lost, come late or say something else: what is looked for, and left."""
+"""HdfsTree when requests or responses are lost, late or refused."""
 
 from __future__ import annotations
 

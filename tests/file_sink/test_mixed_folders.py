@@ -1,4 +1,4 @@
-"""Folders of somebody else, or of another layout, beside which no reader could read the sink's."""
+"""Existing folders that readers could not read together with the sink's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Columns that become folders: which may, and how their values stand there."""
+"""Which columns can be partitions, and how their folders are named."""
 
 from __future__ import annotations
 

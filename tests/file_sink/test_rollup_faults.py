@@ -1,4 +1,4 @@
-"""Faults of the outside around a roll-up: a driver goes on, and readers keep what they have."""
+"""Storage faults during a roll-up: the driver continues, and readers keep all rows."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""A roll-up among others: readers, foreign files, persons, backups and drivers, step against
-step."""
+"""A roll-up racing with foreign files, manual changes, backups and drivers."""
 
 from __future__ import annotations
 

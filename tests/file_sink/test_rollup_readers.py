@@ -1,4 +1,4 @@
-"""What readers find that look while files are joined, each in its own words."""
+"""What DuckDB and pyarrow read while files are joined."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where files cannot be joined: said by name, as early as it is known."""
+"""Formats and file systems that do not support roll-ups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Joined files, and a memory that is older than they are: by a backup, or by a person's word."""
+"""Joined files with an older ledger, from a backup or from `adopt`."""
 
 from __future__ import annotations
 

@@ -208,7 +208,7 @@ def test_the_command_rolls_up(
     capsys.readouterr()
     assert main(["rollup", where]) == 0
     said = capsys.readouterr().out
-    assert "nothing is changed yet" in said
+    assert "Dry run, nothing was changed" in said
     assert "sink out: 2 files become 1 (2 rows)" in said
     assert paths(tmp_path / "joined") == before
     assert main(["rollup", where, "--sink", "out", "--apply"]) == 0

@@ -1,5 +1,4 @@
-"""FileSink's arguments: each wrong one is named with what is allowed; each right one is what it
-says."""
+"""Validation of FileSink's arguments, and the names of its files."""
 
 from __future__ import annotations
 

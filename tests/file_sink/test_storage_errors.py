@@ -1,4 +1,4 @@
-"""Places that are refused, and disks that fail: the second table of docs/file_sink.md."""
+"""Unsuitable locations and failing disks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A rename that never overwrites: with the system's own call, and where there is none."""
+"""Renames that never overwrite, with and without renameat2."""
 
 from __future__ import annotations
 

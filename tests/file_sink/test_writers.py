@@ -1,5 +1,4 @@
-"""Which rows are taken, and how they stand in files that pyarrow writes: the third table of
-docs/file_sink.md."""
+"""Which rows are accepted, and how they are written without Spark."""
 
 from __future__ import annotations
 

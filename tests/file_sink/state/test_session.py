@@ -1,5 +1,4 @@
-"""What the session is set to does not change a state: its options are the person's, for all that
-they read and write."""
+"""The user's Spark settings must not change a state."""
 
 from __future__ import annotations
 
