@@ -51,7 +51,7 @@ def test_log_state_and_output_on_hdfs(spark: SparkSession, hdfs: HdfsService, on
     assert driver().run(spark, until=windows(2)).windows_run == 2
     newest = [f for f in files_of(f"{on_hdfs}/state") if "/states/000000000002." in f]
     ask(f"{on_hdfs}/state/{newest[0]}", "DELETE", "DELETE")
-    summary = driver().run(spark, until=windows(2))
+    summary = driver().run(spark)
     assert (summary.windows_replayed, summary.window_ids[0]) == (1, 2)
     assert driver().run(spark).windows_replayed == 0
     assert sorted(rows_at(f"{on_hdfs}/out")) == sorted(
