@@ -223,6 +223,7 @@ def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
     state = pipeline.state
 
     def seam(inner: object, name: str, methods: tuple[str, ...]) -> Any:
+        """Return a proxy as Any, because its interface is only known at run time."""
         return Seam(inner, name, methods, fuse)
 
     return Pipeline(
