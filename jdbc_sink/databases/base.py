@@ -299,8 +299,8 @@ class Database:
 
     def append(self, connection: Connection, rows: Rows, table: str) -> None:
         """Insert all rows into `table`, which is already quoted."""
-        columns = (sql.column(sql.quoted_name(name, quote=True)) for name in rows.schema.names)
-        insert = sql.table(sql.quoted_name(table, quote=False), *columns).insert()
+        names = [sql.quoted_name(name, quote=True) for name in rows.schema.names]
+        insert = sql.table(sql.quoted_name(table, quote=False), *map(sql.column, names)).insert()
         for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
             if batch.num_rows:
                 connection.execute(insert, batch.to_pylist())
