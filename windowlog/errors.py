@@ -1,5 +1,25 @@
 """The base class of all errors of the kit, and the errors of the window log (WL1 to WL18).
 
+    KitError
+    ├── BadArgument (ValueError)      WL1   a wrong argument, found on construction
+    ├── RecordNotFound (LookupError)  WL2   storage: there is no such name
+    ├── RecordExists (FileExistsError) WL3  storage: create and rename never overwrite
+    ├── RecordTorn                    WL4   a record was read completely and fails its check
+    ├── NewerFormat                   WL5   written by a newer version
+    ├── LogUnusable                   WL6   a log that cannot be opened or trusted
+    ├── WrongPipeline                 WL7   a log of another pipeline
+    ├── Fenced                        WL8   another driver has taken over
+    ├── NotHeld                       WL9   a window was not committed and can be retried
+    ├── CommitUnknown                 WL10  a commit was sent and its outcome cannot be read
+    ├── PreviousFailure               WL11  the object refuses work until it is reopened (I7)
+    ├── SourceChanged                 WL12  what was planned is no longer what is there
+    ├── StorageUnsuitable             WL13  a folder or file system that cannot keep durable records
+    ├── PlanTooLarge                  WL14  a window that lists more than a log record may hold
+    ├── StorageFailed (OSError)       WL15  the disk is full or failing (transient)
+    ├── MirrorMismatch                WL16  the two sides of a log do not belong together
+    ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
+    └── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
+
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 docs/errors.md gives the cause and remedy for each code.
 """

@@ -34,7 +34,7 @@ from windowlog.errors import (
 )
 from windowlog.records import MEMORY_KIND as MEMORY
 from windowlog.records import read_header
-from windowlog.retry import RetryPolicy, _applied
+from windowlog.retry import RetryPolicy
 from windowlog.values import Json
 
 logger = logging.getLogger(__name__)
@@ -455,8 +455,7 @@ class Outage:
         """Record a failed attempt that began at `began_s`. Warns once per outage."""
         new, self.why = self.why is None, _reason(error)
         now_s = self._clock_s()
-        policy = _applied.get() or RetryPolicy()
-        pause_s = max(policy.max_pause_s, _PAUSE_PER_ATTEMPT * (now_s - began_s))
+        pause_s = max(RetryPolicy.current().max_pause_s, _PAUSE_PER_ATTEMPT * (now_s - began_s))
         self._retry_s = now_s + pause_s
         logger.warning(
             "Mirror %s is unavailable (%s); retrying in %.0f s", self._mirror, self.why, pause_s
