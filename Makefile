@@ -45,7 +45,7 @@ test: .venv/ready
 cover: .venv/ready
 	$(PYTHON_WITH_JAVA) -m coverage run -m pytest -q -m "not soak and not kill"
 	$(BIN)/coverage report --fail-under=100 \
-		--include='windowlog/*,windowed/recovery.py,jdbc_sink/ledger.py'
+		--include='windowlog/*,windowed/recovery.py,windowed/refusals.py,jdbc_sink/ledger.py'
 
 check: .venv/ready
 	$(BIN)/ruff format --check .
