@@ -14,6 +14,7 @@ from rich.table import Table
 from samples.wordcount.job import TABLE
 from samples.wordcount.topics import REJECTS
 from windowed import Listener, Summary
+from windowlog import Window
 
 WINDOWS_SHOWN = 12
 WORDS_SHOWN = 10
@@ -24,9 +25,9 @@ class Report(Listener):
     """A listener that collects the windows of a run, to print them at the end."""
 
     console: Console = field(default_factory=lambda: Console(highlight=False))
-    windows: list[tuple[Any, bool]] = field(default_factory=list)
+    windows: list[tuple[Window, bool]] = field(default_factory=list)
 
-    def planned(self, window: Any, *, replay: bool) -> None:
+    def planned(self, window: Window, *, replay: bool) -> None:
         """Record the window."""
         self.windows.append((window, replay))
 

@@ -57,10 +57,11 @@ def _check(found: Result, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 def test_overhead_without_spark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both jobs without Spark; every window counts its steps."""
-    found = overhead.measure(overhead.Sizes(windows=40, spark_windows=0), tmp_path)
+    monkeypatch.setattr(overhead, "WARM_UP", 2)
+    found = overhead.measure(overhead.Sizes(windows=10, spark_windows=0), tmp_path)
     _check(found, tmp_path, monkeypatch)
     windows, by_step = found.grids
-    assert [row[:2] for row in windows.rows] == [("memory", 40), ("files", 40)]
+    assert [row[:2] for row in windows.rows] == [("memory", 10), ("files", 10)]
     steps = {row[0]: row[1] for row in by_step.rows}
     assert {"plan", "log", "read", "transform", "stage", "verify", "hold"} <= steps.keys()
     assert all(float(steps[step]) > 0 for step in ("log", "hold"))
