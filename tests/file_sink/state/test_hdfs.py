@@ -38,7 +38,7 @@ def test_log_state_and_output_on_hdfs(spark: SparkSession, hdfs: HdfsService, on
     def driver() -> Pipeline:
         return Pipeline(
             "totals",
-            inputs={"lines": RowsInput(rows_of(WINDOWS[:3]), schema="word string")},
+            inputs={"lines": RowsInput(rows_of(WINDOWS[:4]), schema="word string")},
             transform=totals,
             sinks={"out": FileSink(f"{place}/out", storage=hdfs.webhdfs_url)},
             log=WindowLog(f"{on_hdfs}/log"),
@@ -51,18 +51,18 @@ def test_log_state_and_output_on_hdfs(spark: SparkSession, hdfs: HdfsService, on
     assert driver().run(spark, until=windows(2)).windows_run == 2
     newest = [f for f in files_of(f"{on_hdfs}/state") if "/states/000000000002." in f]
     ask(f"{on_hdfs}/state/{newest[0]}", "DELETE", "DELETE")
-    summary = driver().run(spark)
+    summary = driver().run(spark, until=windows(1))
     assert (summary.windows_replayed, summary.window_ids[0]) == (1, 2)
     assert driver().run(spark).windows_replayed == 0
     assert sorted(rows_at(f"{on_hdfs}/out")) == sorted(
-        (word, n) for window in expected(WINDOWS[:3]).values() for word, n in window.items()
+        (word, n) for window in expected(WINDOWS[:4]).values() for word, n in window.items()
     )
     left = files_of(f"{on_hdfs}/state")
     records = sorted(path.rpartition("/")[2] for path in left if "/checkpoints/" in path)
-    assert records == ["000000000002.json", "000000000003.json"]
+    assert records == ["000000000003.json", "000000000004.json"]
     assert {p.split("/")[2].split(".")[0] for p in left if "/states/" in p} == {
-        "000000000002",
         "000000000003",
+        "000000000004",
     }
 
 
