@@ -235,8 +235,7 @@ def _check_state_folders(
 
 
 def _log_folders(log: WindowLog) -> Iterator[tuple[str, str]]:
-    primary = Storage.adapt(log.storage)
-    for argument, storage in (("log", primary), ("mirror", primary.mirror)):
+    for argument, storage in (("log", log.storage), ("mirror", log.storage.mirror)):
         if storage is not None and (folder := Storage.adapt(storage).folder) is not None:
             yield argument, folder
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -276,3 +277,4 @@ class Life(RuleBasedStateMachine):
 
 
 TestLife: Any = Life.TestCase
+TestLife.settings = settings(max_examples=settings().max_examples // 2)

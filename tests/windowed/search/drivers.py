@@ -17,6 +17,7 @@ import pytest
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
+from windowed import lifecycle
 from windowed import loop as loop_module
 from windowed.lifecycle import Parts, opened_loop
 from windowed.loop import Loop
@@ -151,6 +152,7 @@ def prepared(setting: Setting) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(loop_module, "PURGE_EVERY", 1)
         patch.setattr(records_module, "datetime", _Stopped)
-        patch.setattr(records_module, "datetime", _Stopped)
+        # Pytest would keep a log record for each of the many thousand fenced drivers.
+        patch.setattr(lifecycle.logger, "disabled", True)
         setting.patch(patch)
         yield

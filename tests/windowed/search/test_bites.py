@@ -42,6 +42,7 @@ def test_a_ledger_that_ignores_the_old_digest_takes_a_paused_drivers_rows() -> N
     assert "it has [0, 1, 1]" in problem
 
 
+@pytest.mark.soak
 def test_a_ledger_that_ignores_the_log_id_is_saved_by_the_digest() -> None:
     """The first digest is that of the header, which has the log id in it: each of the two is enough
     where they both change. The id stays in the compare-and-set for what a person can be told."""

@@ -65,15 +65,19 @@ def test_two_drivers_and_two_ledgers(capsys: pytest.CaptureFixture[str]) -> None
     _holds("two drivers, two ledgers", search.explore(), capsys)
 
 
-def test_two_drivers_and_files(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("count", [1, pytest.param(2, marks=pytest.mark.soak)])
+def test_two_drivers_and_files(count: int, capsys: pytest.CaptureFixture[str]) -> None:
     """Manifests, their marks, and windows published by whoever is told first."""
-    search = Search(Setting(2, FILES), TWO_DRIVERS)
+    search = Search(Setting(count, FILES), TWO_DRIVERS)
     _holds("two drivers, files", search.explore(), capsys)
 
 
-def test_two_drivers_and_an_input_that_remembers(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("count", [3, pytest.param(4, marks=pytest.mark.soak)])
+def test_two_drivers_and_an_input_that_remembers(
+    count: int, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Its memory is saved each second window, and plans it has not folded are kept."""
-    setting = Setting(4, LEDGER, folds_every=2)
+    setting = Setting(count, LEDGER, folds_every=2)
     search = Search(setting, [Driver("A", 2), Driver("B", 1)], power=True)
     _holds("two drivers, memory", search.explore(), capsys)
 
@@ -92,6 +96,7 @@ def test_a_backup_restored_under_a_paused_driver(capsys: pytest.CaptureFixture[s
     _holds("backup restored", search.explore_restored(), capsys)
 
 
+@pytest.mark.soak
 def test_a_backup_restored_under_a_paused_driver_of_files(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -47,7 +47,7 @@ def _restored(setting: Setting) -> Found:
     return Search(setting, TWO_DRIVERS, rows_only=True).explore_restored()
 
 
-@pytest.mark.parametrize("every", [1, 2])
+@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.soak), 2])
 def test_one_driver_with_state_that_crashes_before_every_step(
     every: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -80,6 +80,7 @@ def test_a_purge_that_spares_only_the_newest_checkpoint_loses_the_state() -> Non
     assert "StateLost" in problem
 
 
+@pytest.mark.soak
 def test_a_checkpoint_that_is_not_compared_with_its_window_is_another_windows() -> None:
     """A backup gave the log its number back, with other rows behind it."""
     problem = _restored(replace(EACH, count=2, patch=weakened_state.any_digest)).problem
@@ -99,6 +100,7 @@ def test_what_another_driver_has_staged_is_not_swept() -> None:
     assert "RecordNotFound" in _problem(replace(EACH, patch=weakened_state.all_swept))
 
 
+@pytest.mark.soak
 def test_what_another_driver_lets_go_of_is_told_as_its_work() -> None:
     """A replay for the state alone that was paused while two checkpoints were made past it."""
     assert "RecordNotFound" in _problem(replace(EACH, patch=weakened_state.errors_as_they_are))

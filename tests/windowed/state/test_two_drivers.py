@@ -17,6 +17,7 @@ from windowlog.contracts import StateContext, Storage
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.records import parse_record_name, record_name
+from windowlog.storage.memory import MemoryStorage
 
 TEXTS = ("a b", "b", "!a c", "c a", "b b", "!c", "a c", "d")
 
@@ -280,3 +281,23 @@ def test_a_checkpoint_below_the_low_water_mark_is_its_drivers_last() -> None:
     world.add(1)
     world.run()
     assert world.seen() == [(number, number - 1) for number in range(1, 8)]
+
+
+@pytest.mark.parametrize(
+    ("only_replaying", "evidence"),
+    [(False, "changed the ledger of sink out"), (True, "saved the state after window 2")],
+)
+def test_an_error_after_another_driver_went_ahead_becomes_fenced(only_replaying, evidence):
+    """Drivers that only replay to rebuild the state move no ledger, but leave a checkpoint."""
+    world = World("a", "b")
+    if only_replaying:
+        world.run(keep=100)
+        world.storage = MemoryStorage()
+
+    def overtaken(lines, state):
+        world.run(keep=100)
+        raise FileNotFoundError("the rows of the state")
+
+    with pytest.raises(Fenced, match=evidence):
+        world.run(transform=overtaken, keep=100)
+    world.is_right()
