@@ -129,7 +129,7 @@ def _check_interface(
     # Only the type is shown: the value may be a URL with a password in it.
     raise BadArgument(
         argument=f"the type of {argument}",
-        value=type(member).__name__,
+        value="type" if isinstance(member, type) else type(member).__name__,
         allowed=f"Pass an object such as {example}. {problem}",
     )
 
