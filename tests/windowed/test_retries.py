@@ -1,9 +1,12 @@
 """Pipeline(retry=...) governs windows, runs and the requests of connectors."""
 
-from contextlib import ExitStack
+import sqlite3
+from contextlib import ExitStack, closing
 
 import pytest
 
+from jdbc_sink import JdbcSink
+from jdbc_sink.errors import DatabaseLocked
 from tests.windowed.made import HeardSink, On, pipeline, rows, words
 from tests.windowed.state.world import World
 from windowed import RetryPolicy, forever
@@ -132,3 +135,19 @@ def test_interleaved_own_loops_each_keep_their_policy():
             assert Backoff(OWN_TIMEOUT_S).timeout_s == OWN_TIMEOUT_S
             run.hold(window, window.frames["lines"])
     assert [sink.timeouts_in("open hold close") for sink in sinks.values()] == [{7}, {8}]
+
+
+@each_way
+def test_the_policy_limits_the_wait_for_a_locked_database(drive, tmp_path):
+    path = tmp_path / "words.db"
+    sink = JdbcSink(f"sqlite:///{path}", table="words", lock_wait_s=OWN_TIMEOUT_S)
+    made = pipeline(rows(["a"]), {"out": sink}, retry=RetryPolicy(request_timeout_s=0.1))
+    with closing(sqlite3.connect(path, isolation_level=None)) as other:
+        other.execute("CREATE TABLE theirs (n)")
+        other.execute("BEGIN EXCLUSIVE")
+        with pytest.raises(DatabaseLocked) as caught:
+            drive(made)
+        assert caught.value.values["waited_s"] == 0.1
+        other.execute("ROLLBACK")
+        drive(made)
+        assert other.execute("SELECT word FROM words").fetchall() == [("a",)]

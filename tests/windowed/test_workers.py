@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from connectors import FileInput
-from connectors.files.executors_source import LinesSource
+from connectors.files.executors_source import RangeSource
 from jdbc_sink import JdbcSink
 from windowed import Pipeline
 from windowed.errors import WorkersUnfit
@@ -113,7 +113,7 @@ def test_workers_without_pyarrow_are_told_wherever_python_runs_in_them(
 ) -> None:
     """A Python that has nothing but itself, as a system's is; with a data source of a name that no
     session knows yet, and that none of the others sees."""
-    monkeypatch.setattr(LinesSource, "format_name", "windowed_lines_without_pyarrow")
+    monkeypatch.setattr(RangeSource, "format_name", "windowed_lines_without_pyarrow")
     venv.create(tmp_path / "bare", with_pip=False)
     monkeypatch.setattr(spark.sparkContext, "pythonExec", str(tmp_path / "bare/bin/python"))
     made = pipeline(tmp_path, reader, load)

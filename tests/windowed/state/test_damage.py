@@ -82,7 +82,7 @@ def test_with_both_damaged_and_plans_purged_the_start_is_refused(how: str) -> No
 
 
 @pytest.mark.parametrize("keep", [0, 100])
-def test_a_lost_folder_is_made_anew_where_all_plans_are_kept(keep: int) -> None:
+def test_a_lost_folder_is_rebuilt_only_if_all_plans_are_kept(keep: int) -> None:
     """Else it is StateLost; put back, it goes on."""
     world = HeardWorld(*TEXTS)
     _to(world, 6, 2, keep=keep)
@@ -111,7 +111,7 @@ def test_a_state_of_another_log_is_of_no_use() -> None:
     world.is_right()
 
 
-def test_other_columns_are_made_from_nothing_where_all_plans_are_kept() -> None:
+def test_a_new_schema_is_rebuilt_if_all_plans_are_kept() -> None:
     """The state that was saved is left as it is until it is old."""
     world = World(*TEXTS)
     _to(world, 6, 2, keep=100)

@@ -1,4 +1,4 @@
-"""The search bites: with a safeguard taken out it finds what that safeguard was for."""
+"""With one safeguard removed, the search must find the fault that the safeguard prevents."""
 
 from __future__ import annotations
 
