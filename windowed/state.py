@@ -289,10 +289,10 @@ class State:
         """Return an update that keeps the state as it is, without writing it again."""
         return NextState(after=self.window_id)
 
-    def check_own(self, update: NextState, what: str, gave: str) -> None:
+    def check_own(self, following: NextState, what: str, gave: str) -> None:
         """Raise WrongOutputs if the update was derived from another window's state."""
-        if update.after != self.window_id:
-            found = f"a state derived from the state after window {update.after}"
+        if following.after != self.window_id:
+            found = f"a state derived from the state after window {following.after}"
             allowed = (
                 f"use the current state (after window {self.window_id}), and do not keep a state"
                 " object from one window to the next"
@@ -301,11 +301,11 @@ class State:
                 pipeline=self._pipeline, what=what, gave=gave, found=found, allowed=allowed
             )
 
-    def after(self, update: NextState) -> Frame:
+    def after(self, following: NextState) -> Frame:
         """Return the rows after an update, with the state's column order. Lazy with Spark."""
-        if update.replacement is not None:
-            return replace_rows(update.replacement, self.key, list(column_types(self.frame)))
-        return change_rows(self.frame, self.key, update.put, update.delete)
+        if following.replacement is not None:
+            return replace_rows(following.replacement, self.key, list(column_types(self.frame)))
+        return change_rows(self.frame, self.key, following.put, following.delete)
 
     def _check(self, what: str, frame: Any, wanted: tuple[str, ...], *, more: bool = False) -> None:
         if not is_frame(frame):
