@@ -58,9 +58,6 @@ class RangeSource(DataSource):
         return RangeReader(json.loads(self.options[_OPTION]), self.file_format, self.opener)
 
 
-LinesSource = RangeSource
-
-
 class RangeReader(DataSourceReader):
     """Reads the ranges of each task in order."""
 
