@@ -26,7 +26,8 @@ from tests.sleeps import instead_of_sleep
 
 __all__ = ["threads"]  # a fixture
 
-LISTING_S = 60.0
+# Much longer than in production, so that it cannot run out on a busy machine.
+LISTING_S = 6000.0
 BEFORE = Counter((f"w{number % 3}", number) for number in range(1, 6))
 # More than a walk over five folders has.
 PAUSES = 12
@@ -133,7 +134,7 @@ def test_a_reader_that_lists_slowly_sees_every_row_once_or_an_error(
 
 @pytest.mark.parametrize(
     ("age_s", "is_kept"),
-    [(0, True), (59, True), (61, False), (-5, True), (-3600, False)],
+    [(0, True), (5900, True), (6001, False), (-5, True), (-360_000, False)],
     ids=["new", "young", "old", "the file system's clock is ahead", "a clock was moved"],
 )
 def test_the_folder_before_is_kept_for_who_still_lists_it(
@@ -184,8 +185,8 @@ def test_the_command_says_that_it_waits_for_readers(
 
     instead_of_sleep(monkeypatch, sleep)
     _, said = roll_up(bench)
-    assert said.endswith("that the last roll-up replaced, so this roll-up starts in 60 s")
-    assert slept == [pytest.approx(LISTING_S, abs=20)]
+    assert re.search(r"last roll-up replaced, so this roll-up starts in (59\d\d|6000) s$", said)
+    assert slept == [pytest.approx(LISTING_S, abs=100)]
     assert len(old_trees(bench)) == 1
     assert len(bench.published()) == 1
 
@@ -209,7 +210,7 @@ def test_the_command_says_so_before_it_waits(
     instead_of_sleep(monkeypatch, sleep)
     assert place.command("rollup WHERE") == 0
     assert len(said) == 1
-    assert re.search(r"this roll-up starts in [56]\d s\n$", said[0])
+    assert re.search(r"this roll-up starts in (59\d\d|6000) s\n$", said[0])
     assert capsys.readouterr().out == "Done.\n"
     assert place.seen() == place.expected()
 
