@@ -456,9 +456,11 @@ class WebHdfs:
         try:
             response = self._send(number, verb, path, {**options, **more})
         except Unanswered as failure:
-            # Nothing has changed, since the name node only picks a data node. We may have excluded
-            # all of them.
-            excluded.clear()
+            if excluded:
+                # We may have excluded them all. That error would hide why they failed.
+                excluded.clear()
+                return self._data_node(number, verb, path, options, excluded)
+            # Nothing has changed, since the name node only picks a data node.
             raise Unavailable(failure.reason) from None
         if is_proxy_response(response, verb):
             raise proxy_refusal(self._place.name_nodes[number])

@@ -234,3 +234,22 @@ def test_of_two_drivers_one_owns_each_window(on_hdfs: str) -> None:
         thread.join()
     (winner,) = [outcome for outcome in outcomes if outcome is not Fenced]
     assert opened(HdfsStorage(on_hdfs)).read(2).run_id == f"run-{winner}"
+
+
+@pytest.mark.parametrize("attempts", [2, pytest.param(3, marks=pytest.mark.soak)])
+def test_the_error_names_safe_mode_whichever_attempt_is_the_last(
+    hdfs, on_hdfs, monkeypatch, attempts
+):
+    """A retry avoids the data node that reported safe mode, which here is the only one."""
+    storage = HdfsStorage(on_hdfs, patience_s=PATIENCE_S)
+    storage.create("record", b"data")
+    monkeypatch.setattr(
+        "windowlog.retry.Backoff.elapsed_s",
+        property(lambda backoff: backoff.timeout_s if backoff.failures >= attempts else 0),
+    )
+    hdfs.safe_mode(True)
+    try:
+        with pytest.raises(StorageFailed, match="HDFS leaves safe mode when"):
+            storage.create("another", b"data")
+    finally:
+        hdfs.safe_mode(False)
