@@ -266,6 +266,10 @@ class Input(_Interface):
         """Return how many records the window set aside. Called after `verify`."""
         return 0
 
+    def record_count(self) -> int | None:
+        """Return how many records the window had; None uses `Plan.records`. Follows `verify`."""
+        return None
+
     def explain(self, error: Exception) -> Exception | None:
         """Translate an error raised while a lazy frame was used. None if it is not this input's."""
         return None

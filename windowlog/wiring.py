@@ -49,11 +49,15 @@ class TargetState:
     """Whether a sink's target exists, and which other sinks hold windows of this log in it.
 
     `other_windows` has their windows in the same order, or is empty if the sink cannot tell.
+    `rows` is how many rows the target has, or None if they were not counted. Only the warning of a
+    first run uses it, so a sink needs to count only while it has no ledger entry.
     """
 
     exists: bool
     other_sinks: tuple[str, ...] = ()
     other_windows: tuple[int, ...] = ()
+    # Not compared: rows that another job adds are no sign of a second driver.
+    rows: int | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
