@@ -22,7 +22,7 @@ from windowlog.errors import KitError
 
 class DatabaseLocked(KitError, OSError):
     """{database} is locked by {holder} and did not become free within {waited_s} s. Nothing was
-    written. Close that connection, or raise lock_wait_s to wait longer.
+    written.
     """
 
     code = "JS1"
@@ -79,8 +79,7 @@ class LedgerUnsuitable(KitError):
 
 class AmbiguousKey(KitError):
     """Sink {sink}: window {window_id} has several different rows for the key {key}, and the sink
-    cannot tell which is the newest. The window was not written. Pass the mode an order_by= column
-    that tells them apart, or combine them in the transform. Then run again to replay the window.
+    cannot tell which is the newest. The window was not written.
     """
 
     code = "JS8"

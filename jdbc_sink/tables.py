@@ -27,6 +27,7 @@ from jdbc_sink.modes import (
 from jdbc_sink.rejects import Reject, Staged, check_count, sift
 from jdbc_sink.staging import Spool, as_table, count_nulls, parts_of
 from windowlog.access.urls import redacted
+from windowlog.errors import Choice, pipeline_command
 from windowlog.wiring import SinkIdentity
 
 if TYPE_CHECKING:
@@ -256,6 +257,12 @@ _SUPPRESSED = (
 )
 
 
+def change_of_mode(advice: str, sink: str, failed: Window) -> Choice:
+    """Add the command that a changed mode needs. `--from now` would skip the failed window."""
+    adopt = pipeline_command("adopt", sink, "--from", str(failed.id))
+    return f"{advice}, and confirm the changed mode before you run again", adopt
+
+
 @dataclass(frozen=True, slots=True)
 class Writer:
     """Writes rows to one table. `kinds` maps each column to its SQL type."""
@@ -344,7 +351,14 @@ class Writer:
             if found is not None:
                 pairs = zip(mode.key, found, strict=True)
                 key = ", ".join(f"{name}={value!r}" for name, value in pairs)
-                raise AmbiguousKey(sink=self.target.sink, key=key, window_id=window.id)
+                sink = self.target.sink
+                choices = [
+                    ("Combine these rows in the transform, and run again", ""),
+                    change_of_mode(
+                        "Or pass the mode an order_by= column that tells them apart", sink, window
+                    ),
+                ]
+                raise AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
         return True
 
     def _terms(self, connection: Connection, source: str, window: Window) -> Terms:
@@ -419,6 +433,11 @@ class Tables:
     def names(self) -> tuple[str, ...]:
         """The names given in `tables=`, or an empty tuple."""
         return tuple(key for key in self._modes if key != ONLY)
+
+    @property
+    def runs_custom_code(self) -> bool:
+        """Whether a table is written by `sql(…)` or `call(…)`."""
+        return not all(mode.makes_table for _, mode in self._modes.values())
 
     def identity(self) -> SinkIdentity:
         """Return the tables and their modes. These strings are stored, so never reword them."""

@@ -17,9 +17,10 @@ from jdbc_sink.errors import DatabaseFailed, DatabaseLocked, DatabaseUnusable
 from jdbc_sink.ledger import Verdict, judge_commit
 from jdbc_sink.rejects import Reject, Staged, check_count, sift
 from jdbc_sink.staging import as_table
+from jdbc_sink.tables import Tables, change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument, CommitUnknown, Fenced, KitError, NotHeld
-from windowlog.retry import Backoff
+from windowlog.retry import Backoff, RetryPolicy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.rejects import DeadLetters
     from jdbc_sink.staging import Rows
-    from jdbc_sink.tables import Tables
     from windowlog.contracts import SinkContext
     from windowlog.window import Window
     from windowlog.wiring import Held
@@ -166,12 +166,16 @@ class Connections:
                     raise
                 pause_s = backoff.next_pause_s()
                 if pause_s is None:
-                    raise DatabaseLocked(
-                        database=self.name, holder=holder, waited_s=backoff.timeout_s
-                    ) from self._cause(error)
+                    raise self._locked(holder, backoff.timeout_s) from self._cause(error)
             if backoff.failures == 1:
                 logger.warning("%s is locked. Waiting up to %s s.", self.name, backoff.timeout_s)
             time.sleep(pause_s)
+
+    def _locked(self, holder: str, waited_s: float) -> DatabaseLocked:
+        by_policy = RetryPolicy.current().request_timeout_s is not None
+        option = "the RetryPolicy's request_timeout_s" if by_policy else "lock_wait_s"
+        choices = [(f"Close that connection, or raise {option} to wait longer", "")]
+        return DatabaseLocked(database=self.name, holder=holder, waited_s=waited_s, choices=choices)
 
     def _cause(self, error: Exception) -> Exception | None:
         """Return the error to chain. A driver's traceback would only repeat our message."""
@@ -311,8 +315,10 @@ class Committer:
 
     def _sifts(self, error: Exception, staged: Staged) -> bool:
         """Return whether moving rows to the dead-letter table could avoid this error."""
-        refused = isinstance(error, sql.exc.DBAPIError) and self.database.is_data_error(error)
-        return refused and self.letters is not None and not staged.sifted
+        return self._is_data_error(error) and self.letters is not None and not staged.sifted
+
+    def _is_data_error(self, error: Exception | None) -> bool:
+        return isinstance(error, sql.exc.DBAPIError) and self.database.is_data_error(error)
 
     def _sifted(self, window: Window, staged: Staged) -> Staged:
         """Separate accepted from rejected rows by trial writes that are rolled back."""
@@ -373,7 +379,15 @@ class Committer:
 
     def _not_held(self, window: Window, error: Exception | None) -> NotHeld:
         reason = redacted(getattr(error, "orig", None) or error or "the ledger did not move")
-        return NotHeld(sink=self.context.sink, window_id=window.id, reason=one_line(reason))
+        sink, choices = self.context.sink, []
+        if self._is_data_error(error) and not self.tables.runs_custom_code:
+            choices.append(("Correct or filter the rows in the transform", ""))
+            if self.letters is None:
+                choices.append(('Or set rejected rows aside with dead_letters="rejected"', ""))
+            if re.search("(?i)unique|duplicate key", reason):
+                advice = "Or keep the newest row of each key with mode=upsert([KEY])"
+                choices.append(change_of_mode(advice, sink, window))
+        return NotHeld(sink=sink, window_id=window.id, reason=one_line(reason), choices=choices)
 
 
 def _position(found: Held | None) -> str:

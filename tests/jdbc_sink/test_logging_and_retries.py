@@ -36,8 +36,10 @@ def locked(tmp_path):
 def test_the_policy_overrides_lock_wait_s(locked):
     bench, _ = locked
     policy = RetryPolicy(request_timeout_s=0)
-    with policy.applied(), pytest.raises(DatabaseLocked, match="within 0 s"):
+    with policy.applied(), pytest.raises(DatabaseLocked, match="within 0 s") as error:
         bench.sink.held()
+    assert "request_timeout_s" in str(error.value)
+    assert "raise lock_wait_s" not in str(error.value)
 
 
 def test_a_lock_wait_pauses_as_the_policy_says_and_warns_once(locked, monkeypatch, caplog):
