@@ -63,6 +63,7 @@ __all__ = [
     "StateLost",
     "TargetChanged",
     "TargetLost",
+    "TargetNotEmpty",
     "TimedOut",
     "WorkersUnfit",
     "WrongOutputs",
@@ -125,3 +126,7 @@ class WorkersUnfit(KitError):
     path on every machine that runs tasks: `export PYSPARK_PYTHON={driver}`.{also}"""
 
     code = "WD21"
+
+
+class TargetNotEmpty(UserWarning):
+    """A pipeline's first run writes to a target that already has rows."""

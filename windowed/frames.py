@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.errors import WrongOutputs
+from windowlog.errors import KitError
 from windowlog.values import Plan
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 # Frames from inputs
 
 _REJECTS = "_rejects"
+_PARTS_SHOWN = 10
 
 
 def rejects_of(name: str) -> str:
@@ -51,10 +53,39 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
     return frames
 
 
+def count_records(inputs: Mapping[str, Input], window: Window) -> int:
+    """Count the records of the window verified last."""
+    total = 0
+    for name in window.plans.keys() & inputs.keys():
+        counted = inputs[name].record_count()
+        total += counted if counted is not None else window.plans[name].records or 0
+    return total
+
+
 def count_rejects(inputs: Mapping[str, Input]) -> dict[str, int]:
     """Count the rejects of the window verified last, for each input that has any."""
     counts = {name: source.set_aside_count() for name, source in inputs.items()}
     return {name: count for name, count in counts.items() if count}
+
+
+@contextmanager
+def naming_window(pipeline: str, window: Window) -> Iterator[None]:
+    """Add a note with the window and its parts to an error of the user's code or of Spark."""
+    try:
+        yield
+    except Exception as error:
+        note = f"Pipeline {pipeline!r} failed in window {window.id}, which reads:"
+        note += "".join(f"\n  input {name}: {_parts_text(window, name)}" for name in window.plans)
+        if not isinstance(error, KitError) and note not in getattr(error, "__notes__", ()):
+            error.add_note(note)
+        raise
+
+
+def _parts_text(window: Window, name: str) -> str:
+    skipped = {skip.part for skip in window.skips if skip.input == name}
+    ids = [part.id for part in window.plans[name].parts if part.id not in skipped]
+    more = f" and {len(ids) - _PARTS_SHOWN:,} more" if len(ids) > _PARTS_SHOWN else ""
+    return ", ".join(ids[:_PARTS_SHOWN]) + more if ids else "nothing"
 
 
 @contextmanager
@@ -75,12 +106,17 @@ def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
 
 
 def outputs_by_sink(
-    result: Any, sinks: Mapping[str, Sink], pipeline: str, *, own_loop: bool = False
+    result: Any,
+    sinks: Mapping[str, Sink],
+    pipeline: str,
+    *,
+    own_loop: bool = False,
+    arrow: bool = False,
 ) -> dict[str, Output]:
     """Return each sink's output from the result of a transform or the argument of `hold`.
 
     An output is a frame, or a dict of frames for a sink with several tables. Raises WrongOutputs
-    unless each sink gets exactly what it needs.
+    unless each sink gets exactly what it needs. `arrow` says that the pipeline runs without Spark.
     """
     what, gave = ("hold() of", "was given") if own_loop else ("The transform of", "returned")
     context: dict[str, Any] = {"pipeline": pipeline, "what": what, "gave": gave}
@@ -96,9 +132,10 @@ def outputs_by_sink(
         tables = sinks[name].tables
         problem = _output_problem(output, tables)
         if problem:
-            allowed = "provide a DataFrame, or a dict that maps each sink name to a DataFrame"
+            kind = frame_kind(arrow=arrow)
+            allowed = f"provide a {kind}, or a dict that maps each sink name to a {kind}"
             if tables:
-                allowed = f"provide a dict with a DataFrame for each of {sorted(tables)}"
+                allowed = f"provide a dict with a {kind} for each of {sorted(tables)}"
             found = f"{problem} for sink {name}"
             raise WrongOutputs(found=found, allowed=allowed, **context)
     return outputs
@@ -107,12 +144,23 @@ def outputs_by_sink(
 def _output_problem(output: Any, tables: Sequence[str]) -> str:
     """Describe what is wrong with one sink's output, or return "" if it fits."""
     if not tables:
-        return "" if is_frame(output) else type(output).__name__
+        return "" if is_frame(output) else type_name(output)
     if not isinstance(output, Mapping):
         return type(output).__name__
     if set(output) != set(tables):
         return f"frames of tables {sorted(map(str, output))}"
-    return next((type(each).__name__ for each in output.values() if not is_frame(each)), "")
+    return next((type_name(each) for each in output.values() if not is_frame(each)), "")
+
+
+def frame_kind(*, arrow: bool) -> str:
+    """Name the class of frames that a run without Spark, or with it, works on."""
+    return "pyarrow.Table" if arrow else "DataFrame"
+
+
+def type_name(value: object) -> str:
+    """Name a value's class, with its package if it could be mistaken for Spark's DataFrame."""
+    name, package = type(value).__name__, type(value).__module__.partition(".")[0]
+    return f"{package}.{name}" if name == "DataFrame" else name
 
 
 def is_frame(value: object) -> bool:

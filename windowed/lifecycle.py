@@ -18,11 +18,12 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from windowed.errors import InUse, WorkersUnfit
+from windowed.errors import InUse, TargetNotEmpty, WorkersUnfit
 from windowed.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery import Decision, decide, refusal_error
+from windowed.refusals import command_line, sink_location
 from windowlog.contracts import Input, InputContext, Sink, SinkContext, StateContext
-from windowlog.errors import PIPELINE, Fenced, KitError
+from windowlog.errors import PIPELINE, Fenced, KitError, warn
 from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
 from windowlog.wiring import Held
@@ -359,6 +360,32 @@ def open_and_read(parts: Parts, run_id: str, spark: SparkSession | None = None) 
     if parts.store is not None:
         parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))
     return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+
+def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
+    """Warn on a first run if another job may already have written the inputs' data to a target."""
+    filled = [sink for sink in facts.sinks if sink.target.rows]
+    if not filled or facts.log.newest > 0 or facts.header.positions:
+        return
+    parts = parts.located()
+    found = " and ".join(
+        f"{sink_location(parts, sink.name).target} already has {sink.target.rows:,}"
+        f" row{'' if sink.target.rows == 1 else 's'}"
+        for sink in filled
+    )
+    commands = "".join(
+        f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n"
+        for name in parts.inputs
+    )
+    logger.warning("%s: this is the first run, but %s", parts.pipeline, found)
+    text = (
+        f"This is the first run of pipeline {parts.pipeline!r}, but {found}. Each input is read"
+        " from its beginning, unless its options set another start. If another job wrote those"
+        " rows from the same data, this run writes them again: stop it and check for duplicates."
+        f" To read only future data, run this before a first run:\n{commands}"
+        "Once a window is logged, use `reset` with `--to end` instead."
+    )
+    warn(TargetNotEmpty(f"{text}\n{parts.locator_note}".rstrip()))
 
 
 def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:

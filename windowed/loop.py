@@ -35,8 +35,10 @@ from windowed import lifecycle
 from windowed.frames import (
     arrow_schema,
     computed_once,
+    count_records,
     count_rejects,
     explaining_input_errors,
+    naming_window,
     read_all,
     schema_of,
 )
@@ -147,6 +149,7 @@ class Loop:
     stop: threading.Event = field(default_factory=threading.Event)
     timing: Timing = field(default_factory=Timing)
     replayed: int = 0
+    records: int = 0
     aside: dict[str, int] = field(default_factory=dict)
     keeper: Keeper | None = None
     _positions: dict[str, Json] = field(default_factory=dict)
@@ -161,6 +164,7 @@ class Loop:
         """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
         with self.timing.step("decide"):
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
+            lifecycle.warn_of_existing_rows(self.parts, facts)
             self.parts.begin()
             self._facts = facts
             self._held = facts.held_windows()
@@ -303,6 +307,7 @@ class Loop:
         for attempt in range(1, attempts + 1):
             try:
                 with (
+                    naming_window(self.parts.pipeline, window),
                     explaining_input_errors(self.parts.inputs),
                     fencing(self.parts, self._held, self.keeper),
                 ):
@@ -314,10 +319,11 @@ class Loop:
                 if attempt == attempts:
                     raise
                 self._abandon(window)
-                pause_s = self.parts.retry.pause_s(attempt)
-                message = "window %d failed with %s (attempt %d of %d); retrying in %g s"
+                pause_s = 0.0 if self.stop.is_set() else self.parts.retry.pause_s(attempt)
+                when = f"in {pause_s:g} s" if pause_s else "at once"
+                message = "window %d failed with %s (attempt %d of %d); retrying %s"
                 cause = f"{lifecycle.error_name(error)} in sink {error.values.get('sink')}"
-                self._log(logging.WARNING, message, window.id, cause, attempt, attempts, pause_s)
+                self._log(logging.WARNING, message, window.id, cause, attempt, attempts, when)
                 self.clock.wait(pause_s, self.stop)
 
     def _sinks_behind(self, window: Window) -> list[tuple[str, Sink]]:
@@ -340,6 +346,7 @@ class Loop:
             for name, source in self.parts.inputs.items():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
+        self.records = count_records(self.parts.inputs, window)
         self.aside = count_rejects(self.parts.inputs)
         for name, count in self.aside.items():
             rejects = count_text(count, "record")

@@ -11,8 +11,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
+import pyarrow
+
 from windowed import lifecycle, validation
-from windowed.frames import explaining_input_errors, outputs_by_sink, read_all
+from windowed.frames import (
+    explaining_input_errors,
+    frame_names,
+    naming_window,
+    outputs_by_sink,
+    read_all,
+)
 from windowed.lifecycle import (
     Clock,
     Parts,
@@ -27,7 +35,7 @@ from windowed.run import OwnRun, Run, Trigger, Until, drained
 from windowed.state import Made, NextState, State, split_result
 from windowlog.access.urls import naming_argument
 from windowlog.contracts import STATE, Sink
-from windowlog.errors import PIPELINE, BadArgument
+from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
 from windowlog.log import WindowLog
 from windowlog.retry import RetryPolicy
 from windowlog.window import Window
@@ -99,6 +107,22 @@ def _inspecting(parts: Parts) -> Iterator[None]:
             close_quietly(parts)
 
 
+def _kept_window(parts: Parts, window_id: int) -> Window:
+    """Read a window from the open log, or raise RecordNotFound with the windows that it has."""
+    state = parts.log.scan()
+    try:
+        return parts.log.read(window_id)
+    except RecordNotFound as error:
+        if state.newest < state.oldest:
+            choose = "The log has no windows yet. Run the pipeline first, or correct log="
+        elif state.newest == state.oldest:
+            choose = f"Read window {state.newest}, the only one in the log"
+        else:
+            choose = f"Read one of the windows {state.oldest} to {state.newest}"
+        keep = f"To keep more windows from now on, raise the Pipeline's keep={parts.keep}"
+        raise RecordNotFound(choices=[(choose, ""), (keep, "")], **error.values) from None
+
+
 def _peek(loop: Loop) -> Window:
     """Open the loop read-only and return the window that a run would process next."""
     parts = loop.parts
@@ -147,7 +171,8 @@ class Pipeline:
         log: A WindowLog, or the path or URL of its folder.
         transform: Called for each window with one keyword argument per input (a frame), plus
             NAME_rejects for each input that sets records aside, plus `window` if it has such a
-            parameter. Returns one frame for all sinks, or a dict of frames by sink name. Use
+            parameter. With only one input, that input's parameter may have any name.
+            Returns one frame for all sinks, or a dict of frames by sink name. Use
             `window.planned_at` as the current time. Default: None, for use with `open`.
         state: A store such as `file_sink.FileState`. The transform must then take `state` (a
             State) and return a pair: the frames for the sinks, and the result of `state.replace`,
@@ -216,12 +241,10 @@ class Pipeline:
         self._in_use = threading.Lock()
         self._locator = locator
         parts = self.parts
-        self._extra_arguments: tuple[str, ...] = ()
+        self._call = validation.Call({name: name for name in frame_names(parts.inputs)})
         if transform is not None:
             has_state = state is not None
-            self._extra_arguments = validation.check_transform(
-                transform, parts.inputs, state=has_state
-            )
+            self._call = validation.check_transform(transform, parts.inputs, state=has_state)
         validation.check_paths(parts.inputs, self.log, parts.sinks, state)
 
     def __repr__(self) -> str:
@@ -370,7 +393,11 @@ class Pipeline:
         loop = self._loop(spark, None, [])
         with _inspecting(loop.parts):
             window = _peek(loop)
-            with explaining_worker_errors(), explaining_input_errors(loop.parts.inputs):
+            with (
+                explaining_worker_errors(),
+                naming_window(self.name, window),
+                explaining_input_errors(loop.parts.inputs),
+            ):
                 return dict(self._make(window, loop.read(window), loop.state).outputs)
 
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
@@ -385,8 +412,7 @@ class Pipeline:
         parts = self.parts
         with _inspecting(parts):
             parts.log.open(parts.pipeline, str(uuid4()))
-            parts.log.scan()
-            window = parts.log.read(window_id)
+            window = _kept_window(parts, window_id)
             lifecycle.open_inputs(parts, spark, read_only=True)
             planned = {name: one for name, one in parts.inputs.items() if name in window.plans}
             with explaining_worker_errors():
@@ -419,11 +445,11 @@ class Pipeline:
         self, window: Window, frames: Mapping[str, DataFrame | Any], state: State | None
     ) -> Made:
         assert self.transform is not None, "checked before the run"
-        known = {"window": window, STATE: state}
-        result = self.transform(**frames, **{name: known[name] for name in self._extra_arguments})
+        result = self._call.apply(self.transform, {**frames, "window": window, STATE: state})
         next_state = None
         if state is not None:
             result, next_state = split_result(result, self.name)
             state.check_own(next_state, "The transform of", "returned")
         sinks = {name: Sink.adapt(sink) for name, sink in self.sinks.items()}
-        return Made(outputs_by_sink(result, sinks, self.name), next_state)
+        arrow = all(isinstance(frame, pyarrow.Table) for frame in frames.values())
+        return Made(outputs_by_sink(result, sinks, self.name, arrow=arrow), next_state)

@@ -54,8 +54,9 @@ class Summary:
         window_ids: The windows that the run committed, including replayed ones.
         windows_run: How many windows those are.
         windows_replayed: How many of them were replays.
-        records: Input records, summed over the plans that state a count.
-        bytes: Input bytes, summed over the plans that state a size.
+        records: Input records, such as lines or Kafka offsets. Lines that Spark did not need to
+            read, as under a `limit`, may be left out.
+        bytes: Input bytes, summed over the plans that state a size. An estimate for Kafka.
         seconds: The seconds spent in each step of the loop.
         stopped: True if `Run.stop` or a signal ended the run before its end condition.
         elapsed_s: The seconds from the start until the last window was committed.
@@ -87,7 +88,7 @@ class Summary:
             "; the log's mirror is unreachable and may lack windows" if self.mirror_away else ""
         )
         if not self.windows_run:
-            nothing = "nothing new" if self.unheld is None else "nothing held"
+            nothing = "nothing held" if self.stopped or self.unheld is not None else "nothing new"
             return f"{self.pipeline}: {nothing}{stopped}"
         first, last = self.window_ids[0], self.window_ids[-1]
         which = f"window {first}" if first == last else f"windows {first} to {last}"
@@ -315,7 +316,7 @@ class Tally(Listener):
             self._printing.release()
         printed, signal = self._printed, self._signal
         self._printed, self._signal = True, ""
-        text = self._text or f"{self._pipeline}: nothing {'held' if self._stopped_in else 'new'}"
+        text = self._text or f"{self._pipeline}: nothing held"
         if signal:
             return f"{text}; stopped by {signal}{self._stopped_in}"
         return "" if printed else text

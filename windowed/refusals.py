@@ -211,8 +211,8 @@ class TargetLost(Refused):
 
 
 class TargetChanged(Refused):
-    """Pipeline {pipeline!r} cannot start: {changes}. Rows that were already written stay where they
-    are. No data was changed."""
+    """Pipeline {pipeline!r} cannot start: {changes}. Any rows that were already written stay where
+    they are. No data was changed."""
 
     code = "WD5"
 
@@ -225,7 +225,8 @@ class TargetChanged(Refused):
     def details(problem: Problem) -> dict[str, str]:
         """Name the old and the new configuration."""
         changes = (
-            f"sink {sink.name} wrote to {sink.held.identity.target} ({sink.held.identity.mode}),"
+            f"sink {sink.name} {'wrote' if sink.held.positions else 'was set up to write'} to"
+            f" {sink.held.identity.target} ({sink.held.identity.mode}),"
             f" but is now configured to write to {sink.identity.target} ({sink.identity.mode})"
             for sink in problem.sinks
             if sink.held is not None

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import logging
+import math
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -23,6 +25,7 @@ from windowed.lifecycle import (
     spark_is_gone,
 )
 from windowed.loop import Loop, Timing
+from windowed.polling import SHORT_PAUSE_S, Pauses
 from windowed.progress import Summary
 from windowed.state import Made, NextState, State, check_next
 from windowlog.errors import BadArgument, KitError
@@ -124,8 +127,8 @@ def forever() -> Until:
 # ----------------------------------------------------------------------------
 # Run
 
-# How often an idle run polls its inputs. Each poll costs a listing.
-POLL_S = 0.5
+# How often listeners and sinks hear that a run is still idle, however often it polls.
+STILL_IDLE_S = 0.5
 # A backlog is planned from one listing. Newer data is noticed after at most this long.
 BOUNDS_AGE_S = 5.0
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -179,6 +182,7 @@ class Run:
         self._ended = threading.Event()
         self._error: BaseException | None = None
         self._new_windows = 0
+        self._failures = 0
         self._in_flight: int | None = None
         self._timing = Timing()
         self.progress = Summary(pipeline, range(0), 0, 0, 0, 0)
@@ -230,7 +234,6 @@ class Run:
         logger.info("%s", self.progress)
 
     def _run_with_retries(self) -> None:
-        failures, held_before = 0, 0
         while True:
             loop = self._make_loop()
             loop.stop, loop.timing = self._stop, self._timing
@@ -245,20 +248,25 @@ class Run:
                 self.progress = replace(self.progress, stopped=True, unheld=cut.window_id)
                 return
             except Exception as error:
-                if not _is_transient(error):
+                self._failures += 1
+                restarts = self._until.retry and self._failures != retry.run_attempts
+                if not restarts or not _is_transient(error):
                     raise
-                failures = failures + 1 if self.progress.windows_run == held_before else 1
-                held_before = self.progress.windows_run
-                if not self._until.retry or failures == retry.run_attempts:
-                    raise
-                pause_s = retry.pause_s(failures)
-                message = "%s: restarting in %g s after %s (failure %d in a row)"
-                logger.warning(message, loop.parts.pipeline, pause_s, error_name(error), failures)
-                loop.listener.retrying(error, pause_s)
-            loop.clock.wait(pause_s, self._stop)
+                self._wait_to_restart(loop, error)
             if self._stop.is_set():
                 self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
                 return
+
+    def _wait_to_restart(self, loop: Loop, error: Exception) -> None:
+        pipeline, cause = loop.parts.pipeline, error_name(error)
+        if self._stop.is_set():
+            logger.warning("%s: not restarting after %s: the run was stopped", pipeline, cause)
+            return
+        pause_s = loop.parts.retry.pause_s(self._failures)
+        message = "%s: restarting in %g s after %s (failure %d in a row)"
+        logger.warning(message, pipeline, pause_s, cause, self._failures)
+        loop.listener.retrying(error, pause_s)
+        loop.clock.wait(pause_s, self._stop)
 
     @contextmanager
     def _cut_short(self, loop: Loop) -> Iterator[None]:
@@ -277,14 +285,17 @@ class Run:
         started_s = loop.clock.monotonic_s()
         cache = _BoundsCache(loop, fixed=self._until.drain)
         due_s = started_s
+        idle = _IdlePeriod(loop)
         while not self._stop.is_set():
             replayed = loop.replayed
+            idle.begin_poll()
             window = loop.next(cache.bounds)
             if window is None:
-                if not cache.reused and self._wait_for_more(loop, cache):
+                if not cache.reused and self._wait_for_more(loop, cache, idle):
                     return
                 cache.expire()
             else:
+                idle = _IdlePeriod(loop)
                 self._in_flight = window.id
                 self._run_window(loop, window, fresh=loop.replayed == replayed)
                 if self._until.count is not None and self._new_windows >= self._until.count:
@@ -303,14 +314,14 @@ class Run:
         loop.work(window, make)
         self._update_progress(loop, window, fresh=fresh)
 
-    def _wait_for_more(self, loop: Loop, cache: _BoundsCache) -> bool:
+    def _wait_for_more(self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod) -> bool:
         """Return True if the run is drained. Otherwise wait for new data and return False."""
         names = loop.waiting(cache.bounds())
         if self._until.drain and not names:
             return True
-        loop.listener.waiting(names)
-        loop.idle()
-        loop.clock.wait(POLL_S, self._stop)
+        expects_data = names or self._trigger.interval_s or self._until.timeout_s
+        idle.wait(names, SHORT_PAUSE_S if expects_data else math.inf)
+        self._failures = 0  # The inputs have answered, and no window is unfinished.
         return False
 
     def _pause(self, loop: Loop, cache: _BoundsCache, due_s: float) -> float:
@@ -342,6 +353,7 @@ class Run:
         plans = window.plans.values()
         first = before.window_ids[0] if before.windows_run else window.id
         self._in_flight = None
+        self._failures = 0
         self._new_windows += fresh
         self.progress = Summary(
             before.pipeline,
@@ -349,7 +361,7 @@ class Run:
             before.windows_run + 1,
             # An empty window that a command logged does not count as a replay.
             before.windows_replayed + (not fresh and any(plan.parts for plan in plans)),
-            before.records + sum(plan.records or 0 for plan in plans),
+            before.records + loop.records,
             before.bytes + sum(plan.bytes or 0 for plan in plans),
             dict(loop.timing.seconds),
             elapsed_s=loop.timing.elapsed_s(),
@@ -389,6 +401,34 @@ def _is_transient(error: Exception) -> bool:
     if isinstance(error, KitError):
         return error.passing
     return isinstance(error, OSError)
+
+
+class _IdlePeriod:
+    """Measures the polls between two windows, and waits after each."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._pauses = Pauses()
+        self._names: list[str] | None = None
+        self._announced_s = self._began_s = self._began_cpu_s = 0.0
+
+    def begin_poll(self) -> None:
+        """Start measuring."""
+        self._began_s, self._began_cpu_s = self._loop.clock.monotonic_s(), time.thread_time()
+
+    def wait(self, names: list[str], limit_s: float) -> None:
+        """Announce what the run waits for, and pause for at most `limit_s`."""
+        loop = self._loop
+        now_s = loop.clock.monotonic_s()
+        elapsed_s = now_s - self._began_s
+        # The minimum makes the pauses repeatable under a ManualClock.
+        cpu_s = min(time.thread_time() - self._began_cpu_s, elapsed_s)
+        if names != self._names or now_s - self._announced_s >= STILL_IDLE_S:
+            self._names, self._announced_s = names, now_s
+            loop.listener.waiting(names)
+            # Even before the shortest pause: until then, no other process can read a DuckDB file.
+            loop.idle()
+        loop.clock.wait(min(self._pauses.after_poll(cpu_s, elapsed_s), limit_s), loop.stop)
 
 
 class _BoundsCache:
@@ -501,7 +541,9 @@ class OwnRun:
         if window is not self._current:
             raise OutOfTurn(what=f"Window {window.id} is not the one that next() returned last")
         parts = self._loop.parts
-        frames = outputs_by_sink(outputs, parts.sinks, parts.pipeline, own_loop=True)
+        frames = outputs_by_sink(
+            outputs, parts.sinks, parts.pipeline, own_loop=True, arrow=self._loop.spark is None
+        )
         check_next(state, self._loop.state, parts.pipeline)
         with parts.retry.applied():
             self._loop.work(window.window, lambda: Made(frames, state))

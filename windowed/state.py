@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.errors import WrongOutputs
-from windowed.frames import is_frame
+from windowed.frames import frame_kind, is_frame, type_name
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
@@ -309,7 +309,8 @@ class State:
 
     def _check(self, what: str, frame: Any, wanted: tuple[str, ...], *, more: bool = False) -> None:
         if not is_frame(frame):
-            raise self._wrong_outputs(f"{type(frame).__name__} for {what}", "pass a DataFrame")
+            kind = frame_kind(arrow=isinstance(self.frame, pyarrow.Table))
+            raise self._wrong_outputs(f"{type_name(frame)} for {what}", f"pass a {kind}")
         ours, theirs = column_types(self.frame), column_types(frame)
         missing = [name for name in wanted if name not in theirs]
         extra = [] if more else [name for name in theirs if name not in wanted]

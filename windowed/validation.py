@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import combinations
 from typing import TYPE_CHECKING, Any
 
@@ -134,10 +135,26 @@ def _check_interface(
     )
 
 
-def check_transform(
-    transform: Any, inputs: Mapping[str, Input], *, state: bool = False
-) -> tuple[str, ...]:
-    """Check the transform's parameters, and return which of `window` and `state` it takes."""
+@dataclass(frozen=True)
+class Call:
+    """How to call a transform.
+
+    Attributes:
+        keywords: For each keyword parameter, what it gets: a frame's name, "window" or "state".
+        positional: The frame to pass by position, if any.
+    """
+
+    keywords: Mapping[str, str]
+    positional: tuple[str, ...] = ()
+
+    def apply(self, function: Callable[..., Any], values: Mapping[str, object]) -> Any:
+        """Call `function` with those of the values that it takes."""
+        keywords = {parameter: values[name] for parameter, name in self.keywords.items()}
+        return function(*(values[name] for name in self.positional), **keywords)
+
+
+def check_transform(transform: Any, inputs: Mapping[str, Input], *, state: bool = False) -> Call:
+    """Check the transform's parameters, and return how to call it."""
     if not callable(transform):
         allowed = f"Pass a function that takes {', '.join(inputs)}"
         raise BadArgument(argument="transform", value=transform, allowed=allowed)
@@ -151,17 +168,54 @@ def check_transform(
         value = getattr(transform, "__name__", "transform")
         allowed = "It takes a state. Pass state=file_sink.FileState(…), or remove that argument"
         raise BadArgument(argument="transform", value=value, allowed=allowed)
-    if signature is None:
-        return ()
-    arguments = dict.fromkeys([*frame_names(inputs), *wants])
-    try:
-        signature.bind(**arguments)
-    except TypeError as error:
+    names = [*frame_names(inputs), *wants]
+    call = Call({name: name for name in names})
+    if signature is None or not _mismatch(signature, call):
+        return call
+    if len(inputs) == 1:
+        call = _with_any_name(signature, names) or call
+    if problem := _mismatch(signature, call):
         value = f"{getattr(transform, '__name__', 'transform')}{signature}"
-        allowed = f"It must take {_inputs_text(inputs)} as keyword arguments ({error})"
+        allowed = f"It must take {_inputs_text(inputs)} as keyword arguments. {problem}"
         allowed += _rejects_hint(inputs)
-        raise BadArgument(argument="transform", value=value, allowed=allowed) from error
-    return wants
+        raise BadArgument(argument="transform", value=value, allowed=allowed)
+    return call
+
+
+def _with_any_name(signature: inspect.Signature, names: Sequence[str]) -> Call | None:
+    """Give the only input, `names[0]`, to the first parameter that gets nothing else."""
+    only, others = names[0], {name: name for name in names[1:]}
+    free = next((p for p in signature.parameters.values() if p.name not in others), None)
+    if free is None or (only in signature.parameters and free.name != only):
+        return None
+    if free.kind in (free.POSITIONAL_ONLY, free.VAR_POSITIONAL):
+        return Call(others, (only,))
+    return Call({free.name: only, **others})
+
+
+def _mismatch(signature: inspect.Signature, call: Call) -> str:
+    """Say how to change the parameters so that the call fits, or return "" if it does."""
+    try:
+        signature.bind(*call.positional, **call.keywords)
+    except TypeError:
+        pass
+    else:
+        return ""
+    missing = ", ".join(name for name in call.keywords if name not in signature.parameters)
+    extra = ", ".join(
+        p.name
+        for p in list(signature.parameters.values())[len(call.positional) :]
+        if p.name not in call.keywords
+        and p.default is p.empty
+        and p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)
+    )
+    if missing and extra:
+        return f"Rename {extra} to {missing} in its parameters"
+    if missing:
+        return f"Add {missing} to its parameters"
+    if extra:
+        return f"Remove {extra} from its parameters, or add a default"
+    return "Remove the / from its parameters"
 
 
 def _inputs_text(inputs: Mapping[str, Input]) -> str:

@@ -28,14 +28,15 @@ class RetryPolicy:
         request_timeout_s: Seconds for which the driver repeats one request. The default, None,
             leaves it to each connector's `lock_wait_s`, `stall_timeout_s` or `patience_s`.
         window_attempts: Attempts to commit one window before the run fails. Default: 3.
-        run_attempts: Failures in a row, with no window committed in between, after which
-            `forever()` raises the error. None never gives up. Default: 10.
+        run_attempts: Failures in a row after which `forever()` raises the error. A committed window
+            or a successful idle poll resets the count. None never gives up. Default: 10.
         first_pause_s: Seconds before the first retry of a window or run. Each further pause is
-            twice as long. Default: 1.
+            twice as long. Default: 1, or `max_pause_s` if that is less.
         max_pause_s: The longest pause in seconds, at any level. Default: 60.
 
     Raises:
-        BadArgument: A count is less than 1, or a duration is negative or not finite.
+        BadArgument: A count is less than 1, a duration is negative or not finite, or
+            `first_pause_s` was set above `max_pause_s`.
 
     Example:
         >>> policy = RetryPolicy(run_attempts=None, first_pause_s=5, max_pause_s=30)
@@ -53,6 +54,9 @@ class RetryPolicy:
         _check_attempts("window_attempts", self.window_attempts)
         _check_seconds("first_pause_s", self.first_pause_s)
         _check_seconds("max_pause_s", self.max_pause_s)
+        if self.max_pause_s < self.first_pause_s != RetryPolicy.first_pause_s:
+            allowed = f"It exceeds max_pause_s={self.max_pause_s:g}. Lower it, or raise max_pause_s"
+            raise BadArgument(argument="first_pause_s", value=self.first_pause_s, allowed=allowed)
         if self.run_attempts is not None:
             _check_attempts("run_attempts", self.run_attempts)
         if self.request_timeout_s is not None:

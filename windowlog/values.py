@@ -31,7 +31,8 @@ class Plan:
 
     `parts` say what is read and, by their cut, how it is split into tasks. `end` is where the next
     plan of this input starts (the *next* offset, exclusive). `bytes` and `records` are the size,
-    None where it is not known. A plan without parts is empty: it repeats the input's position.
+    None where it is not known; `bytes` may be an estimate. A plan without parts is empty: it
+    repeats the input's position.
     """
 
     parts: tuple[Part, ...]

@@ -113,3 +113,20 @@ def test_nothing_is_printed_unless_logging_is_configured(monkeypatch, capsys):
         patch.setattr(logging.getLogger(), "handlers", [])
         made.run(None, clock=ManualClock(), progress=False)
     assert capsys.readouterr().err == ""
+
+
+def test_no_pause_or_restart_is_announced_after_a_stop(logged, capsys):
+    stop = On(planned=lambda: signal.raise_signal(signal.SIGTERM))
+    sinks = {"out": HeardSink("out", [], [NOT_HELD, UNKNOWN])}
+    assert pipeline(rows(["a"]), sinks).run(None, until=forever(), listeners=[stop]).unheld == 1
+    retry, _, restart = logged("WARNING")
+    assert retry.endswith("retrying at once")
+    assert restart == "made: not restarting after CommitUnknown [WL10]: the run was stopped"
+    assert "trying again" not in capsys.readouterr().err
+
+
+def test_a_run_stopped_while_it_starts_does_not_claim_that_nothing_is_new(logged):
+    source = rows(["unread"])
+    source.open = lambda context: signal.raise_signal(signal.SIGTERM)
+    pipeline(source).run(None, progress=False)
+    assert logged("INFO")[-1] == "made: nothing held; it was stopped"

@@ -72,8 +72,6 @@ WRONG: list[tuple[str, Any, str]] = [
     ("keep", None, "a whole number of windows, 0 or more"),
     ("transform", "count", "a function that takes lines"),
     ("transform", lambda: None, "must take the input lines as keyword arguments"),
-    ("transform", lambda words: words, "must take the input lines as keyword arguments"),
-    ("transform", lambda lines, /: lines, "must take the input lines as keyword arguments"),
     ("transform", lambda lines, words: lines, "must take the input lines as keyword arguments"),
 ]
 
@@ -286,3 +284,14 @@ def test_a_look_gives_inputs_a_memory_they_cannot_change(tmp_path: Path) -> None
     made = pipeline(source, log=tmp_path / "log")
     assert _preview(made) == ["a"]
     assert _bytes(tmp_path) == {}
+
+
+@pytest.mark.parametrize(("keep", "kept"), [(0, "window 3, the only one"), (1, "windows 2 to 3")])
+def test_a_missing_window_is_answered_with_those_that_exist(keep, kept):
+    made = pipeline(rows(["a"], ["b"], ["c"]), keep=keep)
+    with pytest.raises(LookupError, match="no windows yet"):
+        made.read_window(None, 1)
+    made.run(None)
+    for window_id in (1, 9):
+        with pytest.raises(LookupError, match=f"(?s)no window {window_id} .*{kept}.*keep={keep}"):
+            made.read_window(None, window_id)

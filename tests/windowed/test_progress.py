@@ -186,7 +186,7 @@ def test_a_signal_while_nothing_is_in_flight_names_no_window() -> None:
     lines.ended()
     assert stream.getvalue().splitlines() == [
         "counts: stopping; a second signal stops now",
-        "counts: nothing new; stopped by SIGTERM",
+        "counts: nothing held; stopped by SIGTERM",
     ]
 
 

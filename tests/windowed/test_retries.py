@@ -151,3 +151,32 @@ def test_the_policy_limits_the_wait_for_a_locked_database(drive, tmp_path):
         other.execute("ROLLBACK")
         drive(made)
         assert other.execute("SELECT word FROM words").fetchall() == [("a",)]
+
+
+def test_a_first_pause_above_the_longest_is_refused():
+    with pytest.raises(BadArgument, match=r"first_pause_s=120 .* max_pause_s=60"):
+        RetryPolicy(first_pause_s=120)
+    assert RetryPolicy(max_pause_s=0.2).pause_s(1) == 0.2
+
+
+def test_a_healthy_poll_resets_the_count_of_failures():
+    source = rows(["a"])
+    polls = [None, OSError("brief")] * 5 + [None, OSError("long"), OSError("still down")]
+
+    def waiting(bounds):
+        if error := polls.pop(0):
+            raise error
+        return []
+
+    source.waiting = waiting
+    made = pipeline(source, retry=RetryPolicy(run_attempts=2))
+    with pytest.raises(OSError, match="still down"):
+        made.run(None, until=forever(), clock=ManualClock())
+
+
+def test_an_os_error_in_the_transform_is_retried_until_run_attempts(tmp_path):
+    clock, retry = ManualClock(), RetryPolicy(run_attempts=3)
+    made = pipeline(rows(["a"]), transform=lambda _: (tmp_path / "typo").read_text(), retry=retry)
+    with pytest.raises(FileNotFoundError):
+        made.run(None, until=forever(), clock=clock)
+    assert clock.waits == [1, 2]

@@ -61,13 +61,13 @@ def test_drained_takes_what_was_there_when_the_run_began() -> None:
 
 
 def test_drained_waits_for_what_cannot_be_read_yet() -> None:
-    """And says for what, each time."""
+    """And says for what."""
     source, ear = Arriving([[("a", 1)]]), Ear()
     source.late = ["b.txt"]
     clock = _at_waits(lambda: None, source.late.clear)
     pipeline(source).run(None, clock=clock, listeners=[ear])
-    assert [h for h in ear.heard if "waiting" in h] == ["waiting b.txt", "waiting b.txt"]
-    assert clock.waits == [0.5, 0.5]
+    assert [h for h in ear.heard if "waiting" in h] == ["waiting b.txt"]
+    assert clock.waits == [0.01, 0.01]
 
 
 def test_windows_counts_only_new_ones() -> None:
@@ -81,13 +81,12 @@ def test_windows_counts_only_new_ones() -> None:
 
 
 def test_windows_waits_for_more_to_come() -> None:
-    """Looking twice a second."""
     source, sink, ear = Arriving([[("a", 1)]]), ListSink(), Ear()
     clock = _at_waits(lambda: None, lambda: source.arrive("b"))
     made = pipeline(source, {"out": sink})
     made.run(None, until=windows(2), clock=clock, listeners=[ear])
     assert words(sink) == ["a", "b"]
-    assert [h for h in ear.heard if "waiting" in h] == ["waiting", "waiting"]
+    assert [h for h in ear.heard if "waiting" in h] == ["waiting"]
 
 
 def test_windows_gives_up_after_its_time() -> None:

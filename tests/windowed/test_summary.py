@@ -46,7 +46,7 @@ def test_a_summary_reads_well(ids: range, run: int, replayed: int, text: str) ->
     """One window, several, none."""
     said = Summary("p", ids, run, replayed, 0, 0, {"hold": 1.5}, elapsed_s=2.5)
     assert str(said) == text
-    assert str(replace(said, stopped=True)) == f"{text}; it was stopped"
+    assert str(replace(said, stopped=True)) == f"{text.replace('new', 'held')}; it was stopped"
 
 
 def test_the_time_of_a_summary_is_all_of_it() -> None:
@@ -216,3 +216,10 @@ def test_an_error_after_a_signal_is_an_error_where_spark_is_there(
     for session in (spark, None):
         with pytest.raises(ZeroDivisionError):
             pipeline(rows(["a"]), transform=transform).run(session, progress=False)
+
+
+@pytest.mark.parametrize(("counted", "expected"), [(None, 3), (0, 0), (7, 14)])
+def test_an_inputs_own_count_replaces_that_of_its_plan(counted, expected):
+    source = rows(["a", "b"], ["c"])
+    source.record_count = lambda: counted
+    assert pipeline(source).run(None).records == expected

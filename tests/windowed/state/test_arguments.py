@@ -71,8 +71,8 @@ def test_a_transform_may_want_state_and_window() -> None:
 def test_a_transform_takes_its_inputs_beside_the_state() -> None:
     """What is missing is named with the inputs."""
 
-    def transform(other: Any, state: Any) -> Any:
-        return other, state.unchanged()
+    def transform(state: Any) -> Any:
+        return state.frame, state.unchanged()
 
     _refused("It must take the input lines as keyword arguments", transform=transform)
 
@@ -101,7 +101,7 @@ def test_checkpoint_every_needs_state() -> None:
 )
 def test_a_state_is_an_object_that_keeps_one(state: Any) -> None:
     """A class, a path or a sink is none."""
-    kind = type(state).__name__
+    kind = type(state).__name__.replace("ABCMeta", "type")
     said = f"^the type of state='{kind}' cannot be used. Pass .* file_sink.FileState"
     _refused(said, state=state)
 

@@ -71,7 +71,7 @@ def test_keys_to_delete_need_the_keys_columns() -> None:
 def test_what_is_no_frame_is_named(given: Any) -> None:
     """By its type."""
     state, kind = State(table(("a", 1)), ("word",)), type(given).__name__
-    with pytest.raises(WrongOutputs, match=rf"{kind} for state\.replace; pass a DataFrame"):
+    with pytest.raises(WrongOutputs, match=rf"{kind} for state\.replace; pass a pyarrow\.Table"):
         state.replace(given)
     if given is None:
         return

@@ -1,0 +1,54 @@
+"""The pauses of an idle run."""
+
+import time
+
+import pytest
+
+from tests.windowed.made import Ear, pipeline
+from tests.windowed.test_run import Arriving
+from windowed import every, windows
+from windowed.polling import Pauses
+from windowed.testing import ListSink, ManualClock
+
+
+@pytest.mark.parametrize("cpu_s", [0.0001, 0.003, 0.1])
+def test_pauses_grow_until_polls_take_less_than_a_hundredth_of_a_core(cpu_s):
+    pauses = Pauses()
+    waits = [pauses.after_poll(cpu_s, cpu_s) for _ in range(300)]
+    assert waits == sorted(waits)
+    assert waits[0] < 0.25 * waits[-1]
+    assert 0.001 < cpu_s / waits[-1] < 0.01
+    assert pauses.after_poll(9, 9) == waits[-1], "one slow poll changes nothing"
+
+
+@pytest.mark.parametrize(("cpu_s", "longest_s"), [(0.001, 0.5), (4, 30)])
+def test_a_slow_server_or_a_huge_folder_is_still_polled(cpu_s, longest_s):
+    assert Pauses().after_poll(cpu_s, elapsed_s=4) == longest_s
+
+
+def test_data_makes_the_pauses_short_again_and_sinks_are_released_before_the_first():
+    source, sink, ear, released = Arriving([[("a", 1)]]), ListSink(), Ear(), []
+    clock = ManualClock(on_wait=lambda c: len(c.waits) in (200, 201) and source.arrive("b"))
+    sink.idle = lambda: released.append(len(clock.waits))
+    pipeline(source, {"out": sink}).run(None, until=windows(3), clock=clock, listeners=[ear])
+    assert clock.waits[199:] == [0.05, 0.01]
+    assert (released[0], released[-1]) == (0, 200)
+    assert sum(clock.waits) < ear.heard.count("waiting") <= 2 * sum(clock.waits) + 2
+
+
+@pytest.mark.parametrize(
+    ("options", "late", "longest_s"),
+    [
+        ({}, [], 15),
+        ({}, ["unfinished.txt"], 0.5),
+        ({"trigger": every(0.2)}, [], 0.5),
+        ({"until": windows(2, timeout_s=99)}, [], 0.5),
+    ],
+)
+def test_costly_polls_are_rare_unless_data_is_expected(options, late, longest_s, monkeypatch):
+    source = Arriving([[("a", 1)]])
+    clock = ManualClock(on_wait=lambda c: c.monotonic_s() > 30 and source.arrive("b"))
+    source.waiting = lambda bounds: clock.advance(0.1) or late
+    monkeypatch.setattr(time, "thread_time", clock.monotonic_s)
+    pipeline(source).run(None, clock=clock, **{"until": windows(2), **options})
+    assert max(clock.waits) == pytest.approx(longest_s)

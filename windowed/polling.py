@@ -1,0 +1,38 @@
+"""How long an idle run pauses between two polls of its inputs."""
+
+from __future__ import annotations
+
+from collections import deque
+from statistics import median_low
+
+FIRST_PAUSE_S = 0.01
+# More data is likeliest just after some has arrived. The pauses grow for this long.
+GROWTH_S = 3.0
+# The range of the pauses after that.
+MIN_PAUSE_S = 0.05
+MAX_PAUSE_S = 30.0
+# The longest pause while data is expected, or because a server answers slowly.
+SHORT_PAUSE_S = 0.5
+# Polls use 1/150 of a core. Waking up costs CPU too, and the sum must stay below 1%.
+_PAUSE_PER_CPU = 150
+# A poll that waits for a broker or a name node is cheap here, but not there.
+_PAUSE_PER_ELAPSED = 50
+
+
+class Pauses:
+    """The pauses of one idle period. They start short and grow to a multiple of a poll's cost."""
+
+    def __init__(self) -> None:
+        self._idle_s = 0.0
+        self._recent_s: deque[float] = deque(maxlen=3)
+
+    def after_poll(self, cpu_s: float, elapsed_s: float) -> float:
+        """Return the seconds to wait after a poll that found nothing and had this cost."""
+        for_server_s = min(elapsed_s * _PAUSE_PER_ELAPSED, SHORT_PAUSE_S)
+        self._recent_s.append(max(cpu_s * _PAUSE_PER_CPU, for_server_s, MIN_PAUSE_S))
+        # The median ignores one slow poll, such as one with a garbage collection.
+        full_s = min(median_low(self._recent_s), MAX_PAUSE_S)
+        self._idle_s += elapsed_s
+        pause_s = max(full_s * min(self._idle_s / GROWTH_S, 1.0), FIRST_PAUSE_S)
+        self._idle_s += pause_s
+        return pause_s
