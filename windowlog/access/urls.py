@@ -93,9 +93,13 @@ def _unpooled(url: str | URL) -> Engine:
 def map_url(url: str) -> str:
     """Convert a `jdbc:` URL to SQLAlchemy's form.
 
-    Raises BadArgument for an unsupported database, and for a URL that DuckDB would silently treat
-    as an in-memory database.
+    Raises BadArgument for an unsupported database, and for missing slashes that would silently
+    create a database in memory or in the root folder.
     """
+    # After `jdbc:`, or with a folder, one slash is the usual way to write an absolute path.
+    in_root = re.fullmatch(rf"({_FILES}):/([^/?]+)(\?.*)?", url)
+    if in_root and not Path("/", in_root[2]).exists():
+        raise misread_url_error(url, redacted(url.replace(":/", ":///", 1)))
     text = url.removeprefix("jdbc:")
     text = re.sub(rf"^({_FILES}):(?!//)", r"\1:///", text)
     if not re.match(rf"({_FILES})(\+\w+)?://", text):
@@ -114,7 +118,7 @@ def _named(text: str) -> str:
 
 def misread_url_error(url: str, meant: str) -> BadArgument:
     """Build the error for a mistyped URL. The suggestion `meant` must not contain a password."""
-    allowed = f"Did you mean {meant}? The file name comes after three slashes"
+    allowed = f"Did you mean {meant}? The file name comes after three slashes (four if absolute)"
     return BadArgument(argument="database", value=redacted(url), allowed=allowed)
 
 

@@ -26,6 +26,8 @@ HIDDEN = "hunter2"
         ("duckdb+duckdb_sqlalchemy:///x.duckdb", "duckdb+duckdb_sqlalchemy:///x.duckdb"),
         ("jdbc:duckdb:x.duckdb", "duckdb:///x.duckdb"),
         ("jdbc:duckdb:/data/x.duckdb", "duckdb:////data/x.duckdb"),
+        ("jdbc:duckdb:/x.duckdb", "duckdb:////x.duckdb"),
+        ("duckdb:/etc", "duckdb:////etc"),  # It exists.
         ("jdbc:duckdb::memory:", "duckdb:///:memory:"),
         ("jdbc:duckdb:///x.duckdb", "duckdb:///x.duckdb"),
     ],
@@ -69,6 +71,14 @@ def test_a_database_in_memory_is_never_meant_by_mistake(url: str, meant: str) ->
     with pytest.raises(BadArgument) as refused:
         map_url(url)
     assert f"Did you mean {meant}?" in str(refused.value)
+
+
+@pytest.mark.parametrize("scheme", ["duckdb", "sqlite"])
+@pytest.mark.parametrize("name", ["no-such.db", "no-such.db?a=b/c", ":memory:"])
+def test_one_slash_does_not_create_a_file_in_the_root_folder(scheme, name):
+    with pytest.raises(BadArgument) as refused:
+        map_url(f"{scheme}:/{name}")
+    assert f"Did you mean {scheme}:///{name}?" in str(refused.value)
 
 
 def test_the_url_that_was_meant_shows_no_password() -> None:
