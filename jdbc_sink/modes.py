@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from jdbc_sink.databases.base import fold
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -316,7 +317,7 @@ class ReplaceWindow(Mode):
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
         """Report a frame column that has the name of the window id column."""
         for column in kinds:
-            if column.lower() == self.column.lower():
+            if fold(column) == fold(self.column):
                 yield f"column {column} is in the frame, but is reserved for the window id"
 
     def setup_statements(self, terms: Terms) -> list[str]:
@@ -428,7 +429,7 @@ def accumulate(
     if order is not None and order not in max:
         combine.append((order, "max"))
     named = [*keys, *(column for column, _ in combine)]
-    if len({name.lower() for name in named}) < len(named):
+    if len({fold(name) for name in named}) < len(named):
         allowed = "Name each column only once across key, add, min, max, last and order_by"
         raise BadArgument(argument="accumulate", value=named, allowed=allowed)
     return Accumulate(keys, tuple(combine), order)
@@ -455,7 +456,7 @@ def replace_window(*, column: str = "window_id") -> Mode:
 
 def _keys(key: Sequence[str]) -> tuple[str, ...]:
     keys = _names("key", key)
-    if not keys or len({name.lower() for name in keys}) < len(keys):
+    if not keys or len({fold(name) for name in keys}) < len(keys):
         allowed = "Pass a list of at least one column, each named once"
         raise BadArgument(argument="key", value=key, allowed=allowed)
     return keys
@@ -472,8 +473,8 @@ def _order(order_by: str | None, keys: tuple[str, ...]) -> str | None:
     if order_by is None:
         return None
     given: Any = order_by
-    folded = [key.lower() for key in keys]
-    if not isinstance(given, str) or not given or given.lower() in folded:
+    folded = [fold(key) for key in keys]
+    if not isinstance(given, str) or not given or fold(given) in folded:
         allowed = "Pass the name of a column that is not in the key, or None"
         raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
     return order_by

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.databases import database_of
-from jdbc_sink.databases.base import TableName
+from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.ledger import Ledger
 from jdbc_sink.modes import Mode, append
 from jdbc_sink.rejects import DeadLetters, Staged
@@ -54,7 +54,7 @@ def checked_table_modes(
     """Return each table and its mode by the name of its frame, which is ONLY for `table=`."""
     found = _table_modes(table, mode, tables)
     for name, _ in found.values():
-        if str(name).lower() == str(ledger).lower():
+        if fold(str(name)) == fold(str(ledger)):
             allowed = f"The ledger is stored in {ledger}. Choose another table or ledger_table="
             raise BadArgument(argument="table", value=str(name), allowed=allowed)
     return found
@@ -79,7 +79,7 @@ def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableNam
         key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key]))
         for key in tables
     }
-    if len({str(name).lower() for name, _ in found.values()}) < len(found):
+    if len({fold(str(name)) for name, _ in found.values()}) < len(found):
         raise BadArgument(
             argument="tables",
             value=list(tables),
@@ -103,7 +103,7 @@ def dead_letter_table(
         return None
     name = checked_table_name("dead_letters", value)
     others = [ledger, *(table for table, _ in modes.values())]
-    if str(name).lower() in {str(other).lower() for other in others}:
+    if fold(str(name)) in {fold(str(other)) for other in others}:
         allowed = "Pass a table that is neither the ledger nor filled by this sink"
         raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
     if not all(mode.makes_table for _, mode in modes.values()):
@@ -314,7 +314,10 @@ class JdbcSink(Sink):
         with self._connections.transaction(reads=True) as connection:
             others = self._ledger.others_at(connection, self.identity().target, log_id)
             exists = self._tables.exist(connection)
-            return TargetState(exists, tuple(others), tuple(others.values()))
+            # Counting can take long, and matters only before the sink's first run.
+            is_new = self._ledger.read(connection) is None
+            rows = self._tables.count_rows(connection) if is_new else None
+            return TargetState(exists, tuple(others), tuple(others.values()), rows=rows)
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Create the ledger table if needed, and insert or move this sink's row."""

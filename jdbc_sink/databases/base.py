@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import string
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 RELATION = "windowed_rows_of_this_window"
 # A Python value takes about 60 bytes, so a batch takes a few megabytes.
 ROWS_PER_BATCH = 10_000
+_ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 _TRANSACTION_CONTROL = re.compile(r"(?i)(^|;)\s*(abort|begin|commit|end|start|rollback(?!\s+to))\b")
 
 
@@ -199,7 +201,7 @@ class Database:
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns of an existing table by lower-case name."""
         return {
-            column["name"].lower(): Column(
+            fold(column["name"]): Column(
                 name=column["name"],
                 type=column["type"].compile(connection.dialect),
                 optional=column["nullable"]
@@ -229,7 +231,7 @@ class Database:
     ) -> list[str]:
         """Return those key columns whose collation may treat different strings as equal."""
         found = self.columns(connection, table)
-        return [column for column in columns if "COLLATE" in found[column.lower()].type]
+        return [column for column in columns if "COLLATE" in found[fold(column)].type]
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return a text that changes when the table is altered, or "" if there is no table."""
@@ -304,6 +306,11 @@ class Database:
         for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
             if batch.num_rows:
                 connection.execute(insert, batch.to_pylist())
+
+
+def fold(name: str) -> str:
+    """Return a name in lower case as databases compare it: only ASCII letters have a case."""
+    return name.translate(_ASCII_LOWER)
 
 
 def quote(connection: Connection, name: str) -> str:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import fcntl
+import logging
 import os
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from string import ascii_lowercase, ascii_uppercase
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 from weakref import WeakKeyDictionary
@@ -23,9 +26,11 @@ from jdbc_sink.databases.base import (
     Column,
     Database,
     TableName,
+    fold,
     process_name,
     quote,
 )
+from jdbc_sink.databases.descriptors import borrow, lock_again, read_head
 from jdbc_sink.databases.duckdb_recovery import Doublewrite, sync_folder
 from jdbc_sink.errors import TransactionOpen
 from jdbc_sink.guard import Guard
@@ -49,8 +54,11 @@ if TYPE_CHECKING:
 
     from jdbc_sink.staging import Rows
 
+logger = logging.getLogger(__name__)
 
 _REMEDIES = (
+    ("deleted or replaced", "Close all of its duckdb connections to that file, or restart it."),
+    ("already attached", "DETACH it, or USE it and pass that connection to the sink."),
     ("is a SQLite database", "Use the URL sqlite:///FILE for it, or choose another file."),
     ("Is a directory", "Add a file name to the path."),
     ("No such file or directory", "Create the folder, or correct the path."),
@@ -138,8 +146,10 @@ class DuckDb(Database):
         whole = path.with_name(f"{path.name}.{uuid4().hex[:8]}.new")
         try:
             duckdb.connect(str(whole)).close()
-            with suppress(FileExistsError):
-                _link(whole, path)
+            with _creating_in(path.parent), suppress(FileExistsError):
+                if not path.exists():
+                    _set_leftovers_aside(path)
+                    _link(whole, path)
             sync_folder(path.parent)
         finally:
             whole.unlink(missing_ok=True)
@@ -149,7 +159,12 @@ class DuckDb(Database):
         if _OTHER_SETTINGS in reason:
             return "this process itself, opened with other settings,"
         match = _HOLDER.search(reason)
-        return None if match is None else process_name(int(match[2]), match[1])
+        if match is not None and int(match[2]):
+            return process_name(int(match[2]), match[1] or "")
+        # The system reports PID 0 for a process that is not visible from here.
+        if match is not None:
+            return "a process in another container or on another machine"
+        return "another process" if _LOCKED.search(reason) else None
 
     def check_settings(
         self, connection: Connection, schemas: frozenset[str | None]
@@ -233,7 +248,7 @@ class DuckDb(Database):
         """Return the columns with DuckDB's own type names."""
         rows = connection.execute(_COLUMNS, _parameters(table)).all()
         return {
-            name.lower(): Column(
+            fold(name): Column(
                 name=name,
                 type=kind,
                 optional=nullable or default is not None,
@@ -257,7 +272,7 @@ class DuckDb(Database):
     ) -> list[str]:
         """Probe the collation of each string column."""
         there = self.columns(connection, table)
-        texts = [name for name in columns if there[name.lower()].type == "VARCHAR"]
+        texts = [name for name in columns if there[fold(name)].type == "VARCHAR"]
         return [column for column in texts if _is_inexact(connection, table, column)]
 
     # Types
@@ -436,8 +451,6 @@ def _plain(engine: Engine) -> Engine:
 
     DuckDB lets one process open a file several times only with equal settings, and the dialect
     adds a setting of its own: a reader beside the sink would be refused, or the sink beside it."""
-    import duckdb
-
     name = engine.url.database
     if name is None or _is_service(name):
         return _with_doublewrite(engine)
@@ -447,10 +460,9 @@ def _plain(engine: Engine) -> Engine:
     name = str(engine.url.database)
 
     def connect() -> Any:
-        _refuse_sqlite(name)
         # An engine with a creator does not fire do_connect.
         with copy.opening():
-            return duckdb.connect(name)
+            return _open_file(Path(name))
 
     copy = Doublewrite(Path(name))
     return _with_doublewrite(_connected_by(connect, engine.url), copy)
@@ -474,12 +486,24 @@ def _is_service(name: str) -> bool:
     return ":" in name.partition("/")[0][2:]
 
 
-def _refuse_sqlite(name: str) -> None:
+def _open_file(path: Path) -> Any:
+    import duckdb
+
     # DuckDB would download an extension and write to the file without its own types and without ON
     # CONFLICT.
-    with suppress(OSError), open(name, "rb") as file:
-        if file.read(len(_SQLITE)) == _SQLITE:
-            raise ValueError("it is a SQLite database")
+    if read_head(path, len(_SQLITE)) == _SQLITE:
+        raise ValueError("it is a SQLite database")
+    try:
+        connection = duckdb.connect(str(path))
+    except duckdb.Error as error:
+        if "already attached" in str(error):
+            lock_again(path)  # DuckDB itself has opened and closed the file to find its format.
+        raise
+    # DuckDB caches open databases by path. Rows written to a deleted one would be lost.
+    if borrow(path) is None:
+        connection.close()
+        raise ValueError("the file was deleted or replaced while this process had it open")
+    return connection
 
 
 def _duplicating_engine(connection: Any) -> Engine:
@@ -510,7 +534,8 @@ def _connected_by(connect: Callable[[], Any], url: Any) -> Engine:
 # ----------------------------------------------------------------------------
 # Files, settings and transactions
 
-_HOLDER = re.compile(r"[Cc]onflicting lock is held in (.*?)(?: \(PID (\d+)\))")
+_HOLDER = re.compile(r"[Cc]onflicting lock is held in (?:(.*?) \()?PID (\d+)")
+_LOCKED = re.compile(r"Could not set lock.*(is held|is already held|temporarily unavailable)")
 # DuckDB's names for a database that is a service.
 _REMOTE = ("md:", "motherduck:")
 _FACTS = sql.text(
@@ -555,6 +580,32 @@ def _ends_transaction(driver: Any, text: str) -> bool:
     return any(each.type == duckdb.StatementType.TRANSACTION for each in statements)
 
 
+@contextmanager
+def _creating_in(folder: Path) -> Iterator[None]:
+    """Exclude other sinks, so that none mistakes the WAL of a new database for a leftover."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        with suppress(OSError):  # Some network file systems cannot lock a folder.
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _set_leftovers_aside(database: Path) -> None:
+    """Keep DuckDB from replaying the WAL of a missing database into a new one.
+
+    The files are not deleted, because a database that was only moved still needs them.
+    """
+    mark = f"orphaned-{uuid4().hex[:8]}"
+    for suffix in ("wal", "wal.checkpoint", "wal.recovery", "doublewrite"):
+        leftover = Path(f"{database}.{suffix}")
+        if leftover.is_file():
+            aside = leftover.rename(f"{leftover}.{mark}")
+            sync_folder(database.parent)
+            logger.warning("Renamed %s to %s, because its database is gone.", leftover, aside.name)
+
+
 def _link(source: Path, target: Path) -> None:
     try:
         os.link(source, target)
@@ -573,14 +624,18 @@ def _link(source: Path, target: Path) -> None:
 # SQLAlchemy's Inspector does not fit DuckDB. It matches schema names case-sensitively and across
 # attached databases, hides schemas named pg_*, renames types and misses generated columns.
 
-_HERE = (
-    " WHERE lower(table_name) = lower(:name) AND database_name = current_database()"
-    " AND lower(schema_name) = lower(coalesce(:schema, current_schema()))"
+
+def _same_name(one: str, other: str) -> str:
+    """Return SQL that compares names as `fold` does. lower() would also equate É and é."""
+    letters = f"'{ascii_uppercase}', '{ascii_lowercase}'"
+    return f"translate({one}, {letters}) = translate({other}, {letters})"
+
+
+_IN_SCHEMA = " WHERE database_name = current_database() AND " + _same_name(
+    "schema_name", "coalesce(:schema, current_schema())"
 )
-_SCHEMA = sql.text(
-    "SELECT count(*) FROM duckdb_schemas() WHERE database_name = current_database()"
-    " AND lower(schema_name) = lower(coalesce(:schema, current_schema()))"
-)
+_HERE = f"{_IN_SCHEMA} AND {_same_name('table_name', ':name')}"
+_SCHEMA = sql.text(f"SELECT count(*) FROM duckdb_schemas(){_IN_SCHEMA}")
 _TABLE = sql.text(f"SELECT count(*) FROM duckdb_tables(){_HERE}")
 _VIEW = sql.text(f"SELECT count(*) FROM duckdb_views(){_HERE.replace('table_name', 'view_name')}")
 _COLUMNS = sql.text(

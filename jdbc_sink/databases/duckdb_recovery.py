@@ -10,9 +10,6 @@ not take effect. The blocks are restored, and DuckDB replays its WAL. With any o
 is obsolete, so one copy is written per checkpoint, not per window. Databases built by the same
 steps have equal headers, so blocks are restored only if all their used pieces match the file.
 
-Blocks are read through DuckDB's own descriptor, found in /proc. Opening and closing the file again
-would release all POSIX locks of this process on it, including DuckDB's.
-
 The alternatives do not work. Fewer checkpoints only make the damage rarer, checkpointing a copy
 rewrites the whole file, a separate process can be killed too, and direct I/O cannot be enabled from
 outside. A test expects plain DuckDB to reject a torn file. When it no longer does, delete this
@@ -25,12 +22,12 @@ import fcntl
 import hashlib
 import json
 import os
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from itertools import chain
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from jdbc_sink.databases.descriptors import borrow, one_at_a_time, opened
 
 # DuckDB's storage format: three headers of 4 KiB, then the blocks.
 _HEADER_BYTES = 3 * 4096
@@ -43,13 +40,10 @@ _WITH_GAPS = (
 # A metadata block is a checksum and 64 equal pieces, aligned to 8 bytes.
 _CHECKSUM_BYTES, _PIECES, _ALIGNED = 8, 64, 8
 _FORMAT = 2
-_OPEN_FILES = Path("/proc/self/fd")
 
 # The header of each file's current copy. All sinks of a process share it, because a new copy taken
 # during another sink's checkpoint would contain half-written blocks.
 _kept: dict[Path, bytes] = {}
-# Also held while DuckDB opens a file, since closing the descriptor of a repair releases its locks.
-_one_at_a_time = threading.RLock()
 
 
 class Block(NamedTuple):
@@ -88,7 +82,7 @@ class Doublewrite:
 
     def keep(self, connection: Any) -> None:
         """Write the copy unless it is current. `connection` is a native DuckDB connection."""
-        with _one_at_a_time:
+        with one_at_a_time:
             descriptor = self._of_duckdb()
             if descriptor is not None:
                 self._keep(descriptor, connection)
@@ -120,13 +114,13 @@ class Doublewrite:
     @contextmanager
     def opening(self) -> Iterator[None]:
         """Repair the file, and block other repairs while the caller opens it."""
-        with _one_at_a_time:
+        with one_at_a_time:
             self.mend()
             yield
 
     def mend(self) -> None:
         """Restore the blocks that a kill may have left half written."""
-        with _one_at_a_time:
+        with one_at_a_time:
             self._find()
             kept = _read(self.path)
             if kept is None:
@@ -139,7 +133,7 @@ class Doublewrite:
 
     def forget(self) -> None:
         """Remove the copy, if nobody has the file open and no log is left."""
-        with _one_at_a_time, self._locked() as descriptor:
+        with one_at_a_time, self._locked() as descriptor:
             if descriptor is not None and not self._log.exists():
                 _kept.pop(self.database, None)
                 self.path.unlink(missing_ok=True)
@@ -147,36 +141,24 @@ class Doublewrite:
     @contextmanager
     def _locked(self) -> Iterator[int | None]:
         """Yield a descriptor with DuckDB's lock, or None if the file is in use or unreadable."""
-        descriptor = None
-        try:
-            # If this process has the file open, closing our descriptor would release its locks.
-            if self._of_duckdb() is None:
-                descriptor = os.open(self.database, os.O_RDWR)
-                fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            yield None
-        else:
+        with ExitStack() as stack:
+            descriptor = None
+            try:
+                # A POSIX lock does not exclude the connections of this process.
+                if self._of_duckdb() is None:
+                    descriptor = stack.enter_context(opened(self.database, os.O_RDWR))
+                    fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except OSError:
+                descriptor = None
             yield descriptor
-        finally:
-            if descriptor is not None:
-                os.close(descriptor)
 
     def _of_duckdb(self) -> int | None:
         """The descriptor under which DuckDB has the file open in this process."""
-        with suppress(OSError):
-            wanted = self.database.stat()
-            # Try the last known descriptor first, since this runs before each commit.
-            for descriptor in chain([self._descriptor], _descriptors()):
-                with suppress(OSError):
-                    if os.path.samestat(os.fstat(descriptor), wanted):
-                        self._descriptor = descriptor
-                        return descriptor
-        return None
-
-
-def _descriptors() -> Iterator[int]:
-    """Lazily list the open descriptors of this process."""
-    yield from map(int, os.listdir(_OPEN_FILES))
+        # Try the last known descriptor first, since this runs before each commit.
+        descriptor = borrow(self.database, likely=self._descriptor)
+        if descriptor is not None:
+            self._descriptor = descriptor
+        return descriptor
 
 
 def _restore(descriptor: int, header: bytes, blocks: list[Block]) -> None:

@@ -24,9 +24,11 @@ from jdbc_sink.databases.base import (
     Column,
     Database,
     TableName,
+    fold,
     process_name,
     quote,
 )
+from jdbc_sink.databases.descriptors import borrow
 from jdbc_sink.guard import Guard
 from jdbc_sink.values import (
     broken_text,
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
 
 
 _REMEDIES = (
+    ("is a DuckDB database", "Use the URL duckdb:///FILE for it, or choose another file."),
     ("unable to open database file", "Create the folder, or correct the path or its permissions."),
     ("readonly database", "Give this user permission to write the file and its folder."),
     ("file is not a database", "It is not a SQLite database. Move it, or choose another file."),
@@ -84,7 +87,10 @@ class Sqlite(Database):
             given = make_engine(given)
         if not is_memory(given):
             named = by_url and not str(given.url.database).startswith("file:")
-            return (engine_for_file(given, str(given.url.database)) if named else given), False
+            engine = engine_for_file(given, str(given.url.database)) if named else given
+            if named:
+                sql.event.listen(engine, "do_connect", lambda *_: _refuse_open_duckdb(engine))
+            return engine, False
         if by_url:
             return _shared(), True
         # Its database belongs to one connection of its pool, which a failed window would close.
@@ -112,7 +118,7 @@ class Sqlite(Database):
         driver: Any = connection.connection.driver_connection
         # The caller does the waiting, so that it can be interrupted.
         driver.execute("PRAGMA busy_timeout = 0")
-        found = flaw_of(driver, frozenset((schema or "main").lower() for schema in schemas))
+        found = flaw_of(driver, frozenset(fold(schema or "main") for schema in schemas))
         install_functions(driver)
         connection.rollback()
         return found
@@ -161,7 +167,7 @@ class Sqlite(Database):
 
     def is_among(self, name: str, names: Iterable[str]) -> bool:
         """Ignore the case of ASCII letters, and of no others."""
-        return name.encode().lower() in (each.encode().lower() for each in names)
+        return fold(name) in map(fold, names)
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return the DDL of the table and its indexes."""
@@ -175,7 +181,7 @@ class Sqlite(Database):
         rows = _table_pragma(connection, table, "table_xinfo")
         number = self.numbered_column(connection, table)
         return {
-            row["name"].lower(): Column(
+            fold(row["name"]): Column(
                 name=row["name"],
                 type=row["type"].upper(),
                 optional=row["name"] == number or _optional(row),
@@ -213,7 +219,7 @@ class Sqlite(Database):
             for name, collation in _index(connection, table, index)
             if collation.upper() != "BINARY"
         }
-        return [column for column in columns if column.lower() in inexact]
+        return [column for column in columns if fold(column) in inexact]
 
     # Types
 
@@ -386,7 +392,7 @@ def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
         return reason, "Remove that setting, so that rows and ledger commit together."
     if _pragma(driver, "query_only"):
         return "its setting query_only prevents writing", "Set PRAGMA query_only=OFF."
-    files = {row[1].lower(): row[2] for row in driver.execute("PRAGMA database_list")}
+    files = {fold(row[1]): row[2] for row in driver.execute("PRAGMA database_list")}
     there = sorted(schema for schema in schemas if schema in files)
     for schema in there:
         flaw = _flaw_of_file(driver, schema, files[schema])
@@ -465,6 +471,16 @@ _BUSY = ("database is locked", "database table is locked", "database schema is l
 _REFUSED = ("integer overflow", "user-defined function raised", "user-defined aggregate")
 
 
+def _refuse_open_duckdb(engine: Engine) -> None:
+    """Refuse the file before SQLite does, since SQLite would close it and so unlock it."""
+    descriptor, magic = borrow(Path(str(engine.url.database))), b""
+    if descriptor is not None:
+        with suppress(OSError):  # Another thread has just closed it.
+            magic = os.pread(descriptor, 4, 8)
+    if magic == b"DUCK":
+        raise ValueError("it is a DuckDB database")
+
+
 def _in_transaction(driver: Any) -> bool:
     try:
         return bool(driver.in_transaction)
@@ -486,7 +502,7 @@ def _lock_holder(name: str) -> str | None:
         place = next((word for word in words if word.count(":") == 2), "")
         if place.rpartition(":")[2] in inodes and "WRITE" in words:
             pid = int(words[words.index("WRITE") + 1])
-            if pid != os.getpid():
+            if pid > 0 and pid != os.getpid():
                 return process_name(pid)
     return None
 
@@ -523,7 +539,7 @@ def _index(connection: Connection, table: TableName, index: Any) -> list[tuple[s
     """(lower-case column, collation) of an index's key. An expression is a column without name."""
     named = TableName(index["name"], table.schema)
     return [
-        ((row["name"] or "").lower(), row["coll"])
+        (fold(row["name"] or ""), row["coll"])
         for row in _table_pragma(connection, named, "index_xinfo")
         if row["key"]
     ]

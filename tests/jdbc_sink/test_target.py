@@ -231,3 +231,26 @@ def test_a_frame_without_columns_is_refused(database: str, mode: Mode, tmp_path:
     bench = Bench(tmp_path / "x.db", database, mode=mode)
     with pytest.raises(TargetUnsuitable, match="the frame has no columns"):
         bench.hold_all(pyarrow.table({}))
+
+
+@pytest.mark.parametrize("database", DATABASES)
+def test_only_ascii_letters_have_a_case(tmp_path, database):
+    bench = Bench(
+        tmp_path / "x.db", database, tables={"Öl": append(), "öl": accumulate(["Ä"], add=["ä"])}
+    )
+    rows = pyarrow.table({"Ä": ["a", "a"], "ä": [1, 2]})
+    bench.hold_all({"Öl": rows, "öl": rows})
+    assert bench.ask('SELECT * FROM "ÖL"') == [("a", 1), ("a", 2)]
+    assert bench.ask('SELECT * FROM "öL"') == [("a", 3)]
+
+
+@pytest.mark.parametrize("database", DATABASES)
+def test_only_a_new_sink_counts_the_rows_of_its_tables(tmp_path, database):
+    bench = Bench(tmp_path / "x.db", database)
+    bench.hold(("a", 1), ("b", 2))
+    assert bench.sink.target().rows is None
+    bench.sink.close()
+    tables = dict.fromkeys(["words", "missing"], append())
+    new = JdbcSink(f"{database}:///{bench.path}", tables=tables, ledger_table="other")
+    assert bench.story.open(new).target().rows == 2
+    new.close()
