@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from pathlib import Path
 
 from samples.session import local_session, need_java
 from samples.wordcount.arguments import parse
@@ -28,6 +29,7 @@ def main(words: list[str] | None = None) -> int:
 
 def _count(options: argparse.Namespace) -> int:
     pipeline = _pipeline(options)
+    _need_input_folder(pipeline)
     need_java()
     _make_folder(options.database)
     report = Report()
@@ -67,6 +69,14 @@ def _pipeline(options: argparse.Namespace) -> Pipeline:
         options.files,
         options.storage,
     )
+
+
+def _need_input_folder(pipeline: Pipeline) -> None:
+    """Report a mistyped local folder at once. The run would, too, but only after Spark started."""
+    for folder in pipeline.inputs["lines"].folders():
+        if "://" not in folder and not Path(folder).is_dir():
+            found = "is not a folder" if Path(folder).exists() else "does not exist"
+            raise OSError(f"INPUT_FOLDER {folder} {found}. Nothing was changed. Check the path.")
 
 
 def _make_folder(database: str) -> None:

@@ -22,6 +22,8 @@ def parse(words: list[str] | None, about: str | None) -> argparse.Namespace:
         parser.error("pass either INPUT_FOLDER or --kafka BOOTSTRAP --topic TOPIC, but not both")
     if options.kafka is None and options.topic:
         parser.error("--topic requires --kafka BOOTSTRAP")
+    if options.kafka is not None and bool(options.topic) == bool(options.pattern):
+        parser.error("--kafka requires either --topic TOPIC or --pattern PATTERN, but not both")
     if options.kafka is not None and (options.files or options.storage):
         parser.error("--files and --storage cannot be used with --kafka")
     home = HOME if options.kafka is None else TOPICS_HOME

@@ -93,6 +93,8 @@ def test_words_of_records_are_counted_once(
     [
         ([], "pass either INPUT_FOLDER"),
         (["in", "--kafka", "a:1"], "pass either INPUT_FOLDER"),
+        (["--kafka", "a:1"], "--kafka requires either --topic"),
+        (["--kafka", "a:1", "--topic", "t", "--pattern", "t.*"], "--pattern PATTERN, but not both"),
         (["in", "--topic", "t"], "--topic requires --kafka BOOTSTRAP"),
         (["--kafka", "a:1", "--topic", "t", "--files", "x"], "cannot be used with --kafka"),
     ],
@@ -110,7 +112,6 @@ def test_what_does_not_go_together_is_said(
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--kafka", "a:1"], "topics="),
         (["--kafka", "a", "--topic", "t"], "bootstrap_servers="),
         (["--kafka", "a:1", "--topic", "t", "--start", "soon"], "start='soon'"),
         (["--kafka", "a:1", "--topic", "t", "--window-records", "0"], "max_records_per_window=0"),

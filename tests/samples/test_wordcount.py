@@ -170,7 +170,7 @@ def test_a_refusal_is_a_message_and_status_1(
 @pytest.mark.parametrize(
     ("spoil", "code"),
     [
-        (lambda place: shutil.rmtree(place.texts), "[FI1]"),
+        (lambda place: shutil.rmtree(place.texts), "texts does not exist"),
         (lambda place: place.database.write_text("no database\n" * 999), "[JS2]"),
     ],
 )
@@ -195,6 +195,16 @@ def test_a_wrong_argument_needs_no_java_to_be_seen(
     said = capsys.readouterr().err
     assert "max_bytes_per_window=0" in said
     assert "whole number from 1" in said
+
+
+@pytest.mark.parametrize(
+    ("name", "said"), [("typo", "does not exist"), ("a.txt", "is not a folder")]
+)
+def test_a_wrong_folder_is_reported_before_spark_starts(place, capsys, monkeypatch, name, said):
+    monkeypatch.setenv("JAVA_HOME", "/nowhere")
+    place.texts /= name
+    assert program.main(place.arguments()) == 1
+    assert f"{place.texts} {said}" in capsys.readouterr().err
 
 
 def test_a_missing_java_is_named(
