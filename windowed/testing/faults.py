@@ -30,7 +30,7 @@ REPORT_EVERY_S = 3.0
 
 # The calls that have a visible effect or that decide what the driver does next.
 STORAGE_VERBS = ("read", "create", "list", "rename", "delete", "sync")
-INPUT_METHODS = ("open", "bounds", "plan", "read", "verify", "committed", "close")
+INPUT_METHODS = ("open", "bounds", "plan", "read", "read_aside", "verify", "committed", "close")
 STATE_METHODS = (
     "open",
     "checkpoints",

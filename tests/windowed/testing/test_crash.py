@@ -13,6 +13,7 @@ from tests.windowed.made import pipeline, rows
 from windowed import Pipeline
 from windowed.testing import ListSink, crash_everywhere
 from windowed.testing.faults import SINK_METHODS, Fuse, Seam
+from windowlog import WindowLog
 from windowlog.contracts import Sink
 from windowlog.errors import KitError
 
@@ -102,3 +103,19 @@ def test_a_seam_forwards_the_hooks_of_a_duck_typed_sink_and_adds_the_others():
     seam = Seam(SimpleNamespace(**required, free_from=lambda: 7), "out", SINK_METHODS, Fuse())
     assert Sink.adapt(seam) is seam
     assert (seam.free_from(), seam.folders()) == (7, ())
+
+
+def test_it_crashes_around_a_read_that_sets_records_aside():
+    def build_with_rejects():
+        source = rows(["a"])
+        source.sets_aside = True
+        source.read_aside = lambda plan, skips: (source.read(plan, skips),) * 2
+        return Pipeline(
+            "rejects",
+            inputs={"lines": source},
+            transform=lambda lines, lines_rejects: lines,
+            sinks={"out": ListSink()},
+            log=WindowLog.in_memory(),
+        )
+
+    assert crash_everywhere(build_with_rejects, nothing) == crash_everywhere(build, nothing)
