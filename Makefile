@@ -9,10 +9,10 @@ SEED ?= 1
 # Tests often wait for servers, so three workers keep two cores busy. tests/conftest.py sets the order.
 WORKERS ?= 3
 PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
-# The Python for .venv: make PYTHON=/path/to/python3.12 test. The default is the newest one installed.
-PYTHON ?=
+# The Python for new environments: make PYTHON=/path/to/python3.12 test. The default is the newest one installed.
+export PYTHON ?=
 
-.PHONY: help wordcount kafka-wordcount demo test cover check kill bench soak services services-stop wheel clean
+.PHONY: help wordcount kafka-wordcount demo test cover check kill bench oldest soak services services-stop wheel clean
 
 help:
 	@echo "make wordcount        count the words of the Python standard library into DuckDB, exactly once"
@@ -23,6 +23,7 @@ help:
 	@echo "make check            check formatting, lint, types and imports"
 	@echo "make kill             kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
 	@echo "make bench            run the benchmarks"
+	@echo "make oldest           run the core tests with the lowest dependency versions that setup.cfg allows"
 	@echo "make soak             run the long tests too, on a real disk: all variants, large sizes, many kills"
 	@echo "make services         start a local HDFS and Kafka and write their addresses to .services/env"
 	@echo "make services-stop    stop them"
@@ -59,7 +60,11 @@ kill: .venv/ready
 bench: .venv/ready
 	$(PYTHON_WITH_JAVA) -m benchmarks
 
-soak: .venv/ready
+oldest:
+	@.ci/make_venv .run/oldest
+	.ci/with_java .run/oldest/bin/python -m tests.oldest
+
+soak: .venv/ready oldest
 	HYPOTHESIS_PROFILE=soak $(PYTHON_WITH_JAVA) -m pytest -q -m "soak or not soak" --timeout 3600
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds 2000 --spark-rounds 100 --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout windows --rounds 1000 --spark-rounds 36
@@ -89,11 +94,16 @@ services: .venv/ready
 services-stop: .venv/ready
 	@$(BIN)/python -m windowed.testing.services stop
 
-wheel: .venv/ready
-	$(BIN)/python -m build --wheel --outdir dist .
+# setuptools would pack whatever an earlier build left in build/, including deleted modules.
+wheel:
+	@.ci/make_venv .run/wheel
+	rm -rf build
+	.run/wheel/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
+	@ls dist/*.whl
 
 .venv/ready: setup.cfg pyproject.toml .ci/make_venv
-	@PYTHON='$(PYTHON)' .ci/make_venv
+	@.ci/make_venv .venv --editable '.[dev]'
+	@touch $@
 
 clean:
 	rm -rf .venv .run dist build *.egg-info .coverage* .hypothesis .pytest_cache .mypy_cache \

@@ -1,0 +1,88 @@
+"""Install the lowest dependency versions that setup.cfg allows, and run the core tests with them.
+
+`make oldest` runs this in an environment of its own. Indirect dependencies get their newest
+versions, as they would for a user. Arguments go to pytest in place of the default selection.
+"""
+
+import configparser
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+# Users do not install `dev`. `kerberos` needs a C compiler and has the same bound as `hdfs`.
+UNTESTED_EXTRAS = ("dev", "kerberos")
+# What the tests need from `dev`, at any version that it allows.
+TOOLS = ("pytest-timeout", "pandas", "polars")
+
+TESTS = """
+tests/windowlog/test_golden.py
+tests/windowlog/access/test_urls_of_databases.py
+tests/windowlog/storage/test_hdfs.py
+tests/windowed/test_loop.py
+tests/windowed/test_frames.py
+tests/windowed/test_progress.py
+tests/windowed/commands/test_app.py
+tests/windowed/commands/test_arguments.py
+tests/windowed/commands/test_show.py
+tests/windowed/state/test_changes.py
+tests/jdbc_sink/test_connection.py
+tests/jdbc_sink/test_contract.py
+tests/jdbc_sink/test_duckdb_engine.py
+tests/jdbc_sink/test_duckdb_values.py
+tests/jdbc_sink/test_errors.py
+tests/jdbc_sink/test_evolve.py
+tests/jdbc_sink/test_modes.py
+tests/jdbc_sink/test_sqlite_contract.py
+tests/jdbc_sink/test_types.py
+tests/jdbc_sink/test_upsert.py
+tests/file_sink/test_writers.py
+tests/file_sink/test_partitions.py
+tests/file_sink/test_spark.py::test_every_format_is_read_back_by_spark
+tests/file_sink/state/test_types.py
+tests/connectors/files/test_lines.py
+tests/connectors/files/test_readers.py
+tests/connectors/kafka/test_batches.py
+tests/connectors/kafka/test_json_values.py
+tests/connectors/kafka/test_pipeline.py
+tests/docs/test_readme.py
+tests/samples/test_wordcount.py::test_one_run_with_input_log_staging_and_output_on_hdfs
+"""
+
+
+def requirements(setup_cfg: str) -> list[str]:
+    """Return each dependency of users, pinned to its lower bound, and the test tools."""
+    settings = configparser.ConfigParser()
+    settings.read_string(setup_cfg)
+    extras = settings["options.extras_require"]
+    lists = [settings["options"]["install_requires"]]
+    lists += [text for name, text in extras.items() if name not in UNTESTED_EXTRAS]
+    pins = [_pin(line) for text in lists for line in text.splitlines() if line]
+    return pins + [line for line in extras["dev"].splitlines() if line.startswith(TOOLS)]
+
+
+def _pin(requirement: str) -> str:
+    if not re.match(r"[^;]*>=", requirement):
+        raise ValueError(f"{requirement!r} in setup.cfg has no lower bound. Add one with >=.")
+    return requirement.replace(">=", "==", 1)
+
+
+def main(arguments: list[str]) -> int:
+    if not Path(sys.prefix).resolve().is_relative_to((ROOT / ".run").resolve()):
+        sys.exit(f"This would downgrade the packages in {sys.prefix}. Run `make oldest` instead.")
+    wanted = requirements((ROOT / "setup.cfg").read_text())
+    sys.stderr.write(f"Installing {' '.join(wanted)}\n")
+    install = ["pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+    # PySpark 4.0 leaves a socket open after each collect.
+    sockets = "-Wignore:unclosed <socket:ResourceWarning"
+    test = ["pytest", "-q", "--in-memory", sockets, *(arguments or TESTS.split())]
+    return _run([*install, "--editable", ".", *wanted]) or _run(test)
+
+
+def _run(module: list[str]) -> int:
+    return subprocess.call([sys.executable, "-m", *module], cwd=ROOT)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
