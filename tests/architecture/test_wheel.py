@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import importlib.metadata
+import os
 import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import venv
 import zipfile
 from pathlib import Path
@@ -19,6 +21,8 @@ from tests.machine import need_java
 
 # A user of an Apache-2.0 package may take these in without further duties but naming them.
 ALLOWED = re.compile(r"\b(apache|mit|bsd|isc|psf|python software foundation)\b", re.IGNORECASE)
+# A test environment borrows our packages, except the kit and those that it must work without.
+NOT_BORROWED = re.compile("windowed|pandas|polars|numpy|hypothesis|__pycache__")
 
 SCRIPT = """
 import sys
@@ -49,13 +53,15 @@ print(windowlog.__file__)
 
 # A project of a user's own: what docs/testing_your_pipeline.md promises, without a conftest.py.
 TEST = """
-import sys
-
-EARLY = {"pyspark", "duckdb"} & set(sys.modules)
+from importlib.util import find_spec
 
 
-def test_that_fixtures_import_nothing_before_they_are_used():
-    assert EARLY == set()
+def test_that_pandas_is_absent_on_the_driver_and_in_workers(windowed_spark):
+    from pyspark.sql.functions import udf
+
+    assert not any(map(find_spec, ["pandas", "polars"]))
+    absent = udf(lambda: find_spec("pandas") is None, "boolean", useArrow=False)
+    assert windowed_spark.range(1).select(absent()).first()[0]
 
 
 def test_words_add_up(windowed_spark, windowed_duckdb, windowed_log):
@@ -100,6 +106,27 @@ def test_that_the_next_test_has_its_own(windowed_duckdb, windowed_log):
 """
 
 
+PLUGIN_TEST = """
+import sys
+
+
+def test_the_plugin_imports_nothing(windowed_log):
+    assert not {"windowed", "windowlog", "pyarrow", "pyspark", "duckdb"} & set(sys.modules)
+
+
+def test_assertions_of_contracts_are_rewritten():
+    from windowed import testing
+
+    for name in ("Input", "Sink", "State", "Storage"):
+        module = sys.modules[getattr(testing, name + "Contract").__module__]
+        assert module.__loader__ is __loader__
+
+
+def test_the_earlier_module_name_still_loads(request):
+    request.config.pluginmanager.import_plugin("windowed.testing.plugin")
+"""
+
+
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Built from a copy of what is in the project, so that nothing is left in it."""
@@ -126,7 +153,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(wheel: Path) -> None:
         for path in files()
         if path.parts[0] in PRODUCT and (path.suffix == ".py" or path.name == "py.typed")
     }
-    assert inside == ours
+    assert inside == ours | {"pytest_windowed.py"}
     assert {name.rpartition("/")[2] for name in names if "/licenses/" in name} == {"LICENSE"}
 
 
@@ -143,7 +170,10 @@ def test_the_metadata_says_what_a_user_needs(wheel: Path) -> None:
 
 
 def _run(command: list[str], where: Path) -> str:
-    done = subprocess.run(command, cwd=where, capture_output=True, text=True, check=False)
+    environment = os.environ | {"PYSPARK_PYTHON": command[0], "PYTHONPATH": ""}
+    done = subprocess.run(
+        command, env=environment, cwd=where, capture_output=True, text=True, check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -163,16 +193,31 @@ def test_it_installs_with_all_that_it_needs(wheel: Path, tmp_path: Path) -> None
     _use(wheel, tmp_path)
 
 
-def _use(wheel: Path, home: Path, *options: str) -> None:
+@pytest.mark.parametrize("editable", [False, True])
+def test_the_pytest_plugin_loads_without_warnings_or_imports(wheel, tmp_path, editable):
+    what = ["--no-build-isolation", "-e", str(wheel.parent / "source")] if editable else [wheel]
+    python = _install(tmp_path, "--no-deps", *what)
+    (tmp_path / "test_plugin.py").write_text(PLUGIN_TEST)
+    assert "3 passed" in _run([python, "-I", "-m", "pytest", "-Werror", "test_plugin.py"], tmp_path)
+
+
+def _install(home: Path, *arguments: str) -> Path:
+    """Install into a new environment and return its Python."""
     # It has no pip of its own, which would take as long as all the rest: this one's fills it.
     venv.create(home / "env", with_pip=False)
-    python = home / "env" / "bin" / "python"
-    pip = [sys.executable, "-m", "pip", "--python", str(python)]
-    _run([*pip, "install", "--quiet", *options, f"{wheel}[testing]"], home)
-    if options:
-        here = _run([sys.executable, "-c", "import duckdb; print(duckdb.__path__[0])"], home)
+    if "--no-deps" in arguments:
         [packages] = (home / "env" / "lib").glob("python*/site-packages")
-        (packages / "here.pth").write_text(f"{Path(here.strip()).parent}\n")
+        for path in Path(sysconfig.get_path("purelib")).iterdir():
+            if not NOT_BORROWED.search(path.name):
+                (packages / path.name).symlink_to(path)
+    python = home / "env" / "bin" / "python"
+    pip = [sys.executable, "-m", "pip", "--python", str(python), "--disable-pip-version-check"]
+    _run([*pip, "install", "--quiet", "--no-compile", *arguments], home)
+    return python
+
+
+def _use(wheel: Path, home: Path, *options: str) -> None:
+    python = _install(home, *options, f"{wheel}[testing]")
     (home / "elsewhere").mkdir()
     (home / "elsewhere" / "script.py").write_text(SCRIPT)
     # The project below starts Spark in any case. Only the full installation starts it twice.

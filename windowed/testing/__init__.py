@@ -1,5 +1,16 @@
 """Tools to test your own pipelines, inputs, sinks and storages. Needs the extra `testing`."""
 
+import pytest
+
+# Make failed assertions of the contracts show their values. This must come before their import.
+pytest.register_assert_rewrite(
+    "windowed.testing.input_contract",
+    "windowed.testing.sink_contract",
+    "windowed.testing.sink_story",
+    "windowed.testing.state_contract",
+    "windowed.testing.storage_contract",
+)
+
 from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput, StorageState
 from windowed.testing.faults import (
     Crash,

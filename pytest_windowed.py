@@ -1,0 +1,71 @@
+"""Fixtures for testing your pipelines. pytest finds them wherever this package is installed.
+
+Every pytest run in the environment loads this module, even for unrelated projects. It is outside
+the packages so that loading it imports neither the kit nor its dependencies.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection
+    from pyspark.sql import SparkSession
+
+_LOGGING = "rootLogger.level = error\n"
+
+
+@pytest.fixture(scope="session")
+def windowed_spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSession]:
+    """A local Spark session shared by all tests, or your own if one is already active.
+
+    It has two cores, one shuffle partition, the time zone UTC and no web UI. It logs only errors
+    and keeps its files in a temporary folder. A session of your own is left running.
+    """
+    from pyspark.sql import SparkSession
+
+    active = SparkSession.getActiveSession()
+    if active is not None:
+        yield active
+        return
+    folder = tmp_path_factory.mktemp("windowed_spark")
+    logging = folder / "log4j2.properties"
+    logging.write_text(_LOGGING)
+    # Else Spark starts its Python workers with whatever `python3` is first on the path.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
+    java = f"-Dlog4j2.configurationFile={logging} -Dderby.system.home={folder}"
+    options: dict[str, bool | float | int | str | None] = {
+        "spark.driver.extraJavaOptions": java,
+        "spark.local.dir": str(folder / "local"),
+        "spark.sql.session.timeZone": "UTC",
+        "spark.sql.shuffle.partitions": "1",
+        "spark.sql.warehouse.dir": str(folder / "warehouse"),
+        "spark.ui.enabled": "false",
+        "spark.ui.showConsoleProgress": "false",
+    }
+    builder: SparkSession.Builder = SparkSession.builder
+    session = builder.master("local[2]").appName("tests").config(map=options).getOrCreate()
+    yield session
+    session.stop()
+
+
+@pytest.fixture
+def windowed_duckdb() -> Iterator[DuckDBPyConnection]:
+    """An open, empty DuckDB database in memory. Pass it to JdbcSink and query it afterwards."""
+    import duckdb
+
+    with duckdb.connect() as connection:
+        yield connection
+
+
+@pytest.fixture
+def windowed_log(tmp_path: Path) -> Path:
+    """The path of a folder that does not exist yet, for `Pipeline(log=windowed_log)`."""
+    return tmp_path / "windowed_log"
