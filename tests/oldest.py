@@ -74,9 +74,9 @@ def main(arguments: list[str]) -> int:
     wanted = requirements((ROOT / "setup.cfg").read_text())
     sys.stderr.write(f"Installing {' '.join(wanted)}\n")
     install = ["pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
-    # PySpark 4.0 leaves a socket open after each collect.
-    sockets = "-Wignore:unclosed <socket:ResourceWarning"
-    test = ["pytest", "-q", "--in-memory", sockets, *(arguments or TESTS.split())]
+    # PySpark 4.0 leaves a socket open after each collect, and old libraries use deprecated calls.
+    ignored = "-Wignore:unclosed <socket:ResourceWarning", "-Wignore::DeprecationWarning"
+    test = ["pytest", "-q", "--in-memory", *ignored, *(arguments or TESTS.split())]
     return _run([*install, "--editable", ".", *wanted]) or _run(test)
 
 
