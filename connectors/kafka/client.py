@@ -10,12 +10,13 @@ import ssl
 import threading
 import time
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from connectors.kafka import security
+from connectors.kafka.credentials import TLS, Secret, Unfit, prepare_options
 from connectors.kafka.errors import (
     AccessDenied,
     BrokerNotTrusted,
@@ -23,7 +24,7 @@ from connectors.kafka.errors import (
     ClientMissing,
     GroupTaken,
 )
-from connectors.kafka.fetch import TLS, Secret, Unfit, keep_batches, prepare_options
+from connectors.kafka.fetch import keep_batches
 from connectors.kafka.offsets import (
     Offsets,
     OpenTransaction,
@@ -46,6 +47,7 @@ logger = logging.getLogger(__name__)
 # Client options
 
 # Planned records are already below the last stable offset, so a fetch need not wait for more.
+# `fetch.fetch_ranges` allows more time when nothing arrives.
 FETCH_MAX_WAIT_MS = 10
 # A small window discards the rest of a fetch. Reading 250 records from each of four partitions took
 # 29 ms with kafka-python's default of 1 MiB, and 20 ms with this. Large ranges are unaffected.
@@ -53,14 +55,14 @@ PARTITION_FETCH_BYTES_MAX = 2**18
 # kafka-python's default.
 _REQUEST_TIMEOUT_MS_MAX = 30_000
 _RECONNECT_BACKOFF_MAX_MS = 1_000
-# `fetch.prepare_options` builds an SSL context from these.
+# `prepare_options` builds an SSL context from these.
 _TLS_OPTIONS = (*security.FILES, "ssl_check_hostname", "ssl_ciphers", "ssl_password")
 # Options whose names contain these words are never shown. A proxy URL may include a password.
 _SECRET = ("password", "proxy")
 
 
 def common_options(settings: Settings) -> dict[str, Any]:
-    """Return the options of every client, for `fetch.prepare_options`.
+    """Return the options of every client, for `prepare_options`.
 
     TLS files are replaced by their contents. Raises BadArgument if one cannot be used.
     """
@@ -350,6 +352,11 @@ class Connection:
 
 def _is_transient(error: Exception) -> bool:
     """Tell whether a retry may succeed. kafka-python marks its own errors as `retriable`."""
+    from kafka.errors import BrokerNotAvailableError, UnknownBrokerIdError
+
+    # It does not mark these, which it raises when a leader or coordinator has just gone.
+    if isinstance(error, UnknownBrokerIdError | BrokerNotAvailableError):
+        return True
     return bool(getattr(error, "retriable", isinstance(error, OSError)))
 
 
@@ -384,7 +391,7 @@ def _create_client(kind: Any, given: Mapping[str, Any]) -> Any:
 # Metadata requests and offset commits
 
 # Error codes of the Kafka protocol.
-_NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _REFUSED_TOPIC = 0, 3, 5, 29
+_NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _INVALID_TOPIC, _REFUSED_TOPIC = 0, 3, 5, 17, 29
 # Special timestamps in a ListOffsets request.
 _EARLIEST, _LATEST = -2, -1
 _ALL, _COMMITTED = "read_uncommitted", "read_committed"
@@ -397,9 +404,13 @@ class Client:
         self._connection = connection
         self._settings = connection.settings
 
-    def look(self) -> Snapshot:
-        """Return a snapshot of the input's topics. Missing topics are left out."""
-        return self._connection.call("a topic lookup", self._look)
+    def look(self, known: Collection[str] = ()) -> Snapshot:
+        """Return a snapshot of the input's topics. Missing topics are left out.
+
+        A listing silently omits topics that the user may not describe. Those in `known` are
+        therefore requested by name, which raises AccessDenied.
+        """
+        return self._connection.call("a topic lookup", lambda: self._look(known))
 
     def look_at(self, topics: Iterable[str]) -> Snapshot:
         """Return a snapshot of these topics, even if the input no longer reads them."""
@@ -500,7 +511,7 @@ class Client:
 
         return self._connection.call("a lookup of open transactions", request) if waiting else []
 
-    def _look(self) -> Snapshot:
+    def _look(self, known: Collection[str]) -> Snapshot:
         pattern = self._settings.pattern
         described = self._describe(None if pattern is not None else list(self._settings.topics))
         if pattern is not None:
@@ -509,9 +520,12 @@ class Client:
                 for name, topic in described.items()
                 if pattern.fullmatch(name) and not topic["is_internal"]
             }
+            if unlisted := sorted(set(known) - described.keys()):
+                described |= self._describe(unlisted)
         return self._look_at(described)
 
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
+        _check_leaders(described)
         numbers = {name: range(len(topic["partitions"])) for name, topic in described.items()}
         tps = list(_partitions(numbers))
         earliest = self._offsets(dict.fromkeys(tps, _EARLIEST), _ALL)
@@ -539,13 +553,16 @@ class Client:
 
     def _describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
         """Describe the named topics that exist, or all topics if `names` is None."""
-        from kafka.errors import TopicAuthorizationFailedError
+        from kafka.errors import TopicAuthorizationFailedError, for_code
 
         topics = self._connection.admin.describe_topics(names)
         refused = [topic["name"] for topic in topics if topic["error_code"] == _REFUSED_TOPIC]
         if refused and names is not None:
             raise TopicAuthorizationFailedError(f"topic {', '.join(refused)}")
         fine = (_NO_ERROR, _NO_LEADER)
+        for topic in topics if names is not None else ():
+            if topic["error_code"] not in (*fine, _UNKNOWN_TOPIC, _INVALID_TOPIC):
+                raise for_code(topic["error_code"])(f"topic {topic['name']}")
         found = {topic["name"]: topic for topic in topics if topic["error_code"] in fine}
         if any(topic.get("topic_id") is None for topic in found.values()):
             allowed = (
@@ -564,6 +581,21 @@ class Client:
         admin = self._connection.admin
         found = admin.list_partition_offsets(dict(wanted), isolation_level=isolation)
         return {tp: at.offset for tp, at in found.items()}
+
+
+def _check_leaders(described: Mapping[str, Mapping[str, Any]]) -> None:
+    """Raise a transient error that names the partitions without a leader."""
+    from kafka.errors import LeaderNotAvailableError
+
+    found = [name for name, topic in described.items() if not topic["partitions"]]
+    found += [
+        f"{name}:{one['partition_index']}"
+        for name, topic in described.items()
+        for one in topic["partitions"]
+        if one["leader_id"] < 0
+    ]
+    if found:
+        raise LeaderNotAvailableError(f"no leader for {', '.join(sorted(found))}")
 
 
 def _all_partitions(snapshot: Snapshot) -> Iterator[TopicPartition]:

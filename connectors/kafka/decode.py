@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import json
+import logging
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.kafka import json_values
+from connectors.kafka import json_times, json_values
 from connectors.kafka.errors import (
     BadRecord,
     CodecMissing,
     HeaderUnreadable,
+    NoKeyMatches,
     RecordsDamaged,
     TooManySetAside,
 )
@@ -24,13 +27,15 @@ from connectors.kafka.offsets import OffsetRange
 from connectors.kafka.schema import arrow_type, spark_type
 from connectors.kafka.settings import BYTES, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
 from connectors.tasks import as_dataframe
-from windowlog.errors import KitError, pipeline_command
+from windowlog.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
     from windowlog.contracts import Frame
+
+logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -51,6 +56,26 @@ _DAMAGED_FOR_SPARK = (
     r"Record(?: \w+)? for partition ([\w.-]+)-(\d+) at offset (\d+) is invalid, cause: Record is"
 )
 _NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
+# Remedies by a phrase of the reason. They are not part of it, because sinks store reasons.
+_REMEDIES = {
+    "is a number, not timestamp": "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
+    "is outside of timestamp": "If the time is a number, check epoch_unit=",
+    "has no time zone": "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
+    "more exact than microseconds": "Set truncate_nanos=True, or declare the field as string",
+    "by a clock change": "Declare the field as timestamp_ntz, and convert it in the transform",
+    "is a number, not date": "Declare the field as bigint, and convert it in the transform",
+    **dict.fromkeys(
+        ("is not a moment", "is not a date", "is a string, not"),
+        "Declare the field as string, and parse it in the transform",
+    ),
+    "schema registry": "For Avro or Protobuf, pass value='bytes' and decode it in the transform",
+    "to unwrap": "Correct or remove unwrap=",
+}
+
+
+def _remedies(*reasons: str) -> list[tuple[str, str]]:
+    found = (text for phrase, text in _REMEDIES.items() if any(phrase in one for one in reasons))
+    return [(text, "") for text in dict.fromkeys(found)]
 
 
 def error_marks(name: str) -> tuple[str, str]:
@@ -186,6 +211,7 @@ def too_many_rejects(
         max_rejects=limit,
         first="; ".join(shown),
         choices=[
+            *_remedies(*(row["reason"] for row in first)),
             ("Correct value=, key= or schema= if they do not match the topic", ""),
             (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
@@ -214,10 +240,49 @@ def _bad_record(
         reason=reason,
         window_id=window_id,
         choices=[
+            *_remedies(reason),
             *([(correct, ""), (keep, "")] if may_be_kept else []),
             ("Skip this record", skip),
         ],
     )
+
+
+# ----------------------------------------------------------------------------
+# Records that share no key with the schema
+
+_KEYS_SHOWN, _KEY_LENGTH_SHOWN = 10, 40
+
+
+def _unmatched_text(document: Mapping[str, Any], decoding: Decoding, name: str) -> str:
+    assert decoding.schema is not None, "only JSON has keys"
+    wanted = [field["name"] for field in decoding.schema["fields"]]
+    # A change event has the same keys in "before" and "after". The later one is usually meant.
+    paths = list(_paths(document, set(wanted), decoding.json.unwrap))
+    shared, path = max(reversed(paths), key=lambda one: one[0])
+    remedy = "Correct schema=, or set unwrap= to the key that holds the fields"
+    if shared:
+        remedy = f"Pass unwrap={'.'.join(path)!r} to read the object inside"
+    return (
+        f"Input {name}: a record has the keys {_keys_text(list(document))}, but none of those in"
+        f" schema= ({_keys_text(wanted)}), so all its fields are null. {remedy}. A field that is"
+        " declared NOT NULL makes such records bad records."
+    )
+
+
+def _paths(
+    document: Mapping[str, Any], wanted: set[str], path: tuple[str, ...]
+) -> Iterable[tuple[int, tuple[str, ...]]]:
+    """Yield the number of wanted keys and the path of each object in the document."""
+    yield len(wanted & document.keys()), path
+    for key, inner in document.items():
+        if isinstance(inner, dict):
+            yield from _paths(inner, wanted, (*path, key))
+
+
+def _keys_text(keys: Sequence[str]) -> str:
+    shown = (json.dumps(key[:_KEY_LENGTH_SHOWN], ensure_ascii=False) for key in keys[:_KEYS_SHOWN])
+    more = len(keys) - _KEYS_SHOWN
+    return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
 
 
 # ----------------------------------------------------------------------------
@@ -226,9 +291,11 @@ def _bad_record(
 _Column: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
 
 
-def decode_table(table: pyarrow.Table, decoding: Decoding) -> tuple[pyarrow.Table, pyarrow.Table]:
+def decode_table(
+    table: pyarrow.Table, decoding: Decoding, decoder: JsonDecoder | None
+) -> tuple[pyarrow.Table, pyarrow.Table]:
     """Return the rows and the rejects. Works chunk by chunk, because Python objects are large."""
-    decoders = {name: _decoder(name, decoding) for name in ("key", "value")}
+    decoders = {name: _decoder(name, decoding, decoder) for name in ("key", "value")}
     found = [_split(chunk, decoders, decoding.rows) for chunk in table.to_batches()]
     return _joined([good for good, _ in found], decoding.rows), _joined(
         [bad for _, bad in found], REJECTS
@@ -240,11 +307,13 @@ def _joined(chunks: list[pyarrow.RecordBatch], schema: pyarrow.Schema) -> pyarro
     return pyarrow.Table.from_batches(chunks, schema) if chunks else schema.empty_table()
 
 
-def _decoder(name: str, decoding: Decoding) -> Callable[[pyarrow.Array], _Column]:
+def _decoder(
+    name: str, decoding: Decoding, decoder: JsonDecoder | None
+) -> Callable[[pyarrow.Array], _Column]:
     how = decoding.key if name == "key" else decoding.value
     if how == JSON:
-        assert decoding.schema is not None, "checked on construction"
-        decoder, kind = JsonDecoder(decoding.schema, pairs=True), arrow_type(decoding.schema)
+        assert decoder is not None, "JSON has a schema"
+        kind = arrow_type(decoding.schema)
         return lambda column: _structs(column, decoder, kind)
     return _texts if how == UTF8 else lambda column: (column, [None] * len(column))
 
@@ -379,9 +448,9 @@ def _from_json(decoding: Decoding) -> Column:
     from pyspark.sql.types import StringType, StructField, StructType
 
     assert decoding.schema is not None, "checked on construction"
-    for module in (json_values,):
+    for module in (json_times, json_values):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
-    decoder = JsonDecoder(decoding.schema, pairs=False)
+    decoder = JsonDecoder(decoding.schema, pairs=False, options=decoding.json)
     kind = StructType(
         [StructField("value", spark_type(decoding.schema)), StructField("why", StringType())]
     )
@@ -430,6 +499,21 @@ class Decoded:
         self._decoding = decoding
         self._cached: DataFrame | None = None
         self._count = 0
+        self._warned = False
+        self._json: JsonDecoder | None = None
+        if decoding.schema is not None:
+            self._json = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
+
+    def check_keys(self, name: str, sampled: Callable[[], Iterable[bytes | None]] = list) -> None:
+        """Warn once if a decoded or sampled record shares no key with the schema."""
+        if self._json is None or self._warned:
+            return
+        for value in sampled():
+            self._json(value)
+        if self._json.unmatched is not None:
+            self._warned = True
+            logger.warning("input %s: a record has none of the keys in schema=", name)
+            warn(NoKeyMatches(_unmatched_text(self._json.unmatched, self._decoding, name)))
 
     def frames(
         self, read: Frame, spark: SparkSession | None, name: str, window_id: str
@@ -461,7 +545,8 @@ class Decoded:
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
         if not self._decoding.active:
             return read, REJECTS.empty_table()
-        rows, rejects = decode_table(read, self._decoding)
+        rows, rejects = decode_table(read, self._decoding, self._json)
+        self.check_keys(name)
         if rejects.num_rows and not self._decoding.sets_aside:
             raise first_bad_record(rejects, name, window_id)
         self._count = rejects.num_rows

@@ -18,7 +18,7 @@ KitError
 ├── RecordsDamaged     KF15 records are corrupt
 └── CodecMissing       KF16 a decompression package is not installed
 
-TransactionOpen and NothingMatches are warnings.
+TransactionOpen, NothingMatches and NoKeyMatches are warnings.
 """
 
 from __future__ import annotations
@@ -160,3 +160,7 @@ class TransactionOpen(UserWarning):
 
 class NothingMatches(UserWarning):
     """No topic matches an input's pattern, and it has read none yet."""
+
+
+class NoKeyMatches(UserWarning):
+    """A JSON record has none of the keys in `schema`, usually because it is wrapped."""

@@ -1,24 +1,23 @@
 """Read exact offset ranges with kafka-python, as Arrow rows in Spark's Kafka schema.
 
-This module is sent to Spark's tasks by value, so it must not import the kit.
+This module is sent to Spark's tasks by value, so it may import only `credentials` from the kit.
 """
 
 from __future__ import annotations
 
 import gc
-import logging
-import os
 import re
-import ssl
-import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import accumulate, groupby
 from typing import Any, TypeAlias, TypeVar
 
 import pyarrow
+
+from connectors.kafka.credentials import prepare_options
 
 # ----------------------------------------------------------------------------
 # Parsing a record batch into columns
@@ -388,15 +387,15 @@ def _columns(records: Sequence[Any]) -> Iterator[Columns]:
         if in_columns:
             yield from group
         else:
-            yield from map(_to_columns, _group_by_size(group, _size))
+            yield from map(_to_columns, _group_by_size(group, size_of))
 
 
-def _group_by_size(items: Iterable[_One], size_of: Callable[[_One], int]) -> Iterator[list[_One]]:
+def _group_by_size(items: Iterable[_One], measure: Callable[[_One], int]) -> Iterator[list[_One]]:
     """Group consecutive items up to CHUNK_BYTES_MAX. A larger item forms its own group."""
     group: list[_One] = []
     total = 0
     for one in items:
-        size = size_of(one)
+        size = measure(one)
         if group and total + size > CHUNK_BYTES_MAX:
             yield group
             group, total = [], 0
@@ -406,7 +405,11 @@ def _group_by_size(items: Iterable[_One], size_of: Callable[[_One], int]) -> Ite
         yield group
 
 
-def _size(record: Any) -> int:
+def size_of(record: Any) -> int:
+    """Return the uncompressed bytes of the keys, values and headers in Columns or a record."""
+    if isinstance(record, Columns):
+        columns = record.keys, record.values, *record.headers.values.flatten()
+        return sum(one.view(pyarrow.binary()).total_values_length for one in columns)
     headers = sum(len(name) + len(value or b"") for name, value in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers
 
@@ -461,118 +464,6 @@ def _headers(records: Sequence[Any]) -> pyarrow.Array:
 
 
 # ----------------------------------------------------------------------------
-# TLS contexts and log filters
-#
-# Executors do not have the driver's certificate files, so contexts are built from the files'
-# contents.
-
-# The prefix of the kit's own options, from which the SSL context is built.
-TLS = "tls_"
-# These loggers print every request at DEBUG, including PLAIN passwords and SCRAM proofs.
-_LOGGERS = ("kafka.net.connection", "kafka.protocol.parser")
-_HIDDEN = "(a log-in)"
-# The position of a request's API key, and the key of SaslAuthenticate.
-_KIND, _SASL_AUTHENTICATE = slice(4, 6), b"\0\x24"
-
-
-class Unfit(Exception):
-    """OpenSSL rejected an option. The arguments are the option's name and the reason."""
-
-
-def prepare_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return kafka-python's options, with an SSL context for this process. May raise Unfit."""
-    silence_logins()
-    given = {name: value for name, value in options.items() if not name.startswith(TLS)}
-    tls = {name.removeprefix(TLS): options[name] for name in options.keys() - given.keys()}
-    if tls:
-        given["ssl_context"] = tls_context(tls)
-    return given
-
-
-def tls_context(tls: Mapping[str, Any]) -> ssl.SSLContext:
-    """Build an SSL context as kafka-python would, but also apply ciphers and revocation lists.
-
-    `tls` has the PEM texts `ca`, `chain`, `key` and `crl`, and `password`, `ciphers` and
-    `check_hostname`. None means not set.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.check_hostname = tls["check_hostname"]
-    if tls["ciphers"] is not None:
-        _try("ssl_ciphers", context.set_ciphers, tls["ciphers"])
-    if tls["ca"] is None:
-        context.load_default_certs()
-    else:
-        _try("ssl_cafile", context.load_verify_locations, None, None, tls["ca"])
-    if tls["crl"] is not None:
-        with _as_file(tls["crl"]) as path:
-            _try("ssl_crlfile", context.load_verify_locations, path)
-        context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
-    if tls["chain"] is not None:
-        with _as_file(f"{tls['chain']}\n{tls['key']}") as path:
-            # Without a password OpenSSL would ask for one at the terminal, and wait.
-            password = tls["password"] or ""
-            _try(
-                "ssl_certfile, ssl_keyfile, ssl_password",
-                context.load_cert_chain,
-                path,
-                None,
-                password,
-            )
-    return context
-
-
-def silence_logins() -> None:
-    """Keep credentials out of kafka-python's logs in this process."""
-    for name in _LOGGERS:
-        logger = logging.getLogger(name)
-        if not any(
-            getattr(one, "__name__", "") == without_log_in.__name__ for one in logger.filters
-        ):
-            logger.addFilter(without_log_in)
-
-
-def without_log_in(record: logging.LogRecord) -> bool:
-    """Mask authentication messages in a log record."""
-    if isinstance(record.args, tuple):
-        record.args = tuple(_HIDDEN if _is_log_in(one) else one for one in record.args)
-    return True
-
-
-def _is_log_in(value: Any) -> bool:
-    if isinstance(value, bytes | bytearray):
-        return bytes(value[_KIND]) == _SASL_AUTHENTICATE
-    return type(value).__name__.startswith("SaslAuthenticate")
-
-
-def _try(option: str, load: Any, *values: Any) -> None:
-    try:
-        load(*values)
-    except (ssl.SSLError, ValueError) as error:
-        raise Unfit(option, getattr(error, "reason", None) or str(error)) from None
-
-
-@contextmanager
-def _as_file(text: str) -> Iterator[str]:
-    """Provide a path to the text, because `ssl` loads keys only from files.
-
-    The file is in memory where the system supports it, and otherwise in a private directory.
-    """
-    if hasattr(os, "memfd_create"):
-        number = os.memfd_create("tls")
-        with os.fdopen(number, "w") as stream:
-            stream.write(text)
-            stream.flush()
-            yield f"/proc/self/fd/{number}"
-        return
-    with tempfile.TemporaryDirectory() as folder:
-        path = os.path.join(folder, "tls.pem")
-        with open(path, "w") as stream:
-            stream.write(text)
-        yield path
-
-
-# ----------------------------------------------------------------------------
 # Fetching ranges
 #
 # A range is complete when the consumer's position reaches its end. Counting records would not work,
@@ -583,6 +474,9 @@ Range: TypeAlias = tuple[str, int, int, int]
 
 # Enough for several fetches, because records are converted in bulk.
 RECORDS_AT_ONCE = 10_000
+# A small fetch can decompress to gigabytes, so it is unpacked and passed on in steps of this size.
+BYTES_AT_ONCE = 2**23
+_FETCH_WAIT_MS_MAX = 10_000
 # A poll returns as soon as it has records. It waits this long when the position moves over offsets
 # without records, which only the position reveals.
 POLL_MS = 20
@@ -611,15 +505,6 @@ class Damaged(Undecodable):
 
     def __str__(self) -> str:
         return "<damaged records: {}:{}@{}-{}>".format(*self.args[0])
-
-
-class Secret(str):
-    """A string whose repr hides its value."""
-
-    __slots__ = ()
-
-    def __repr__(self) -> str:
-        return "'***'"
 
 
 def open_consumer(options: Mapping[str, Any]) -> Any:
@@ -657,14 +542,17 @@ def fetch_ranges(
         positions[tp] = ranges[at][2]
         consumer.seek(tp, positions[tp])
     moved_s = looked_s = time.monotonic()
+    longest_s = 0.0
     while positions:
+        _allow_wait(consumer, longest_s)
         for tp, wanted in _poll(consumer, positions, ends):
-            if wanted:
-                yield numbers[tp], wanted
+            yield numbers[tp], wanted
         now_s = time.monotonic()
         if _advance(consumer, positions, ends):
             moved_s = looked_s = now_s
-        elif now_s - moved_s > stall_timeout_s:
+            continue
+        longest_s = max(longest_s, now_s - moved_s)
+        if now_s - moved_s > stall_timeout_s:
             tp = min(positions)
             raise Stalled(tp.topic, tp.partition, positions[tp], ends[tp])
         elif now_s - looked_s > min(QUIET_S, stall_timeout_s / 2):
@@ -672,41 +560,66 @@ def fetch_ranges(
             when_quiet()
 
 
+def _allow_wait(consumer: Any, seconds: float) -> None:
+    """Let brokers take this long for a fetch, if that is longer than configured.
+
+    Kafka 3.6 and 3.7 cancel a read from tiered storage after `fetch_max_wait_ms` (KAFKA-15776).
+    Always allowing much time would delay each window behind the last one's idle prefetch.
+    """
+    given = consumer.config
+    wait_ms = int(min(seconds * 1000, given["request_timeout_ms"] / 2, _FETCH_WAIT_MS_MAX))
+    with suppress(AttributeError):
+        consumer._fetcher.config["fetch_max_wait_ms"] = max(given["fetch_max_wait_ms"], wait_ms)
+
+
+@contextmanager
+def _without_gc() -> Iterator[None]:
+    """Pause garbage collection: it took a tenth of the time, and records have no cycles."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def _poll(
     consumer: Any, positions: Mapping[Any, int], ends: Mapping[Any, int]
-) -> list[tuple[Any, list[Any]]]:
-    """Poll once, and return the wanted records by partition.
-
-    Garbage collection is paused: it took a tenth of the time, and records have no cycles.
-    """
+) -> Iterator[tuple[Any, list[Any]]]:
+    """Poll once, and yield the wanted records with their partition."""
     from kafka.errors import CorruptRecordError
 
     # Polling unpacks single records, so ask for no more than a range still needs.
     needed = max(ends[tp] - position for tp, position in positions.items())
-    gc_was_enabled = gc.isenabled()
-    gc.disable()
     try:
-        polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, RECORDS_AT_ONCE))
-        return [
-            (tp, _wanted(tp, records, positions[tp], ends[tp])) for tp, records in polled.items()
-        ]
+        with _without_gc():
+            polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, RECORDS_AT_ONCE))
     except CorruptRecordError as error:
         left = [(one.topic, one.partition, positions[one], ends[one]) for one in sorted(positions)]
         raise _kind(error)(*left) from None
-    finally:
-        if gc_was_enabled:
-            gc.enable()
+    for tp in list(polled):
+        records, start = deque(polled.pop(tp)), positions[tp]
+        while records and start < ends[tp]:
+            with _without_gc():
+                wanted = _wanted(tp, records, start, ends[tp])
+            if wanted:
+                start = last_offset(wanted[-1]) + 1
+                yield tp, wanted
 
 
-def _wanted(tp: Any, records: Sequence[Any], start: int, end: int) -> list[Any]:
+def _wanted(tp: Any, records: deque[Any], start: int, end: int) -> list[Any]:
+    """Unpack and remove polled items until BYTES_AT_ONCE is reached."""
     from kafka.errors import CorruptRecordError
 
     found: list[Any] = []
+    size = 0
     try:
-        for record in records:
+        while records and size < BYTES_AT_ONCE:
             # Keep the records before an error, because they show where it is.
-            for one in open_batch(record, start, end):
+            for one in open_batch(records.popleft(), start, end):
                 found.append(one)
+                size += size_of(one)
     except CorruptRecordError as error:
         at = last_offset(found[-1]) + 1 if found else start
         if at >= end:

@@ -8,10 +8,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+import pyarrow
+
 from connectors.kafka import decode
 from connectors.kafka.client import Client, Connection
 from connectors.kafka.decode import Decoded
-from connectors.kafka.errors import NothingMatches, TransactionOpen
+from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
 from connectors.kafka.offsets import (
     Offsets,
     OpenTransaction,
@@ -20,7 +22,6 @@ from connectors.kafka.offsets import (
     count_named,
     lost_before_planning,
     lost_before_starting,
-    plan_ranges,
     position_from_json,
     position_text,
     position_to_json,
@@ -31,18 +32,21 @@ from connectors.kafka.offsets import (
     with_new_partitions,
     without_named,
 )
-from connectors.kafka.read import Reading, check_options
+from connectors.kafka.read import Reading, check_options, explain_stall
+from connectors.kafka.sampling import plan_within_bytes
 from connectors.kafka.settings import (
     BYTES,
+    MAX_BYTES_PER_WINDOW,
     MAX_REJECTS,
     Settings,
     checked_decoding,
+    checked_json_options,
     checked_settings,
     first_position,
     milliseconds,
 )
 from windowlog.contracts import Input
-from windowlog.errors import BadArgument, warn
+from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -84,7 +88,7 @@ class InputWarnings:
         text = (
             f"Input {self._name}: no topic at {self._settings.where} matches"
             f" pattern={pattern.pattern!r} yet. If one should, correct the pattern:"
-            " it must match the whole topic name."
+            " it must match the whole topic name. The user also needs DESCRIBE on the topic."
         )
         logger.warning(text)
         warn(NothingMatches(text))
@@ -104,7 +108,8 @@ class KafkaInput(Input):
     See docs/kafka.md.
 
     Args:
-        bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
+        bootstrap_servers: "HOST:PORT", several separated by commas, or a list. A prefix such as
+            SSL:// sets the security protocol.
         topics: A topic name or a list of names. Pass either this or `pattern`.
         pattern: A regular expression that matches whole topic names. Topics that appear later are
             read from their earliest offset.
@@ -123,12 +128,19 @@ class KafkaInput(Input):
         stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
         client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
         key: "bytes" (default) or "utf8".
-        value: "bytes" (default), "utf8", or "json" for a struct of `schema`. JSON is decoded
-            strictly: a value that does not fit is never coerced or replaced by null.
+        value: "bytes" (default), "utf8", or "json" for a struct of `schema`. A value that does
+            not fit its field is never replaced by null.
         schema: A StructType or DDL string. Required with value="json".
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. Default: 100.
+        max_bytes_per_window: The most uncompressed bytes in a window, as estimated from samples.
+            Default: 256 MiB.
+        unwrap: The key or dotted path of the object that `schema` describes, such as "payload".
+            Default: the whole record.
+        epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
+        time_zone: The zone of timestamps sent without one, such as "UTC". Default: refuse them.
+        truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -160,7 +172,13 @@ class KafkaInput(Input):
         schema: StructType | str | None = None,
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
+        max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
+        unwrap: str | None = None,
+        epoch_unit: str | None = None,
+        time_zone: str | None = None,
+        truncate_nanos: bool = False,
     ) -> None:
+        json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
         self._settings = checked_settings(
             bootstrap_servers=bootstrap_servers,
             topics=topics,
@@ -173,7 +191,8 @@ class KafkaInput(Input):
             reader=reader,
             stall_timeout_s=stall_timeout_s,
             client=client,
-            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects),
+            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, json),
+            max_bytes_per_window=max_bytes_per_window,
         )
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
@@ -238,11 +257,11 @@ class KafkaInput(Input):
         position = self._checked_position(after, snapshot)
         self._position = position
         self._warnings.nothing_matches(position, snapshot)
-        pieces, end = plan_ranges(position, snapshot, self._settings.max_records_per_window)
-        size = sum(piece.length for piece in pieces)
+        pieces, end, size = plan_within_bytes(self._connection, position, snapshot)
+        count = sum(piece.length for piece in pieces)
         if not pieces:
             return Plan((), after if after is not None else position_to_json(position), records=0)
-        return Plan(tuple(map(to_part, pieces)), position_to_json(end), records=size)
+        return Plan(tuple(map(to_part, pieces)), position_to_json(end), bytes=size, records=count)
 
     def _first_position(self, snapshot: Snapshot) -> Position:
         start = self._settings.start
@@ -270,7 +289,8 @@ class KafkaInput(Input):
                 raise error
             logger.debug("input %s: checking again before raising %s", self._name, error.code)
             time.sleep(RECHECK_PAUSE_S)
-            snapshot = self._client.look()
+            missing = isinstance(error, TopicMissing)
+            snapshot = self._client.look(self._topics(position) if missing else ())
         return position
 
     def _topics(self, position: Position) -> list[str]:
@@ -294,14 +314,20 @@ class KafkaInput(Input):
         Spark caches what tasks read until the next read, `committed` or `close`.
         """
         spark = self._context.spark if self._context is not None else None
-        rows = self._reading(plan, skips).rows(spark)
+        reading = self._reading(plan, skips)
+        rows = reading.rows(spark)
+        if not isinstance(rows, pyarrow.Table):
+            # Tasks cannot issue warnings in the driver.
+            self._decoded.check_keys(
+                self._name, lambda: (value for one in reading.samples for value in one.values)
+            )
         return self._decoded.frames(rows, spark, self._name, self._window_in_flight())
 
     def explain(self, error: Exception) -> Exception | None:
-        """Translate a task's error to BadRecord, HeaderUnreadable, RecordsDamaged or
-        CodecMissing."""
+        """Translate a task's error about bad records, a missing codec or a stalled read."""
         place = self._name, self._window_in_flight()
-        return decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
+        found = decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
+        return found or explain_stall(error, self._connection)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Check that the topics still have the planned ids, and count the rejects.
@@ -321,7 +347,7 @@ class KafkaInput(Input):
 
     def _reading(self, plan: Plan, skips: Sequence[Skip]) -> Reading:
         self._ranges = self._pieces(plan, skips)
-        return Reading(self._connection, self._ranges, self._window_in_flight())
+        return Reading(self._connection, self._ranges, self._window_in_flight(), plan.bytes)
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[OffsetRange]:
         skipped = [skip.part for skip in skips if skip.input == self._name]
@@ -360,7 +386,7 @@ class KafkaInput(Input):
         The counts are offsets, so there may be fewer records. Call this from a listener or between
         windows. Outside a run it counts from `start`.
         """
-        snapshot = self._client.look()
+        snapshot = self._client.look(self._topics(self._position) if self._position else ())
         here = with_new_partitions(
             self._position if self._position is not None else self._first_position(snapshot),
             snapshot,
@@ -389,6 +415,18 @@ class KafkaInput(Input):
         position = (
             position_from_json(after) if after is not None else self._first_position(snapshot)
         )
+        unlisted = set(self._topics(position)) - snapshot.topics.keys()
+        if unlisted and position.cluster == snapshot.cluster:
+            try:
+                snapshot = self._client.look(unlisted)
+            except AccessDenied:
+                # A deleted topic may have lost its ACLs too, and must remain possible to forget.
+                if "@gone" not in to:
+                    raise
+                tell(
+                    f"input {self._name}: access is denied to {' or '.join(sorted(unlisted))}."
+                    " A forgotten topic that still exists is read again when access returns."
+                )
         return seek_position(to, position, snapshot)
 
     def close(self) -> None:

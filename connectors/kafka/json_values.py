@@ -1,22 +1,29 @@
-"""Decode JSON strictly, according to a schema.
+"""Decode JSON according to a schema, accepting what has one meaning and loses nothing.
 
-This module is sent to Spark's tasks by value, so it must not import the kit. Sinks store the
-rejection reasons, so rewording one changes the rows of a replayed window.
+This module is sent to Spark's tasks by value, so it may import only `json_times` from the kit.
+Sinks store the rejection reasons, so rewording one changes the rows of a replayed window.
 """
 
 from __future__ import annotations
 
 import base64
+import codecs
 import json
 import math
 import re
 import struct
 from collections import Counter
 from collections.abc import Callable
-from datetime import UTC, date, datetime
-from decimal import Context, Decimal
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import ROUND_FLOOR, Context, Decimal
+from functools import partial
 from itertools import accumulate
 from typing import Any, TypeAlias
+from zoneinfo import ZoneInfo
+
+from connectors.kafka.json_times import parse_time
 
 # ----------------------------------------------------------------------------
 # Scalar values
@@ -33,12 +40,23 @@ _INTEGERS = {
 _INTEGER_LENGTH_MAX = 20
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
 _EXACT = Context(prec=50)
-_DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_TIMESTAMP = re.compile(
-    r"([0-9]{4}-[0-9]{2}-[0-9]{2})[T ]((?:[01][0-9]|2[0-3]):[0-5][0-9])"
-    r"(?:(:[0-5][0-9])(?:\.([0-9]+))?)?(Z|[+-](?:0[0-9]|1[0-8]):?[0-5][0-9])?"
-)
-_MICROSECOND_DIGITS = 6
+# Numbers in strings follow JSON's grammar, so that "007" does not lose its zeros.
+_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)((?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?)")
+_NOT_FINITE = ("NaN", "Infinity", "-Infinity")
+_BOOLEANS = {"true": True, "false": False, "1": True, "0": False}
+# The power of ten that converts each unit to microseconds.
+EPOCH_UNITS = {"s": 6, "ms": 3, "us": 0, "ns": -3}
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class JsonOptions:
+    """KafkaInput's arguments of the same names. `unwrap` is split into its keys."""
+
+    unwrap: tuple[str, ...] = ()
+    epoch_unit: str | None = None
+    time_zone: str | None = None
+    truncate_nanos: bool = False
 
 
 class Unfit(Exception):
@@ -68,40 +86,71 @@ class OtherNumber(str):
     __slots__ = ()
 
 
+class NotFinite(str):
+    """NaN or an infinity without quotes, as Python writes them."""
+
+    __slots__ = ()
+
+
 def other_type(given: Any, wanted: str) -> Unfit:
     """Return the error for a wrong type. It omits the value, because reasons appear in logs."""
+    if type(given) is NotFinite:
+        return Unfit(f"is {given}, not {wanted}")
     names = {dict: "an object", list: "an array", str: "a string", bool: "a boolean"}
     found = "null" if given is None else names.get(type(given), "a number")
     return Unfit(f"is {found}, not {wanted}")
 
 
-def scalar_of(kind: str) -> Convert:
+def scalar_of(kind: str, options: JsonOptions) -> Convert:
     """Return a function that converts a non-null JSON value to this type or raises Unfit."""
     if kind in _INTEGERS:
         return _integer(*_INTEGERS[kind])
     match = _DECIMAL.fullmatch(kind)
     if match is not None:
         return _decimal(int(match[1]), int(match[2]))
-    return {
+    converters: dict[str, Convert] = {
         "boolean": _boolean,
         "float": _single,
         "double": _double,
         "string": _string,
         "binary": _binary,
         "date": _date,
-        "timestamp": _timestamp,
-        "timestamp_ntz": _timestamp_ntz,
-    }[kind]
+        "json": _json_text,
+        "timestamp": partial(_timestamp, options),
+        "timestamp_ntz": partial(_timestamp_ntz, options),
+    }
+    return converters[kind]
+
+
+def _is_number(given: Any) -> bool:
+    """Tell whether this is a number, with or without quotes."""
+    if type(given) is str:
+        return _NUMBER.fullmatch(given) is not None
+    return type(given) in (WholeNumber, OtherNumber)
+
+
+def _whole(given: Any, name: str) -> str:
+    """Return the digits of an integer that was sent like 12.0 or "12"."""
+    if type(given) is OtherNumber:
+        # From 2**53 on, the sender's float may already have lost digits.
+        with suppress(ArithmeticError):
+            number = Decimal(given)
+            if number.copy_abs() < 2**53 and number == int(number):
+                return str(int(number))
+        raise Unfit(f"has a fraction or an exponent, and is not {name}")
+    # The string "1.000" could mean a thousand.
+    match = _NUMBER.fullmatch(given) if type(given) is str else None
+    if match is None or match[1]:
+        raise other_type(given, name)
+    return match[0]
 
 
 def _integer(name: str, bits: int) -> Convert:
     high = 2 ** (bits - 1)
 
     def convert(given: Any) -> int:
-        if type(given) is OtherNumber:
-            raise Unfit(f"has a fraction or an exponent, and is not {name}")
         if type(given) is not WholeNumber:
-            raise other_type(given, name)
+            given = _whole(given, name)
         number = int(given) if len(given) <= _INTEGER_LENGTH_MAX else high
         if not -high <= number < high:
             raise Unfit(f"is outside of {name}")
@@ -111,12 +160,12 @@ def _integer(name: str, bits: int) -> Convert:
 
 
 def _double(given: Any) -> float:
-    return _finite(given, "double")
+    return _float(given, "double")
 
 
 def _single(given: Any) -> float:
     """Round to 32 bits, as the column will."""
-    number = _finite(given, "float")
+    number = _float(given, "float")
     try:
         rounded: float = struct.unpack("<f", struct.pack("<f", number))[0]
     except OverflowError:
@@ -124,8 +173,10 @@ def _single(given: Any) -> float:
     return rounded
 
 
-def _finite(given: Any, name: str) -> float:
-    if type(given) not in (WholeNumber, OtherNumber):
+def _float(given: Any, name: str) -> float:
+    if given in _NOT_FINITE:
+        return float(given)
+    if not _is_number(given):
         raise other_type(given, name)
     number = float(given)
     if math.isinf(number):
@@ -138,7 +189,7 @@ def _decimal(digits: int, scale: int) -> Convert:
     unit = Decimal(1).scaleb(-scale)
 
     def convert(given: Any) -> Decimal:
-        if type(given) not in (WholeNumber, OtherNumber):
+        if not _is_number(given):
             raise other_type(given, name)
         try:
             number = Decimal(given)
@@ -163,15 +214,29 @@ def _ends_within(number: Decimal, scale: int) -> bool:
 
 
 def _boolean(given: Any) -> bool:
-    if type(given) is not bool:
-        raise other_type(given, "boolean")
-    return given
+    if type(given) is bool:
+        return given
+    if isinstance(given, str) and given.lower() in _BOOLEANS:
+        return _BOOLEANS[given.lower()]
+    raise other_type(given, "boolean")
 
 
 def _string(given: Any) -> str:
-    if type(given) is not str:
+    if type(given) is NotFinite:  # pandas writes NaN for a missing string.
         raise other_type(given, "string")
-    return given
+    return given if type(given) is str else _json_text(given)
+
+
+def _json_text(given: Any) -> str:
+    """Write a value as compact JSON, with its keys in order and its numbers as they were sent."""
+    if type(given) is dict:
+        members = (f"{_json_text(key)}:{_json_text(one)}" for key, one in given.items())
+        return "{" + ",".join(members) + "}"
+    if type(given) is list:
+        return "[" + ",".join(map(_json_text, given)) + "]"
+    if type(given) in (WholeNumber, OtherNumber, NotFinite):
+        return str(given)
+    return json.dumps(given, ensure_ascii=False)
 
 
 def _binary(given: Any) -> bytes:
@@ -186,53 +251,66 @@ def _binary(given: Any) -> bytes:
 def _date(given: Any) -> date:
     if type(given) is not str:
         raise other_type(given, "date (a string)")
-    try:
-        if _DATE.fullmatch(given):
-            return date.fromisoformat(given)
-    except ValueError:
-        pass
+    with suppress(ValueError):
+        found, finer = parse_time(given)
+        if found.time() == time() and not finer and not found.utcoffset():
+            return found.date()
     raise Unfit("is not a date like 2001-02-03")
 
 
-def _timestamp(given: Any) -> datetime:
-    found = _parse_timestamp(given, "timestamp")
+def _timestamp(options: JsonOptions, given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp", options)
     if found.tzinfo is None:
-        raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
+        if options.time_zone is None:
+            raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
+        found = found.replace(tzinfo=ZoneInfo(options.time_zone))
+        if found.utcoffset() != found.replace(fold=1).utcoffset():
+            raise Unfit(f"is skipped or repeated by a clock change in {options.time_zone}")
     try:
         return found.astimezone(UTC)
     except OverflowError:
         raise Unfit("is outside of timestamp") from None
 
 
-def _timestamp_ntz(given: Any) -> datetime:
-    found = _parse_timestamp(given, "timestamp_ntz")
-    if found.tzinfo is not None:
+def _timestamp_ntz(options: JsonOptions, given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp_ntz", options)
+    if found.tzinfo is not None and not _is_number(given):
         raise Unfit("has a time zone, which timestamp_ntz cannot keep")
+    return found.replace(tzinfo=None)
+
+
+def _parse_timestamp(given: Any, name: str, options: JsonOptions) -> datetime:
+    if _is_number(given):
+        found, finer = _since_epoch(given, name, options.epoch_unit)
+    elif type(given) is not str:
+        raise other_type(given, f"{name} (a string)")
+    else:
+        try:
+            found, finer = parse_time(given)
+        except ValueError:
+            raise Unfit("is not a moment like 2001-02-03T04:05:06Z") from None
+    if finer and not options.truncate_nanos:
+        raise Unfit("is more exact than microseconds")
     return found
 
 
-def _parse_timestamp(given: Any, name: str) -> datetime:
-    if type(given) is not str:
-        raise other_type(given, f"{name} (a string)")
-    match = _TIMESTAMP.fullmatch(given)
-    if match is None:
-        raise Unfit("is not a moment like 2001-02-03T04:05:06Z")
-    fraction = (match[4] or "").rstrip("0").ljust(_MICROSECOND_DIGITS, "0")
-    if len(fraction) > _MICROSECOND_DIGITS:
-        raise Unfit("is more exact than microseconds")
+def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, bool]:
+    """Return the time, and whether it had digits below microseconds."""
+    if unit is None:
+        raise Unfit(f"is a number, not {name} (a string)")
     try:
-        return datetime.fromisoformat(
-            f"{match[1]}T{match[2]}{match[3] or ':00'}.{fraction}{match[5] or ''}"
-        )
-    except ValueError:
-        raise Unfit("is not a moment like 2001-02-03T04:05:06Z") from None
+        exact = Decimal(given).scaleb(EPOCH_UNITS[unit], _EXACT)
+        whole = exact.quantize(Decimal(1), ROUND_FLOOR, _EXACT)
+        return _EPOCH + timedelta(microseconds=int(whole)), whole != exact
+    except ArithmeticError:
+        raise Unfit(f"is outside of {name}") from None
 
 
 # ----------------------------------------------------------------------------
 # Documents and nested values
 #
-# A record must mean the same with every reader, session and Spark version. Spark's parser accepts
-# numbers as strings, duplicate keys and NaN, and depends on the session's time zone.
+# A record must mean the same with every reader, session and Spark version. Spark's parser turns
+# mismatches into null, accepts duplicate keys, and depends on the session's time zone.
 
 # Deeper documents could hit Python's recursion limit, which differs between processes.
 DEPTH_MAX = 100
@@ -242,22 +320,34 @@ _NAME_SHOWN_MAX = 40
 _STRINGS = re.compile(rb'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
 _BRACKETS = re.compile(rb"[\[{\]}]")
 _SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")
+# A schema registry's serializer writes a zero and a four-byte schema id before the document.
+_REGISTRY_HEADER_BYTES = 5
 
 # Either (struct, None) or (None, rejection reason).
 Decoded: TypeAlias = "tuple[dict[str, Any] | None, str | None]"
 
 
 class JsonDecoder:
-    """Decodes bytes to a struct. Maps are dicts for Spark, or with `pairs` lists for pyarrow."""
+    """Decodes bytes to a struct. Maps are dicts for Spark, or with `pairs` lists for pyarrow.
 
-    def __init__(self, schema: dict[str, Any], *, pairs: bool) -> None:
-        self._given = schema, pairs
-        self._convert = _converter_of(schema, pairs)
+    Attributes:
+        unmatched: The first object that had keys, but none of the schema's.
+    """
+
+    def __init__(
+        self, schema: dict[str, Any], *, pairs: bool, options: JsonOptions | None = None
+    ) -> None:
+        options = options or JsonOptions()
+        self.unmatched: dict[str, Any] | None = None
+        self._given = schema, pairs, options
+        self._unwrap = options.unwrap
+        self._names = {field["name"].lower() for field in schema["fields"]}
+        self._convert = _converter_of(schema, pairs, options)
         self._parse = json.JSONDecoder(
             object_pairs_hook=_object,
             parse_int=WholeNumber,
             parse_float=OtherNumber,
-            parse_constant=_refuse,
+            parse_constant=NotFinite,
         ).decode
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -268,9 +358,22 @@ class JsonDecoder:
         if data is None:
             return None, None
         try:
-            return self._convert(self._document(bytes(data))), None
+            return self._row(self._document(_as_utf8(bytes(data)))), None
         except Unfit as why:
             return None, str(why)
+
+    def _row(self, document: Any) -> Any:
+        for key in self._unwrap:
+            if type(document) is not dict or key not in document:
+                raise Unfit(f"has no {'.'.join(self._unwrap)} to unwrap")
+            document = document[key]
+            if document is None:
+                return None
+            if type(document) is str:  # Many envelopes carry their JSON as text.
+                document = self._document(document.encode())
+        if type(document) is dict and document and self._names.isdisjoint(map(str.lower, document)):
+            self.unmatched = self.unmatched or document
+        return self._convert(document)
 
     def _document(self, data: bytes) -> Any:
         try:
@@ -290,8 +393,20 @@ class JsonDecoder:
         return document
 
 
-def _rebuild(schema: dict[str, Any], pairs: bool) -> JsonDecoder:
-    return JsonDecoder(schema, pairs=pairs)
+def _rebuild(schema: dict[str, Any], pairs: bool, options: JsonOptions) -> JsonDecoder:
+    return JsonDecoder(schema, pairs=pairs, options=options)
+
+
+def _as_utf8(data: bytes) -> bytes:
+    """Remove a schema registry's header or a byte order mark. JSON cannot start like either."""
+    if data.startswith(b"\0") and len(data) > _REGISTRY_HEADER_BYTES:
+        data = data[_REGISTRY_HEADER_BYTES:]
+        if not data.lstrip().startswith(b"{"):
+            raise Unfit("starts like a schema registry's header, but no JSON object follows")
+    elif data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with suppress(UnicodeDecodeError):
+            return data.decode("utf-16").encode() or data
+    return data.removeprefix(codecs.BOM_UTF8)
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -300,10 +415,6 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise Unfit(f"has the key {json.dumps(name[:_NAME_SHOWN_MAX])} twice in one object")
     return found
-
-
-def _refuse(word: str) -> Any:
-    raise Unfit(f"has {word}, which is not JSON")
 
 
 def _depth(data: bytes) -> int:
@@ -320,16 +431,18 @@ def _check_surrogates(document: Any) -> None:
         raise Unfit("has half of a surrogate pair") from None
 
 
-def _converter_of(kind: Any, pairs: bool) -> Convert:
+def _converter_of(kind: Any, pairs: bool, options: JsonOptions) -> Convert:
     if isinstance(kind, str):
-        return scalar_of(kind)
+        return scalar_of(kind, options)
     if kind["type"] == "array":
-        return _array(_converter_of(kind["elementType"], pairs), kind["containsNull"])
+        return _array(_converter_of(kind["elementType"], pairs, options), kind["containsNull"])
     if kind["type"] == "map":
-        return _map(_converter_of(kind["valueType"], pairs), kind["valueContainsNull"], pairs)
+        return _map(
+            _converter_of(kind["valueType"], pairs, options), kind["valueContainsNull"], pairs
+        )
     return _struct(
         [
-            (field["name"], _converter_of(field["type"], pairs), field["nullable"])
+            (field["name"], _converter_of(field["type"], pairs, options), field["nullable"])
             for field in kind["fields"]
         ]
     )

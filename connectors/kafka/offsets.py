@@ -344,9 +344,9 @@ def share_limit(lags: Sequence[int], limit: int, *, turn: int) -> list[int]:
     return taken
 
 
-def cut_range(piece: OffsetRange) -> list[OffsetRange]:
-    """Split a range evenly into ranges of at most RANGE_RECORDS_MAX offsets."""
-    count = -(-piece.length // RANGE_RECORDS_MAX)
+def cut_range(piece: OffsetRange, length_max: int | None = None) -> list[OffsetRange]:
+    """Split a range evenly into ranges of at most `length_max` or RANGE_RECORDS_MAX offsets."""
+    count = -(-piece.length // (length_max or RANGE_RECORDS_MAX))
     places = [piece.start + piece.length * n // count for n in range(count)] + [piece.end]
     return [
         OffsetRange(piece.topic, piece.topic_id, piece.partition, start, end)

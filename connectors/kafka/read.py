@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import reduce
+from functools import cached_property, reduce
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -15,8 +16,9 @@ import pyarrow
 from connectors.kafka import offsets, security
 from connectors.kafka.client import A_READ, Client, Connection, consumer_options
 from connectors.kafka.decode import explain_read_error
-from connectors.kafka.errors import ReadStalled
+from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.fetch import (
+    BYTES_AT_ONCE,
     SCHEMA,
     Range,
     Stalled,
@@ -26,10 +28,11 @@ from connectors.kafka.fetch import (
     to_chunks,
 )
 from connectors.kafka.offsets import OffsetRange
+from connectors.kafka.sampling import Sample, estimate_bytes, take_samples
 from connectors.kafka.settings import Settings
 from connectors.tasks import Chunks, split_evenly
 from windowlog.access.spark import without_jvm_logs
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, KitError, tell
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
@@ -45,6 +48,11 @@ logger = logging.getLogger(__name__)
 # Ranges share a task up to about this size. A core reads 300,000 records a second, and a task costs
 # 0.1 s.
 TASK_RECORDS = 100_000
+TASK_BYTES = 2**26
+
+
+class TooLarge(Exception):
+    """The driver has read more than it may. The argument is the latest bytes per record."""
 
 
 def read_in_driver(
@@ -52,23 +60,30 @@ def read_in_driver(
     pieces: Sequence[OffsetRange],
     stall_timeout_s: float,
     when_quiet: Callable[[], None],
+    bytes_max: float = math.inf,
 ) -> pyarrow.Table:
     """Read all partitions at once, and return the rows in the order of the ranges."""
     whole = join_ranges(pieces)
     found = [Chunks(SCHEMA) for _ in whole]
+    size = 0
     for numbers in in_rounds(whole):
         ranges = [as_range(whole[number]) for number in numbers]
         for at, records in fetch_ranges(consumer, ranges, stall_timeout_s, when_quiet):
             topic, partition, _, _ = ranges[at]
             for chunk in to_chunks(records, topic, partition):
                 found[numbers[at]].add(chunk)
+                size += chunk.nbytes
+                if size > bytes_max:
+                    raise TooLarge(chunk.nbytes / chunk.num_rows)
     return pyarrow.Table.from_batches([chunk for one in found for chunk in one.all()], SCHEMA)
 
 
-def group_for_tasks(pieces: Sequence[OffsetRange]) -> list[list[OffsetRange]]:
-    """Group consecutive ranges into tasks of similar size, near TASK_RECORDS or half of it."""
+def group_for_tasks(
+    pieces: Sequence[OffsetRange], length: int = TASK_RECORDS
+) -> list[list[OffsetRange]]:
+    """Group consecutive ranges into tasks of similar size, near `length` offsets or half of it."""
     total = sum(piece.length for piece in pieces)
-    return split_evenly(pieces, -(-total // TASK_RECORDS))
+    return split_evenly(pieces, -(-total // length))
 
 
 def join_ranges(pieces: Sequence[OffsetRange]) -> list[OffsetRange]:
@@ -302,12 +317,14 @@ def check_options(settings: Settings) -> None:
 
 
 def read_in_spark(
-    spark: SparkSession, settings: Settings, pieces: Sequence[OffsetRange]
+    spark: SparkSession, settings: Settings, pieces: Sequence[OffsetRange], record_bytes: float = 1
 ) -> DataFrame:
     """Return a lazy frame of the ranges, with a task for each. Requires `can_use_spark`."""
     whole = join_ranges(pieces)
     with without_jvm_logs():
-        reader = _reader(spark, settings)
+        # The Java client decompresses all records of a poll into the heap.
+        at_once = min(_POLL_RECORDS, math.ceil(BYTES_AT_ONCE / record_bytes))
+        reader = _reader(spark, settings).option("kafka.max.poll.records", str(at_once))
         frames = [
             _between(reader, [whole[number] for number in numbers])
             .option("minPartitions", str(len(pieces)))
@@ -323,7 +340,6 @@ def _reader(spark: SparkSession, settings: Settings) -> DataFrameReader:
         "kafka.bootstrap.servers": settings.where,
         "kafka.isolation.level": "read_committed",
         "kafka.allow.auto.create.topics": "false",
-        "kafka.max.poll.records": str(_POLL_RECORDS),
         "kafkaConsumer.pollTimeoutMs": timeout_ms,
         "includeHeaders": "true",
         "failOnDataLoss": "true",
@@ -359,36 +375,82 @@ def _between(reader: DataFrameReader, pieces: Sequence[OffsetRange]) -> DataFram
 # 575 for 10,000; 695, 713, 679 for 20,000; 1334, 1169, 1115 for 50,000. A million took 5.4, 4.8 and
 # 2.9 CPU seconds.
 DRIVER_RECORDS_MAX = 20_000
+# Rows from the driver are copied several times in the JVM, whose default heap is 1 GiB.
+DRIVER_BYTES_MAX = 2**25
+# The assumed size of a record that could not be sampled. It gives the Java client's default poll.
+_UNKNOWN_RECORD_BYTES = 2**14
+
+_STALLED_TASK = re.compile(r"Stalled: \('([\w.-]+)', (\d+), (\d+), (\d+)\)", re.ASCII)
+_SPARK_TIMEOUT = re.compile(
+    r"Cannot fetch record for offset \d+ in \d+ milliseconds"
+    r"|org\.apache\.kafka\.common\.errors\.TimeoutException: [^\n]*"
+)
+
+
+def explain_stall(error: Exception, connection: Connection) -> KitError | None:
+    """Return a transient error if a task gave up waiting for the brokers."""
+    settings = connection.settings
+    if (match := _STALLED_TASK.search(str(error))) and settings.reads(match[1]):
+        return _stalled(connection, match[1], *map(int, match.groups()[1:]))
+    if match := _SPARK_TIMEOUT.search(str(error)):
+        return BrokerUnavailable(
+            input=connection.name,
+            what=A_READ,
+            servers=settings.where,
+            tried="in Spark's Kafka source",
+            reason=match[0],
+        )
+    return None
+
+
+def _stalled(
+    connection: Connection, topic: str, partition: int, position: int, end: int
+) -> ReadStalled:
+    return ReadStalled(
+        input=connection.name,
+        topic=topic,
+        partition=partition,
+        position=position,
+        end=end,
+        timeout_s=f"{connection.settings.stall_timeout_s:g}",
+    )
 
 
 class Reading:
-    """Reads and verifies the unskipped ranges of one plan. `window_id` is only for messages."""
+    """Reads and verifies the unskipped ranges of one plan.
+
+    `size` is the plan's estimate in bytes, if it has one. `window_id` is only for messages.
+    """
 
     def __init__(
-        self, connection: Connection, pieces: Sequence[OffsetRange], window_id: str
+        self,
+        connection: Connection,
+        pieces: Sequence[OffsetRange],
+        window_id: str,
+        size: int | None,
     ) -> None:
         self._connection = connection
         self._pieces = pieces
         self._window_id = window_id
+        self._size = size
+        self._count = sum(piece.length for piece in pieces)
 
-    def table(self) -> pyarrow.Table:
+    @cached_property
+    def samples(self) -> list[Sample]:
+        """A few records of the ranges, read in the driver."""
+        return take_samples(self._connection, self._pieces)
+
+    def table(self, bytes_max: float = math.inf) -> pyarrow.Table:
         """Read all rows in the driver, and translate failures into the kit's errors."""
         if not self._pieces:
             return SCHEMA.empty_table()
+        self._log("driver")
         try:
-            return self._connection.call(A_READ, self._read)
+            return self._connection.call(A_READ, lambda: self._read(bytes_max))
         except (Unreadable, Undecodable) as error:
             raise self._explained(error) from None
         except Stalled as error:
-            topic, partition, position, end = error.args
-            raise ReadStalled(
-                input=self._connection.name,
-                topic=topic,
-                partition=partition,
-                position=position,
-                end=end,
-                timeout_s=f"{self._connection.settings.stall_timeout_s:g}",
-            ) from None
+            raise _stalled(self._connection, *error.args) from None
 
     def _explained(self, error: Exception) -> Exception:
         place = self._connection.name, self._window_id
@@ -396,33 +458,59 @@ class Reading:
 
     def rows(self, spark: SparkSession | None) -> Frame:
         """Return all rows. Tasks read lazily, but records already deleted are reported here."""
-        reader = "driver" if spark is None else self._reader(spark)
-        if self._pieces:
-            count = offsets.records_text(sum(piece.length for piece in self._pieces))
-            logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
-        if spark is None or reader == "driver" or not self._pieces:
+        reader = self._connection.settings.reader
+        if spark is None or not self._pieces:
             return self.table()
+        if reader == "driver":
+            table = self.table()
+            self._warn_if_oversized(table.nbytes)
+            return table
+        seen = 0.0
+        small = self._count <= DRIVER_RECORDS_MAX and (self._size or 0) <= DRIVER_BYTES_MAX
+        if reader == "auto" and small:
+            # The estimate may be missing or too low, so the bytes that arrive decide.
+            try:
+                return self.table(DRIVER_BYTES_MAX)
+            except TooLarge as error:
+                [seen] = error.args
         self._check_losses(self._connection)
+        return self._in_tasks(spark, max(seen, self._record_bytes(), 1))
+
+    def _record_bytes(self) -> float:
+        size = self._size if self._size is not None else estimate_bytes(self._pieces, self.samples)
+        return _UNKNOWN_RECORD_BYTES if size is None else size / self._count
+
+    def _in_tasks(self, spark: SparkSession, record_bytes: float) -> DataFrame:
         settings = self._connection.settings
-        if settings.reader == "spark":  # "auto" has checked already.
+        length = min(TASK_RECORDS, math.ceil(TASK_BYTES / record_bytes))
+        pieces = [one for piece in self._pieces for one in offsets.cut_range(piece, length)]
+        if settings.reader == "spark":
             check_can_use_spark(spark, settings)
-        if reader == "spark":
-            return read_in_spark(spark, settings, self._pieces)
+        if settings.reader == "spark" or (
+            settings.reader == "auto" and can_use_spark(spark, settings)
+        ):
+            self._log("spark")
+            return read_in_spark(spark, settings, pieces, record_bytes)
         from connectors.kafka import executors_source
 
-        with_options = executors_source.source_with(
-            consumer_options(settings), settings.stall_timeout_s
-        )
-        tasks = [[as_range(one) for one in group] for group in group_for_tasks(self._pieces)]
-        return executors_source.load(spark, tasks, with_options)
+        self._log("executors")
+        source = executors_source.source_with(consumer_options(settings), settings.stall_timeout_s)
+        tasks = [[as_range(one) for one in group] for group in group_for_tasks(pieces, length)]
+        return executors_source.load(spark, tasks, source)
 
-    def _reader(self, spark: SparkSession) -> str:
-        settings = self._connection.settings
-        if settings.reader != "auto":
-            return settings.reader
-        if sum(piece.length for piece in self._pieces) <= DRIVER_RECORDS_MAX:
-            return "driver"
-        return "spark" if can_use_spark(spark, settings) else "executors"
+    def _log(self, reader: str) -> None:
+        count = offsets.records_text(self._count)
+        logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
+
+    def _warn_if_oversized(self, size: int) -> None:
+        """Name the remedy in advance, because a JVM without memory may not report anything."""
+        if size > max(DRIVER_BYTES_MAX, 2 * self._connection.settings.max_bytes_per_window):
+            line = (
+                f"input {self._connection.name}: window {self._window_id} has {size >> 20:,} MiB."
+                " If Spark runs out of memory, pass reader='auto' or raise spark.driver.memory."
+            )
+            tell(line)
+            logger.warning(line)
 
     def verify(self) -> None:
         """Raise SourceChanged if a planned topic was deleted or recreated."""
@@ -432,14 +520,14 @@ class Reading:
             if error is not None:
                 raise error
 
-    def _read(self) -> pyarrow.Table:
+    def _read(self, bytes_max: float) -> pyarrow.Table:
         from kafka.errors import LogTruncationError, OffsetOutOfRangeError, UnsupportedCodecError
 
         stall_timeout_s = self._connection.settings.stall_timeout_s
         consumer = self._connection.consumer
         try:
             return read_in_driver(
-                consumer, self._pieces, stall_timeout_s, self._check_losses_separately
+                consumer, self._pieces, stall_timeout_s, self._check_losses_separately, bytes_max
             )
         except (OffsetOutOfRangeError, LogTruncationError):
             self._check_losses_separately()

@@ -42,6 +42,7 @@ _NAMES = {
     "real": "float",
     "double": "double",
     "string": "string",
+    "json": "json",
     "binary": "binary",
     "date": "date",
     "timestamp": "timestamp",
@@ -188,6 +189,7 @@ _ARROW = {
     "float": pyarrow.float32(),
     "double": pyarrow.float64(),
     "string": pyarrow.string(),
+    "json": pyarrow.string(),
     "binary": pyarrow.binary(),
     "date": pyarrow.date32(),
     "timestamp": pyarrow.timestamp("us", tz="UTC"),
@@ -199,7 +201,8 @@ DECIMAL_DIGITS_MAX = 38
 DEPTH_MAX = 50
 _TYPES = (
     "Supported types: boolean, tinyint, smallint, int, bigint, float, double, decimal (up to 38"
-    " digits), string, binary, date, timestamp, timestamp_ntz, array, map and struct"
+    " digits), string, binary, date, timestamp, timestamp_ntz, array, map, struct, and json"
+    " for any JSON value as text"
 )
 
 
@@ -299,7 +302,7 @@ def spark_type(kind: Any) -> StructType:
 
 def _nullable(kind: Any) -> Any:
     if isinstance(kind, str):
-        return kind
+        return "string" if kind == "json" else kind
     if kind["type"] == "array":
         return {**kind, "elementType": _nullable(kind["elementType"]), "containsNull": True}
     if kind["type"] == "map":

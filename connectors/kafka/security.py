@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NoReturn, TypeAlias
 from urllib.parse import urlsplit
 
-from connectors.kafka.fetch import Secret
+from connectors.kafka.credentials import Secret
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
@@ -176,7 +176,7 @@ def is_encrypted(key: str) -> bool:
 
 
 def texts_of_files(client: Mapping[str, Any]) -> dict[str, Any]:
-    """Read the TLS files and return the argument of `fetch.tls_context`, or raise BadArgument."""
+    """Read the TLS files and return the argument of `tls_context`, or raise BadArgument."""
     chain, key = _certificate(client)
     return {
         "check_hostname": client.get("ssl_check_hostname", True),
@@ -317,7 +317,7 @@ _METADATA, _HANDSHAKE, _AUTHENTICATE = 1, 1, 1
 
 
 class Connector:
-    """One blocking connection to a broker. `options` come from `fetch.prepare_options`."""
+    """One blocking connection to a broker. `options` come from `prepare_options`."""
 
     def __init__(self, address: Address, options: Mapping[str, Any], timeout_s: float) -> None:
         from kafka.protocol.parser import KafkaProtocol
@@ -391,7 +391,7 @@ def preflight(
     """Return the first server that accepts the client, and any unreachable advertised brokers.
 
     With a proxy the check is skipped, and the server is None. `options` come from
-    `fetch.prepare_options`. Raises TlsFailure, kafka-python's authentication errors, or OSError for
+    `prepare_options`. Raises TlsFailure, kafka-python's authentication errors, or OSError for
     a failure that may be transient.
     """
     from kafka import KafkaConsumer

@@ -8,11 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, TypeAlias
+from zoneinfo import ZoneInfo
 
 import pyarrow
 
 from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
+from connectors.kafka.json_values import EPOCH_UNITS, JsonOptions
 from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
 from connectors.kafka.schema import arrow_type, schema_of
 from windowlog.errors import BadArgument
@@ -34,17 +36,42 @@ _RESERVED_OPTIONS = frozenset(
         "key_deserializer", "max_poll_records", "value_deserializer",
     }
 )  # fmt: skip
+# A protocol, or a listener's name from the broker's configuration.
+_SCHEME = re.compile(r"^(?!https?:)([\w+-]+)://", re.ASCII | re.IGNORECASE)
+# Options of the Java client and librdkafka that differ here by more than dots for underscores.
+_OUR_NAMES = {
+    "auto.offset.reset": "the argument start=",
+    "bootstrap.servers": "the argument bootstrap_servers=",
+    "group.id": "the argument group_id=",
+    "key.deserializer": "the argument key=",
+    "max.poll.records": "the argument max_records_per_window=",
+    "value.deserializer": "the argument value=",
+    "sasl.jaas.config": "sasl_plain_username and sasl_plain_password",
+    "sasl.mechanisms": "sasl_mechanism",
+    "sasl.password": "sasl_plain_password",
+    "sasl.username": "sasl_plain_username",
+    "ssl.ca.location": "ssl_cafile",
+    "ssl.certificate.location": "ssl_certfile",
+    "ssl.endpoint.identification.algorithm": "ssl_check_hostname",
+    "ssl.key.location": "ssl_keyfile",
+    "ssl.key.password": "ssl_password",
+    "ssl.keystore": "ssl_certfile and ssl_keyfile (PEM files)",
+    "ssl.truststore": "ssl_cafile (a PEM file)",
+}
 
 
-def check_servers(value: Any) -> tuple[str, ...]:
-    """Accept HOST:PORT, several separated by commas, or a list."""
-    given = value.split(",") if isinstance(value, str) else value
-    valid = isinstance(given, Sequence) and bool(given)
-    if not valid or not all(isinstance(one, str) and _is_server(one.strip()) for one in given):
+def check_servers(value: Any) -> tuple[tuple[str, ...], set[str]]:
+    """Return the addresses as HOST:PORT, and the security protocols that their prefixes name."""
+    texts = [value] if isinstance(value, str) else value
+    valid = isinstance(texts, Sequence) and all(isinstance(one, str) for one in texts)
+    given = re.findall(r"[^\s,;]+", ",".join(texts)) if valid else []
+    servers = tuple(_SCHEME.sub("", one).removesuffix("/") for one in given)
+    if not servers or not all(map(_is_server, servers)):
         allowed = "Pass HOST:PORT, or a list of such addresses"
         shown = re.sub(r"[^/,'\"]*@", "***@", value if isinstance(value, str) else repr(value))
         raise BadArgument(argument="bootstrap_servers", value=shown, allowed=allowed)
-    return tuple(one.strip() for one in given)
+    schemes = {one[1].upper().removeprefix("KAFKA+") for one in map(_SCHEME.match, given) if one}
+    return servers, schemes & set(security.PROTOCOLS)
 
 
 def _is_server(text: str) -> bool:
@@ -126,6 +153,10 @@ def check_client(value: Any) -> dict[str, Any]:
     if not isinstance(value, Mapping) or not all(isinstance(name, str) for name in value):
         allowed = "Pass a dict of kafka-python options, such as {'security_protocol': 'SASL_SSL'}"
         raise BadArgument(argument="client", value=type(value).__name__, allowed=allowed)
+    dotted = sorted(name for name in value if "." in name)
+    if dotted:
+        allowed = f"Use kafka-python's option names: {'; '.join(map(_renaming, dotted))}"
+        raise BadArgument(argument="client", value=dotted, allowed=allowed)
     reserved = sorted(_RESERVED_OPTIONS & value.keys())
     if reserved:
         allowed = (
@@ -134,6 +165,15 @@ def check_client(value: Any) -> dict[str, Any]:
         )
         raise BadArgument(argument="client", value=reserved, allowed=allowed)
     return dict(value)
+
+
+def _renaming(given: str) -> str:
+    """Say what replaces an option of the Java client, librdkafka or Spark's source."""
+    name = given.removeprefix("kafka.")
+    ours = _OUR_NAMES.get(name) or _OUR_NAMES.get(name.rpartition(".")[0], name.replace(".", "_"))
+    if ours in _RESERVED_OPTIONS or name.startswith(("schema.registry.", "basic.auth.")):
+        return f"remove {given}"
+    return f"replace {given} with {ours}"
 
 
 # ----------------------------------------------------------------------------
@@ -168,6 +208,7 @@ class Decoding:
     schema: dict[str, Any] | None = None
     sets_aside: bool = False
     max_rejects: int = MAX_REJECTS
+    json: JsonOptions = field(default_factory=JsonOptions)
 
     @property
     def active(self) -> bool:
@@ -188,8 +229,36 @@ class Decoding:
         return pyarrow.string() if how == UTF8 else pyarrow.binary()
 
 
+def checked_json_options(
+    value: Any, unwrap: Any, epoch_unit: Any, time_zone: Any, truncate_nanos: Any
+) -> JsonOptions:
+    """Validate the arguments that apply only to JSON, or raise BadArgument."""
+    if not isinstance(truncate_nanos, bool):
+        raise BadArgument(
+            argument="truncate_nanos", value=truncate_nanos, allowed="Pass True or False"
+        )
+    given = {"unwrap": unwrap, "epoch_unit": epoch_unit, "time_zone": time_zone}
+    for argument, one in (given | {"truncate_nanos": truncate_nanos}).items():
+        if one and value != JSON:
+            raise BadArgument(argument=argument, value=one, allowed="Also pass value='json'")
+    if unwrap is not None and not (isinstance(unwrap, str) and all(unwrap.split("."))):
+        allowed = "Pass a key such as 'payload', or a path such as 'payload.after'"
+        raise BadArgument(argument="unwrap", value=unwrap, allowed=allowed)
+    if epoch_unit is not None:
+        check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
+    if time_zone is not None:
+        try:
+            ZoneInfo(time_zone)
+        except (KeyError, OSError, TypeError, ValueError):
+            allowed = "Pass the name of a time zone, such as 'UTC' or 'Europe/Berlin'"
+            raise BadArgument(argument="time_zone", value=time_zone, allowed=allowed) from None
+    return JsonOptions(
+        tuple(unwrap.split(".")) if unwrap else (), epoch_unit, time_zone, truncate_nanos
+    )
+
+
 def checked_decoding(
-    key: Any, value: Any, schema: Any, on_bad_record: Any, max_rejects: Any = MAX_REJECTS
+    key: Any, value: Any, schema: Any, on_bad_record: Any, max_rejects: Any, json: JsonOptions
 ) -> Decoding:
     """Validate the decoding arguments, or raise BadArgument."""
     key = check_choice("key", key, (BYTES, UTF8))
@@ -200,7 +269,7 @@ def checked_decoding(
         allowed = "Pass schema= and value='json' together, or neither of them"
         raise BadArgument(argument="schema", value=schema, allowed=allowed)
     kind = None if schema is None else schema_of(schema)
-    found = Decoding(key, value, kind, what == _SET_ASIDE, most)
+    found = Decoding(key, value, kind, what == _SET_ASIDE, most, json)
     if found.sets_aside and not found.active:
         allowed = (
             "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
@@ -216,7 +285,10 @@ def checked_decoding(
 READERS = ("auto", "driver", "executors", "spark")
 FALLBACKS = ("earliest", "latest")
 # This gives a plan of about 700 ranges, far below the log's limit.
-MAX_RECORDS_PER_WINDOW_MAX = 64 * 2**20
+_WINDOW_RECORDS_MAX = 64 * 2**20
+_WINDOW_BYTES_MAX = 2**50
+# A quarter of Spark's default heap.
+MAX_BYTES_PER_WINDOW = 2**28
 STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
 
 # "earliest", "latest", "group", a timestamp, or offsets.
@@ -235,6 +307,7 @@ class Settings:
     fallback: str
     stop_at: Stop
     max_records_per_window: int
+    max_bytes_per_window: int
     group_id: str | None
     reader: str
     stall_timeout_s: float
@@ -293,6 +366,7 @@ def checked_settings(
     stall_timeout_s: Any,
     client: Any,
     decoding: Decoding,
+    max_bytes_per_window: Any = MAX_BYTES_PER_WINDOW,
 ) -> Settings:
     """Validate all arguments, or raise BadArgument."""
     names, compiled = check_topics(topics, pattern)
@@ -301,28 +375,35 @@ def checked_settings(
     for argument, value in (("start", start), ("stop_at", stop_at)):
         _check_names(argument, value, names, compiled)
     seconds = STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX
+    servers, protocols = check_servers(bootstrap_servers)
     return Settings(
-        servers=check_servers(bootstrap_servers),
+        servers=servers,
         topics=names,
         pattern=compiled,
         start=_start(start, group),
         fallback=check_choice("fallback", fallback, FALLBACKS),
         stop_at=_stop(stop_at),
-        max_records_per_window=int(
-            check_number(
-                "max_records_per_window", max_records_per_window, 1, MAX_RECORDS_PER_WINDOW_MAX
-            )
-        ),
+        max_records_per_window=_limit("records", max_records_per_window, _WINDOW_RECORDS_MAX),
+        max_bytes_per_window=_limit("bytes", max_bytes_per_window, _WINDOW_BYTES_MAX),
         group_id=group,
         reader=reads_by,
         stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *seconds),
-        client=_client(client, reads_by),
+        client=_client(client, reads_by, protocols),
         decoding=decoding,
     )
 
 
-def _client(value: Any, reader: str) -> dict[str, Any]:
+def _limit(unit: str, value: Any, high: int) -> int:
+    return int(check_number(f"max_{unit}_per_window", value, 1, high))
+
+
+def _client(value: Any, reader: str, protocols: set[str]) -> dict[str, Any]:
     client = check_client(value)
+    # Dropping a prefix such as SSL:// would connect without encryption.
+    for protocol in sorted(protocols):
+        if client.setdefault("security_protocol", protocol) != protocol:
+            allowed = "Use the same protocol in all addresses and in security_protocol in client="
+            raise BadArgument(argument="bootstrap_servers", value=f"{protocol}://", allowed=allowed)
     security.check_security(client, reader)
     return client
 

@@ -11,10 +11,10 @@ import pyarrow
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.errors import BadRecord, TooManySetAside
+from connectors.kafka.errors import BadRecord, NoKeyMatches, TooManySetAside
 from connectors.kafka.fetch import SCHEMA
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.kafka.json_cases import BAD, DDL, GOOD
+from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, SUMMER
 from tests.connectors.kafka.reading import Row, ordered, readers, running
 from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument
@@ -236,6 +236,11 @@ def test_what_tasks_read_is_read_once(broker: Broker, spark: SparkSession, reade
         ("value", {"value": "json5"}),
         ("value", {"value": None}),
         ("key", {"key": "json"}),
+        ("unwrap", {"unwrap": "payload"}),
+        ("unwrap", {"unwrap": "payload.", **JSON}),
+        ("epoch_unit", {"epoch_unit": "days", **JSON}),
+        ("time_zone", {"time_zone": "Berlin", **JSON}),
+        ("truncate_nanos", {"truncate_nanos": "no", **JSON}),
         ("schema", {"value": "json"}),
         ("schema", {"value": "utf8", "schema": "a int"}),
         ("schema", {"value": "json", "schema": "a varchar(3)"}),
@@ -265,3 +270,44 @@ def test_rejects_of_tasks_are_counted_and_limited(broker: Broker, spark: SparkSe
         first = f"{topic}:0@2 value is not UTF-8; {topic}:0@3 value"
         with pytest.raises(TooManySetAside, match=f"2 records of window 2 .*{first}"):
             run.input.verify(plan, ())
+
+
+@readers("driver", "spark")
+def test_wrapped_records_are_reported_and_can_be_unwrapped(broker: Broker, how) -> None:
+    topic = broker.create()
+    broker.send(
+        topic,
+        b'{"schema": {}, "payload": {"before": {"at": 0}, "after": {"at": 994133106}}}',
+        rb'{"payload": "{\"after\": {\"note\": [1]}}"}',
+        b'{"payload": {"after": null}}',
+        b'{"note": 1}',
+    )
+    options = {"value": "json", "schema": "at timestamp, note json", "epoch_unit": "s", **how}
+    advice = """"schema", "payload".*"at", "note".*unwrap='payload.after'"""
+    with (
+        running(broker, topic, max_records_per_window=2, **options) as run,
+        pytest.warns(NoKeyMatches, match=advice) as told,
+    ):
+        run.drain()
+    assert [one.category for one in told].count(NoKeyMatches) == 1
+    with running(broker, topic, unwrap="payload.after", **options, **ASIDE) as run:
+        rows, rejects = both(run)
+    expected = [{"at": SUMMER, "note": None}, {"at": None, "note": "[1]"}, None]
+    assert [row["value"] for row in rows] == expected
+    assert [row["reason"] for row in rejects] == ["value has no payload.after to unwrap"]
+
+
+@pytest.mark.parametrize(
+    ("sent", "option"),
+    [
+        (b"994133106", "epoch_unit="),
+        (b'"2001-07-03 04:05:06"', "time_zone="),
+        (b'"2001-07-03T04:05:06.123456789Z"', "truncate_nanos="),
+    ],
+)
+def test_a_refused_timestamp_names_the_option_that_decides(broker: Broker, sent, option) -> None:
+    topic = broker.create()
+    broker.send(topic, *[b'{"id": 1, "at": %b}' % sent] * 2)
+    for error, more in ((BadRecord, {}), (TooManySetAside, {"max_rejects": 1, **ASIDE})):
+        with running(broker, topic, **JSON, **more) as run, pytest.raises(error, match=option):
+            run.drain()

@@ -1,4 +1,4 @@
-"""Strict JSON decoding, without a broker."""
+"""JSON decoding, without a broker."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import json
 import pickle
 import subprocess
 import sys
+from datetime import timedelta, timezone
 from decimal import Decimal
+from email.utils import format_datetime
 from pathlib import Path
 from typing import Any
 
@@ -15,10 +17,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyspark import cloudpickle
 
-from connectors.kafka import json_values
-from connectors.kafka.json_values import JsonDecoder
+from connectors.kafka import json_times, json_values
+from connectors.kafka.json_values import JsonDecoder, JsonOptions
 from connectors.kafka.schema import schema_of
-from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, row
+from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 
@@ -99,12 +101,12 @@ def test_a_decimal_is_the_same_number_or_none(
 
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
-    for module in (json_values,):
+    for module in (json_times, json_values):
         cloudpickle.register_pickle_by_value(module)
     try:
         sent: bytes = cloudpickle.dumps(DECODER)
     finally:
-        for module in (json_values,):
+        for module in (json_times, json_values):
             cloudpickle.unregister_pickle_by_value(module)
     (tmp_path / "decoder").write_bytes(sent)
     code = (
@@ -126,3 +128,54 @@ def test_what_no_column_wants_is_passed_over(value: Any) -> None:
     """As long as it is JSON."""
     data = json.dumps({"unknown": value, "id": 1}).encode()
     assert DECODER(data) == (row(), None)
+
+
+@given(
+    st.recursive(
+        st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(),
+        lambda inner: st.lists(inner | st.none()) | st.dictionaries(st.text(), inner),
+        max_leaves=6,
+    )
+)
+def test_a_json_field_keeps_any_value(value) -> None:
+    found, _ = JsonDecoder(schema_of("a json"), pairs=True)(json.dumps({"a": value}).encode())
+    assert repr(json.loads(found["a"])) == repr(value)
+
+
+@given(st.datetimes(), st.integers(-18 * 3600, 18 * 3600))
+def test_times_that_python_prints_are_read_back(naive, offset_s) -> None:
+    aware = naive.replace(tzinfo=timezone(timedelta(seconds=offset_s)))
+    for text, expected in (
+        (str(naive), naive),
+        (aware.isoformat(), aware),
+        (naive.ctime(), naive.replace(microsecond=0)),
+        (format_datetime(aware), aware.replace(microsecond=0)),
+    ):
+        assert json_times.parse_time(text) == (expected, False)
+
+
+BERLIN = {"time_zone": "Europe/Berlin"}
+CLOCK_CHANGE = ".at is skipped or repeated by a clock change in Europe/Berlin"
+
+
+@pytest.mark.parametrize(
+    ("options", "name", "sent", "expected"),
+    [
+        ({"epoch_unit": "s"}, "at", 994133106.25, SUMMER.replace(microsecond=250_000)),
+        ({"epoch_unit": "ms"}, "at", "994133106000", SUMMER),
+        ({"epoch_unit": "us"}, "local", 994133106000000, LOCAL),
+        ({"epoch_unit": "ns"}, "at", 994133106000000999, ".at is more exact than microseconds"),
+        ({"epoch_unit": "ns", "truncate_nanos": True}, "at", 994133106000000999, SUMMER),
+        ({"epoch_unit": "s"}, "at", 994133106000, ".at is outside of timestamp"),
+        ({"epoch_unit": "s"}, "at", "1e999999999", ".at is outside of timestamp"),
+        ({"truncate_nanos": True}, "at", "2001-07-03T04:05:06.0000009Z", SUMMER),
+        (BERLIN, "at", "2001-07-03 06:05:06", SUMMER),
+        (BERLIN, "at", "2001-07-03 04:05:06Z", SUMMER),
+        (BERLIN, "at", "2001-03-25 02:30:00", CLOCK_CHANGE),
+        (BERLIN, "at", "2001-10-28 02:30:00", CLOCK_CHANGE),
+    ],
+)
+def test_options_decide_ambiguous_timestamps(options, name, sent, expected) -> None:
+    decode = JsonDecoder(schema_of(DDL), pairs=True, options=JsonOptions(**options))
+    found, why = decode(json.dumps({"id": 1, name: sent}).encode())
+    assert (why or found[name]) == expected

@@ -11,7 +11,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -26,6 +26,8 @@ from kafka.admin import (
     ResourcePattern,
     ResourceType,
 )
+from kafka.consumer.fetcher import Fetcher
+from kafka.errors import UnknownBrokerIdError
 
 from connectors import KafkaInput
 from connectors.kafka.client import Connection
@@ -35,6 +37,7 @@ from connectors.kafka.errors import (
     ClusterChanged,
     OffsetsTruncated,
     ReadStalled,
+    TopicMissing,
 )
 from connectors.kafka.fetch import to_chunks
 from connectors.kafka.offsets import Snapshot
@@ -44,6 +47,7 @@ from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.reading import BRIEF_RETRIES, noise, running, settings_of, values
 from tests.connectors.kafka.test_losses import caught
 from tests.connectors.kafka.test_start_and_stop import commit
+from tests.kill.second_broker import second_broker
 from tests.machine import need_java
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
@@ -167,33 +171,96 @@ def test_stale_metadata_does_not_change_the_start(broker: Broker, start: str) ->
         assert values(run.drain()) == [b"new"]
 
 
+@contextmanager
+def denied(broker: Broker, topic: str) -> Iterator[None]:
+    """Deny READ. A topic with an ACL allows nothing by default, so DESCRIBE is lost too."""
+    resource = ResourcePattern(ResourceType.TOPIC, topic)
+    broker.forget_producer()
+    broker.admin.create_acls(
+        [ACL("User:ANONYMOUS", "*", ACLOperation.READ, ACLPermissionType.DENY, resource)]
+    )
+    until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] != 0)
+    yield
+    broker.admin.delete_acls(
+        [ACLFilter(None, None, ACLOperation.ANY, ACLPermissionType.ANY, resource)]
+    )
+    until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] == 0)
+
+
 def test_a_topic_that_may_not_be_read_is_an_error(broker: Broker) -> None:
-    """It may be described, so it can be planned; reading says no."""
     topic = broker.create()
     broker.send(topic, *numbered(3))
-    denied = ACL(
-        "User:ANONYMOUS",
-        "*",
-        ACLOperation.READ,
-        ACLPermissionType.DENY,
-        ResourcePattern(ResourceType.TOPIC, topic),
-    )
     with running(broker, topic) as run:
         window = run.log(run.plan())
-        broker.admin.create_acls([denied])
-        until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] != 0)
-        with pytest.raises(AccessDenied, match=topic):
+        with denied(broker, topic), pytest.raises(AccessDenied, match=topic):
             run.rows(window)
-        everything = ACLFilter(
-            None,
-            None,
-            ACLOperation.ANY,
-            ACLPermissionType.ANY,
-            ResourcePattern(ResourceType.TOPIC, topic),
-        )
-        broker.admin.delete_acls([everything])
-        until(lambda: broker.admin.describe_topics([topic])[0]["error_code"] == 0)
         assert len(run.rows(window)) == 3
+
+
+def test_a_hidden_topic_of_a_pattern_is_not_a_deleted_one(broker: Broker, capsys) -> None:
+    topic = broker.create()
+    broker.send(topic, b"old")
+    with running(broker, pattern=f"{topic}.*") as run:
+        run.drain()
+        broker.send(topic, b"new")
+        with denied(broker, topic):
+            for call in (run.plan, run.input.lag, lambda: run.input.seek("end", run.after)):
+                with pytest.raises(AccessDenied, match=topic):
+                    call()
+            run.input.seek(f"{topic}@gone", run.after)
+            assert "read again when access returns" in capsys.readouterr().err
+        assert values(run.drain()) == [b"new"]
+        broker.delete(topic)
+        with pytest.raises(TopicMissing):
+            run.plan()
+
+
+@pytest.mark.soak
+def test_a_partition_without_a_leader_is_waited_for(own: KafkaService, mine: Broker) -> None:
+    with second_broker(own) as second:
+        mine.admin.create_topics({"alone": {"assignments": {0: [2]}}}, wait_for_metadata=True)
+        mine.send("alone", b"one")
+        mine.forget_producer()
+        second.broker.kill()
+        until(lambda: mine.admin.describe_topics(["alone"])[0]["partitions"][0]["leader_id"] < 0)
+        with running(mine, "alone", stall_timeout_s=300) as run, ThreadPoolExecutor() as pool:
+            with (
+                BRIEF_RETRIES.applied(),
+                pytest.raises(BrokerUnavailable, match="no leader for alone:0"),
+            ):
+                run.plan()
+            pool.submit(second.broker.start)
+            assert values(run.drain()) == [b"one"]
+
+
+def test_a_request_to_a_leader_that_just_left_is_retried() -> None:
+    failures = [UnknownBrokerIdError(-1)]
+
+    def request() -> str:
+        if failures:
+            raise failures.pop()
+        return "answer"
+
+    assert Connection(settings_of(), "topic").call("a lookup", request) == "answer"
+
+
+def test_a_slow_remote_fetch_is_given_more_time(broker: Broker, monkeypatch) -> None:
+    """Imitates tiered storage in Kafka 3.6: a fetch that allows under 200 ms returns nothing."""
+    topic = broker.create()
+    broker.send(topic, b"cold")
+    create, parse, waits = Fetcher._create_fetch_requests, Fetcher._parse_fetched_data, []
+
+    def noted(fetcher):
+        requests = create(fetcher)
+        waits.extend(request.max_wait_ms for request, _ in requests.values())
+        return requests
+
+    monkeypatch.setattr(Fetcher, "_create_fetch_requests", noted)
+    monkeypatch.setattr(
+        Fetcher, "_parse_fetched_data", lambda *given: parse(*given) if waits[-1] >= 200 else None
+    )
+    with running(broker, topic) as run:
+        assert values(run.drain()) == [b"cold"]
 
 
 @pytest.mark.soak

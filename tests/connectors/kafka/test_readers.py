@@ -225,8 +225,11 @@ def test_a_stalled_task_fails(broker: Broker, spark: SparkSession) -> None:
     frame = executors_source.load(
         spark, [[(topic, 0, 0, 5)]], executors_source.source_with(consumer, 1.0)
     )
-    with pytest.raises(Exception, match=rf"Stalled: \('{topic}', 0, 3, 5\)"):
+    with pytest.raises(Exception, match=rf"Stalled: \('{topic}', 0, 3, 5\)") as caught:
         frame.collect()
+    explained = KafkaInput(broker.bootstrap, topic).explain(caught.value)
+    assert explained.passing
+    assert "stuck at offset 3 of 5" in str(explained)
 
 
 @readers("driver", "spark")

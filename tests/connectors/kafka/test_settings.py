@@ -62,7 +62,7 @@ def test_what_is_allowed_is_taken(more: dict[str, Any]) -> None:
     ("argument", "value"),
     [
         *(("bootstrap_servers", value) for value in ("", "a", "a:b", [], [1], None, "http://a:1")),
-        *(("bootstrap_servers", value) for value in ("a:0", "a:65536", "a:\u0663", "a:1,")),
+        *(("bootstrap_servers", value) for value in ("a:0", "a:65536", "a:\u0663", ",")),
         *(("topics", value) for value in ([], "", ["a b"], ["a:0"], [1], 5, ["x" * 250])),
         *(("pattern", value) for value in ("(", 5, b"x", re.compile(b"x"))),
         *(("start", value) for value in ("first", "group", 5, NAIVE, {}, {"t": 1})),
@@ -196,3 +196,42 @@ def test_a_server_without_a_port_is_shown_in_one_pair_of_quotes() -> None:
     """As it was written."""
     with pytest.raises(BadArgument, match="bootstrap_servers='broker' cannot be used"):
         KafkaInput("broker", ["t"])
+
+
+@pytest.mark.parametrize(
+    ("pasted", "protocol"),
+    [
+        ("PLAINTEXT://a:1,PLAINTEXT://b:2", "PLAINTEXT"),
+        ("ssl://a:1; b:2,", "SSL"),
+        (["kafka+ssl://a:1,kafka+ssl://b:2"], "SSL"),
+        ("PLAINTEXT_HOST://a:1 kafka://b:2/\n", None),
+    ],
+)
+def test_addresses_are_accepted_as_they_are_pasted(pasted, protocol) -> None:
+    settings = made(bootstrap_servers=pasted)._settings
+    assert (settings.servers, settings.client.get("security_protocol")) == (
+        ("a:1", "b:2"),
+        protocol,
+    )
+
+
+def test_a_prefix_may_not_contradict_the_protocol() -> None:
+    for servers, client in (("PLAINTEXT://a:1", TLS), ("SSL://a:1,PLAINTEXT://b:2", None)):
+        with pytest.raises(BadArgument, match="the same protocol"):
+            made(bootstrap_servers=servers, client=client)
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("security.protocol", "with security_protocol"),
+        ("kafka.sasl.jaas.config", "with sasl_plain_username and sasl_plain_password"),
+        ("ssl.truststore.location", "with ssl_cafile"),
+        ("auto.offset.reset", "with the argument start="),
+        ("enable.auto.commit", "remove enable.auto.commit"),
+    ],
+)
+def test_a_java_option_is_answered_with_its_name_here(name, advice) -> None:
+    with pytest.raises(BadArgument, match=advice) as reported:
+        made(client={name: HIDDEN})
+    assert HIDDEN not in str(reported.value)
