@@ -16,6 +16,17 @@ UNTESTED_EXTRAS = ("dev", "kerberos")
 # What the tests need from `dev`, at any version that it allows.
 TOOLS = ("pytest-timeout", "pandas", "polars")
 
+OPTIONS = (
+    # Old libraries use deprecated calls of their own, newer dependencies.
+    "-Wignore::DeprecationWarning",
+    # PySpark 4.0 leaves a socket open after each collect.
+    "-Wignore:unclosed <socket:ResourceWarning",
+    # Hypothesis 6.100 does not see references from objects that conftest.py froze.
+    "-Wignore:It looks like `register_random`",
+    # pyarrow 18 cannot build these tests' input from Python floats.
+    "-k not halffloat",
+)
+
 TESTS = """
 tests/windowlog/test_golden.py
 tests/windowlog/access/test_urls_of_databases.py
@@ -44,6 +55,7 @@ tests/file_sink/state/test_types.py
 tests/connectors/files/test_lines.py
 tests/connectors/files/test_readers.py
 tests/connectors/kafka/test_batches.py
+tests/connectors/kafka/test_decoding.py::test_columns_are_the_same_by_each_reader
 tests/connectors/kafka/test_json_values.py
 tests/connectors/kafka/test_pipeline.py
 tests/docs/test_readme.py
@@ -74,9 +86,7 @@ def main(arguments: list[str]) -> int:
     wanted = requirements((ROOT / "setup.cfg").read_text())
     sys.stderr.write(f"Installing {' '.join(wanted)}\n")
     install = ["pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
-    # PySpark 4.0 leaves a socket open after each collect, and old libraries use deprecated calls.
-    ignored = "-Wignore:unclosed <socket:ResourceWarning", "-Wignore::DeprecationWarning"
-    test = ["pytest", "-q", "--in-memory", *ignored, *(arguments or TESTS.split())]
+    test = ["pytest", "-q", "--in-memory", *OPTIONS, *(arguments or TESTS.split())]
     return _run([*install, "--editable", ".", *wanted]) or _run(test)
 
 
