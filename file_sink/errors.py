@@ -84,5 +84,9 @@ class RollUpRefused(KitError):
     code = "FS9"
 
 
+class ReadersMayDiffer(UserWarning):
+    """The rows are written, but some readers may not read the folder as expected."""
+
+
 class NotRolledUp(UserWarning):
     """A roll-up failed or left some files out. Readers still see every row."""

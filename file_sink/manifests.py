@@ -73,7 +73,8 @@ class Manifest:
     """One move of the ledger, made by `sink`.
 
     `ledgers` maps each sink that ever wrote to the folder to what it holds; a roll-up leaves it
-    unchanged. `digest` covers the manifest's own bytes.
+    unchanged. `digest` covers the manifest's own bytes. `columns` is a `FolderColumns` as JSON:
+    empty before the first rows, and None in manifests from before columns were recorded.
     """
 
     number: int
@@ -83,6 +84,7 @@ class Manifest:
     staged: Staged = field(default_factory=Staged)
     rolled: Rolled | None = None
     digest: str = ""
+    columns: Json = None
 
     @property
     def held(self) -> Held:
@@ -233,6 +235,8 @@ def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
     }
     if manifest.rolled is not None:
         body["rolled"] = _rolled_to_json(manifest.rolled)
+    if manifest.columns is not None:
+        body["columns"] = manifest.columns
     return body
 
 
@@ -259,6 +263,7 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
         Staged(body["folder"], _files(body["files"]), body["rows"]),
         _rolled(body["rolled"]) if "rolled" in body else None,
         codec.digest(data),
+        body.get("columns"),
     )
 
 

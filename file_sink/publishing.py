@@ -5,14 +5,16 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import unquote
 
 from file_sink import layout
-from file_sink.errors import FolderTaken, FolderUnsuitable, RowsLost
+from file_sink.errors import FolderTaken, FolderUnsuitable, ReadersMayDiffer, RowsLost
 from file_sink.layout import (
     FILES,
     WINDOW_COLUMN,
@@ -23,8 +25,9 @@ from file_sink.layout import (
     published_file,
 )
 from file_sink.manifests import Manifest, Staged
+from file_sink.settings import LINES, row_counter
 from file_sink.tree import ExchangingTree, walk
-from windowlog.errors import Fenced, RecordExists, RecordNotFound, pipeline_command
+from windowlog.errors import Fenced, KitError, RecordExists, RecordNotFound, pipeline_command, warn
 from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
@@ -42,6 +45,9 @@ logger = logging.getLogger(__name__)
 
 # ----------------------------------------------------------------------------
 # Checks of what the folder already contains
+
+# Counting another job's rows only serves a warning, so it must not delay a start for long.
+_COUNTED_FILES_MAX = 10_000
 
 
 def refuse_file(tree: Tree, places: Places, sink: str) -> None:
@@ -80,6 +86,57 @@ def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> N
         f" cannot read that together with {rows}",
         remedy=_mixed_remedy(settings, {_column(name) for name in others}),
     )
+
+
+def warn_of_hidden_files(tree: Tree, places: Places, settings: Settings, sink: str) -> None:
+    """Warn if the sink's folders will make Spark skip data files that lie next to them."""
+    column = _first_column(settings)
+    if column is None:
+        return
+    files = (entry.name for entry in tree.list(places.path) if entry.kind == "file")
+    if names := [name for name in files if _is_data(name, settings)]:
+        more = f" and {len(names) - 1:,} more" if names[1:] else ""
+        warn(
+            ReadersMayDiffer(
+                f"Sink {sink}: {places.path} already contains the file {names[0]}{more}. Spark"
+                f" silently leaves out the rows of files that lie next to the sink's {column}=…"
+                f" folders. To add to such files, use layout={FILES!r} without partition_by."
+                " Otherwise move them away, or choose another path."
+            )
+        )
+
+
+def foreign_rows(tree: Tree, places: Places, settings: Settings) -> int:
+    """Count the rows in another job's readable files. For CSV, JSON and text, count lines."""
+    import pyarrow
+
+    rows, header = 0, settings.format == "csv" and settings.is_enabled("header")
+    with suppress(KitError):  # a foreign folder may be closed to this user
+        for name in islice(data_files(tree, places.path, settings), _COUNTED_FILES_MAX):
+            count, path = row_counter(settings, name), join_path(places.path, name)
+            if count is not None and published_file(settings.layout, name) is None:
+                with suppress(pyarrow.ArrowException, OSError), tree.open(path) as stream:
+                    rows += max(count(stream) - header, 0)
+    return rows
+
+
+def data_files(
+    tree: Tree, folder: str, settings: Settings, *, reverse: bool = False
+) -> Iterator[str]:
+    """Yield the relative paths of anyone's visible files in the sink's format, listing lazily."""
+    for entry in tree.list(folder)[:: -1 if reverse else 1]:
+        if entry.kind == "file" and _is_data(entry.name, settings):
+            yield entry.name
+        elif entry.kind == "folder" and _is_read(entry.name):
+            inner = data_files(tree, join_path(folder, entry.name), settings, reverse=reverse)
+            yield from (join_path(entry.name, name) for name in inner)
+
+
+def _is_data(name: str, settings: Settings) -> bool:
+    custom = settings.option("extension")
+    ending = f".{custom}" if custom else LINES.get(settings.format, f".{settings.format}")
+    packed = ("", ".gz", ".bz2", ".deflate", ".lz4", ".snappy", ".zst")
+    return _is_read(name) and name.endswith(tuple(ending + codec for codec in packed))
 
 
 def _first_column(settings: Settings) -> str | None:

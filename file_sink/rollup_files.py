@@ -11,9 +11,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 from uuid import uuid4
 
+from file_sink.casts import leaves
 from file_sink.layout import folders_of, join_path, parent_of, published_file
 from file_sink.settings import FORMATS, LINES, other_lines
 from file_sink.tree import ExchangingTree, walk
+from file_sink.writers import misread_in_orc
 from windowlog.errors import BadArgument, KitError, RecordExists, RecordNotFound, StorageFailed
 
 if TYPE_CHECKING:
@@ -239,9 +241,9 @@ class OrcJoiner:
         self._opens = opens
 
     def inspect(self, path: str) -> Inspected:
-        """Read the footer. Raises NotJoinable for timestamp columns.
+        """Read the footer. Raises NotJoinable for timestamp columns and very old dates.
 
-        Spark writes them in its own time zone and pyarrow in UTC, so readers would see a shift.
+        Spark writes timestamps in its own time zone and pyarrow in UTC, which would shift them.
         """
         import pyarrow.orc
         import pyarrow.types
@@ -250,6 +252,10 @@ class OrcJoiner:
             file = pyarrow.orc.ORCFile(stream)
             if any(map(_has_timestamp, (field.type for field in file.schema))):
                 raise NotJoinable("they have timestamp columns, which depend on a time zone in ORC")
+            dates = [field.name for field in file.schema if pyarrow.date32() in leaves(field.type)]
+            stripes = (file.read_stripe(at, dates) for at in range(file.nstripes))
+            if dates and any(map(misread_in_orc, stripes)):
+                raise NotJoinable("they have dates before 1582-10-15, which joining would shift")
             return Inspected((str(file.schema), str(file.compression)), int(file.nrows))
 
     def join(self, paths: Sequence[str], stream: BinaryIO, check: Callable[[], None]) -> None:
@@ -271,8 +277,7 @@ class OrcJoiner:
 def _has_timestamp(kind: pyarrow.DataType) -> bool:
     import pyarrow.types as types
 
-    inner = [kind.field(at).type for at in range(kind.num_fields)]
-    return types.is_timestamp(kind) or any(map(_has_timestamp, inner))
+    return any(map(types.is_timestamp, leaves(kind)))
 
 
 # ----------------------------------------------------------------------------

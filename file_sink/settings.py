@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from os import PathLike, fspath
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 # Arguments
 
 FORMATS = ("parquet", "orc", "csv", "json", "text", "avro")
+# The values of `evolve`.
+WARN, FAIL, ADD_COLUMNS, ANY = "warn", "fail", "add_columns", "any"
 
 # The codecs that Spark 4 supports for each format. Names are case-insensitive.
 _PLAIN = ("none", "uncompressed")
@@ -71,6 +73,7 @@ class Settings:
     target_file_bytes: int | None
     max_records_per_file: int | None
     rollup: int | None = None
+    evolve: str = WARN
 
     def is_enabled(self, option: str) -> bool:
         """Return whether the option is "true", ignoring case as Spark does."""
@@ -79,6 +82,11 @@ class Settings:
     def option(self, name: str) -> str | None:
         """Return an option's value or None. `name` is in lower case and matches any case."""
         return next((v for n, v in self.options.items() if n.lower() == name), None)
+
+    def with_defaults(self, options: Mapping[str, str]) -> Settings:
+        """Return these settings with those of the options that they do not have yet."""
+        added = {n: v for n, v in options.items() if self.option(n.lower()) is None}
+        return replace(self, options={**added, **self.options})
 
     def identity(self, path: str) -> SinkIdentity:
         """Return the sink's identity. These strings are stored, so they must never change."""
@@ -101,6 +109,10 @@ def checked_settings(**given: Any) -> Settings:
     if rollup is not None and (type(rollup) is not int or rollup < 2):
         allowed = "Pass a whole number of windows (2 or more), or None to turn roll-ups off"
         raise BadArgument(argument="rollup", value=rollup, allowed=allowed)
+    evolve = given.get("evolve", WARN)
+    if evolve not in (WARN, FAIL, ADD_COLUMNS, ANY):
+        allowed = f"Pass {WARN!r}, {FAIL!r}, {ADD_COLUMNS!r} or {ANY!r}"
+        raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
     compression = _codec(given["format"], given["compression"])
     return Settings(
         format=given["format"],
@@ -112,6 +124,7 @@ def checked_settings(**given: Any) -> Settings:
         target_file_bytes=given["target_file_bytes"],
         max_records_per_file=given["max_records_per_file"],
         rollup=rollup,
+        evolve=evolve,
     )
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakKeyDictionary
 
 from file_sink import layout, rollup_files
+from file_sink.columns import Conforming, FolderColumns, find_columns
 from file_sink.errors import (
     FolderTaken,
     FolderUnsuitable,
@@ -25,10 +26,12 @@ from file_sink.publishing import (
     Committing,
     Proposed,
     Publishing,
+    foreign_rows,
     newest_window,
     refuse_file,
     refuse_mixed,
     refuse_published,
+    warn_of_hidden_files,
 )
 from file_sink.rollup import Rolling
 from file_sink.rollup_files import check_rollup
@@ -47,6 +50,7 @@ if TYPE_CHECKING:
     from file_sink.settings import Settings
     from file_sink.tree import Tree
     from windowlog.contracts import Frame
+    from windowlog.values import Json
     from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
@@ -141,7 +145,10 @@ class SinkRun:
             self._staging,
             self._rolling,
         )
-        self._staged: tuple[int, Staged] | None = None
+        self._conforming = Conforming(settings, context.sink, places.path)
+        # The folder's columns, from this run's first window on.
+        self._columns: FolderColumns | None = None
+        self._staged: tuple[int, Staged, FolderColumns] | None = None
         self._prepared: pyarrow.Schema | None = None
         self._failure: str | None = None
 
@@ -160,7 +167,9 @@ class SinkRun:
             if name != context.sink and held.log_id == context.log_id
         }
         exists = self._tree.kind(self._places.path) == "folder"
-        return TargetState(exists, tuple(others), tuple(others.values()))
+        is_new = exists and newest is None
+        rows = foreign_rows(self._tree, self._places, self._settings) if is_new else None
+        return TargetState(exists, tuple(others), tuple(others.values()), rows=rows)
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Compare the ledger with `before`, then create a manifest without rows."""
@@ -179,7 +188,9 @@ class SinkRun:
                 evidence = "it changed the sink's ledger while this driver was checking the folder"
                 raise self._fenced(evidence) from refused
             raise
-        self._move(newest, after, Staged())
+        same = newest is not None and newest.held.identity.mode == after.identity.mode
+        self._columns = None
+        self._move(newest, after, Staged(), newest.columns if newest and same else {})
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Check the schema, create the folders, and check that renames between them are atomic."""
@@ -199,10 +210,13 @@ class SinkRun:
             raise FolderUnsuitable(
                 sink=self._context.sink,
                 path=self._places.path,
-                reason=f"{self._places.staging} is on another file system, so renames from"
-                " there are not atomic",
-                remedy="Use a folder below the mount point, not the mount point itself.",
+                reason=f"{self._places.staging} is on another file system or mount, so files"
+                " cannot be renamed from there",
+                remedy="Use a folder below the mount point, not the mount point itself. In a"
+                " container, mount the parent folder.",
             )
+        if self._prepared is None:
+            warn_of_hidden_files(self._tree, self._places, self._settings, self._context.sink)
         if self._settings.rollup is not None and self._rolling is not None:
             held = self.held()
             self._rolling.probe(held.window_id if held is not None else 0)
@@ -213,7 +227,7 @@ class SinkRun:
         self._usable()
         self.abandon()
         try:
-            self._staged = window.id, self._staging.stage(frame, window)
+            self._staged = window.id, *self._write(window, frame)
         except Exception as error:
             # A driver that holds this window by now may have swept our files.
             held = None
@@ -223,11 +237,26 @@ class SinkRun:
                 raise self._fenced(f"it holds window {held.window_id} already") from error
             raise
 
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        """Return the staged files, and the folder's columns once these are published."""
+        import pyarrow
+
+        schema = frame.schema if isinstance(frame, pyarrow.Table) else self._prepared
+        assert schema is not None, "prepare() comes first"
+        if self._columns is None:
+            newest, path = self._newest(), self._places.path
+            recorded = {} if newest is None else newest.columns
+            self._columns = find_columns(self._tree, path, self._settings, recorded, schema)
+        before = self._columns
+        with self._conforming.converted(frame, schema, before.schema) as (rows, after):
+            staged = self._staging.stage(rows, window, before.options)
+        return staged, FolderColumns(after, before.options) if staged.rows else before
+
     def hold(self, window: Window) -> None:
         """Create the next manifest if log, previous window, digest and identity all match."""
         self._usable()
         assert self._staged is not None, "stage() comes first"
-        window_id, staged = self._staged
+        window_id, staged, columns = self._staged
         assert window_id == window.id, "one window in flight"
         newest = self._newest()
         held = None if newest is None else newest.ledgers.get(self._context.sink)
@@ -247,7 +276,7 @@ class SinkRun:
             len(window.skips),
         )
         try:
-            self._move(newest, after, staged)
+            self._move(newest, after, staged, columns.to_json())
         except Fenced:
             raise
         except Exception as error:  # noqa: BLE001 (_resolve decides the outcome)
@@ -256,7 +285,7 @@ class SinkRun:
             # Interrupted. Only a new start can find out whether the manifest exists (I7).
             self._failure, self._staged = f"window {window.id}: the commit was interrupted", None
             raise
-        self._staged = None
+        self._staged, self._columns = None, columns
 
     def abandon(self) -> None:
         """Remove what was staged, if anything was."""
@@ -309,10 +338,12 @@ class SinkRun:
         """Return whether any driver has published this manifest."""
         return self._manifests.mark() >= number
 
-    def _move(self, newest: Manifest | None, after: Held, staged: Staged) -> None:
+    def _move(self, newest: Manifest | None, after: Held, staged: Staged, columns: Json) -> None:
         ledgers = dict(newest.ledgers) if newest is not None else {}
         ledgers[self._context.sink] = after
-        moved = Manifest(0, self._context.pipeline, self._context.sink, ledgers, staged)
+        moved = Manifest(
+            0, self._context.pipeline, self._context.sink, ledgers, staged, columns=columns
+        )
         self._manifests.move_past_roll_ups(newest, moved)
 
     def _resolve(self, window: Window, error: Exception) -> None:
@@ -385,7 +416,7 @@ class FileSink(Sink):
             `window_id=00000042`. With "files", windows share folders and files appear one by one.
         partition_by: Columns that become folders such as `day=2024-05-01`. Default: none.
         sort_by: Columns by which the rows of each file are sorted. Default: none.
-        options: Options for Spark's writer of this format. Default: none.
+        options: Options for Spark's writer of this format. Default: those that keep all values.
         compression: The codec, by Spark's name. Default: the format's default in Spark.
         target_file_bytes: Input bytes for each writing task, if the inputs report sizes. Also the
             size of rolled-up files. Default: the frame's own partitions, and 128 MiB for roll-ups.
@@ -395,6 +426,10 @@ class FileSink(Sink):
         storage: How the driver reaches HDFS: a URL such as `webhdfs://namenode:9870`, an
             `HdfsTree`, or any other `file_sink.tree.Tree`. Default: port 9870 for an HDFS path on
             port 8020, and the local file system for a local path.
+        evolve: What to do with columns that the published files lack: "warn" (default) adds them
+            with a warning, "add_columns" adds them, and "fail" refuses them. Other columns are
+            converted to their published types, or refused if that would change a value. "any"
+            writes every window as it is.
 
     Raises:
         BadArgument: An argument is invalid, or the path is on an object store.
@@ -429,6 +464,7 @@ class FileSink(Sink):
         max_records_per_file: int | None = None,
         rollup: int | None = None,
         storage: Tree | str | None = None,
+        evolve: str = "warn",
     ) -> None:
         self._path, self._tree = tree_of(path, storage)
         self._settings = checked_settings(
@@ -441,6 +477,7 @@ class FileSink(Sink):
             target_file_bytes=target_file_bytes,
             max_records_per_file=max_records_per_file,
             rollup=rollup,
+            evolve=evolve,
         )
         check_rollup(self._settings, self._tree)
 

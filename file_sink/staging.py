@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
@@ -99,10 +99,15 @@ class Staging:
         self._sink = sink
         self._run_id = run_id
 
-    def stage(self, frame: DataFrame | pyarrow.Table, window: Window) -> Staged:
-        """Write, sync and verify a window's files. On failure, delete them."""
+    def stage(
+        self, frame: DataFrame | pyarrow.Table, window: Window, defaults: Mapping[str, str]
+    ) -> Staged:
+        """Write, sync and verify a window's files. On failure, delete them.
+
+        `defaults` are options for Spark's writer, which the user's own override.
+        """
         sizes = [plan.bytes for plan in window.plans.values() if plan.bytes is not None]
-        written = self.write(frame, window.id, sum(sizes) if sizes else None)
+        written = self.write(frame, window.id, sum(sizes) if sizes else None, defaults)
         try:
             return self.settle(written, window.id)
         except BaseException:
@@ -110,7 +115,11 @@ class Staging:
             raise
 
     def write(
-        self, frame: DataFrame | pyarrow.Table, window_id: int, input_bytes: int | None = None
+        self,
+        frame: DataFrame | pyarrow.Table,
+        window_id: int,
+        input_bytes: int | None = None,
+        defaults: Mapping[str, str] | None = None,
     ) -> Staged:
         """Write the files into a new folder, without syncing. The result lists no files yet."""
         import pyarrow
@@ -119,7 +128,7 @@ class Staging:
         try:
             if isinstance(frame, pyarrow.Table):
                 return self._write_table(frame, name, window_id)
-            rows = self._write(frame, name, input_bytes)
+            rows = self._write(frame, name, input_bytes, defaults or {})
             return self._collect(name, rows, window_id)
         except BaseException:
             self._tree.remove(self._places.staged(name))
@@ -143,22 +152,24 @@ class Staging:
         except OSError as error:
             raise explain_os_error(error, self._places.staging, "writing the rows") from error
         except (pyarrow.ArrowException, ArithmeticError, TypeError, ValueError) as error:
-            # Some values cannot be represented: nanoseconds in JSON, a NUL in a folder name.
+            # Some values cannot be represented: a duration in JSON, a NUL in a folder name.
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error
         return Staged(name, rows=table.num_rows)
 
-    def _write(self, frame: DataFrame, name: str, input_bytes: int | None) -> int:
+    def _write(
+        self, frame: DataFrame, name: str, input_bytes: int | None, defaults: Mapping[str, str]
+    ) -> int:
         try:
             return writers.write_frame(
                 frame,
                 self._tree.spark_path(self._places.spark(name)),
-                self._settings,
+                self._settings.with_defaults(defaults),
                 input_bytes,
                 self._sink,
             )
-        except writers.BlankCsvRows as error:
+        except writers.ValuesLost as error:
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error

@@ -403,7 +403,8 @@ def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
     tables = []
     for path in files:
         with tree.open(path) as stream:
-            tables.append(pyarrow.parquet.read_table(stream))
+            # Spark's INT96 covers years that would overflow as nanoseconds.
+            tables.append(pyarrow.parquet.read_table(stream, coerce_int96_timestamp_unit="us"))
     return pyarrow.concat_tables(tables)
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import BinaryIO, Literal, Protocol, TypeAlias, runtime_checkable
+from uuid import uuid4
 
 from windowlog.contracts import Storage
 from windowlog.errors import (
@@ -85,7 +86,7 @@ class Tree(Protocol):
         """Return a checksum of the file's content."""
 
     def one_system(self, path: str, other: str) -> bool:
-        """Return whether two existing paths are on the same file system."""
+        """Return whether files can be renamed from the existing folder `other` to `path`."""
 
     def records(self, folder: str) -> Storage:
         """Return a storage for durable records in this folder."""
@@ -339,6 +340,15 @@ class LocalTree:
             except FileNotFoundError:
                 missing = source if os.path.isdir(_above(target)) else _above(target)
                 raise self._missing(missing) from None
+            except OSError as error:
+                if error.errno != errno.EXDEV:
+                    raise
+                raise StorageUnsuitable(
+                    where=_above(target),
+                    reason=f"it is on another mount or file system than {source}",
+                    remedy="Keep the published folder, its subfolders and the staging folder on"
+                    " one mount, then start again.",
+                ) from error
 
     def sync(self, path: str) -> None:
         """Call fsync on a file or folder."""
@@ -427,7 +437,17 @@ class LocalTree:
                 raise self._missing(source) from None
 
     def one_system(self, path: str, other: str) -> bool:
-        """Compare the device numbers."""
+        """Compare the device numbers, and try a rename: a bind mount keeps its device number.
+
+        Linux compares the mounts before it looks for the source. So the source need not exist,
+        and nothing appears in a folder that readers may be listing.
+        """
+        name = f".{uuid4().hex}"
+        try:
+            rename_exclusively(f"{other}/{name}", f"{path}/{name}")
+        except OSError as error:
+            if error.errno == errno.EXDEV:
+                return False
         with self._explaining(path, "reading its status"):
             return os.stat(path).st_dev == os.stat(other).st_dev
 

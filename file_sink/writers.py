@@ -7,7 +7,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime, time
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import urlsplit
@@ -63,12 +63,12 @@ def _with_pairs(value: Any, kind: pyarrow.DataType) -> Any:
 
 
 def to_json(value: Any) -> str:
-    """Encode a value: bytes as base64, times in ISO 8601, exact decimals, no null struct fields."""
+    """Encode a value: bytes as base64, times in ISO 8601 and decimals exactly."""
     if isinstance(value, Mapping):
-        fields = (f"{json.dumps(k)}:{to_json(v)}" for k, v in value.items() if v is not None)
+        fields = (f"{json.dumps(k)}:{to_json(v)}" for k, v in value.items())
         return "{" + ",".join(fields) + "}"
     if isinstance(value, Pairs):
-        # JSON keys must be strings. Unlike a struct, a map keeps its null values.
+        # JSON keys must be strings.
         pairs = (
             f"{json.dumps(_json_key(key), ensure_ascii=False)}:{to_json(item)}"
             for key, item in value
@@ -84,6 +84,8 @@ def to_json(value: Any) -> str:
         return json.dumps(base64.b64encode(value).decode("ascii"))
     if isinstance(value, Decimal):
         return format(value, "f")
+    if isinstance(value, datetime) and (offset := value.utcoffset()) and offset.seconds % 60:
+        value = value.astimezone(UTC)  # few readers parse the seconds in historic offsets
     if isinstance(value, datetime | date | time):
         return json.dumps(value.isoformat())
     return json.dumps(value, ensure_ascii=False)
@@ -94,17 +96,17 @@ def _json_key(key: Any) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Blank lines in single-column CSV files
+# Values that a format loses
 
 
-class BlankCsvRows(ValueError):
-    """Rows would become blank CSV lines, which Spark drops and readers skip."""
+class ValuesLost(ValueError):
+    """The format would drop rows or change values."""
 
 
 def refuse_blank_rows(count: int, column: str) -> None:
-    """Raise BlankCsvRows if `count` rows have no value in the files' only column."""
+    """Raise ValuesLost if `count` rows have no value in the files' only column."""
     if count:
-        raise BlankCsvRows(
+        raise ValuesLost(
             f"{count} rows have no value in {column}, the only column of the files, and would"
             " be lost as blank csv lines; fill in a value, use another format or, with Spark,"
             f" pass options={{'nullValue': 'NULL'}}"
@@ -115,6 +117,49 @@ def only_column(settings: Settings, names: Sequence[str]) -> str | None:
     """Return the column of a single-column CSV file, and None for any other file."""
     inner = [name for name in names if name not in settings.partition_by]
     return inner[0] if settings.format == "csv" and len(inner) == 1 else None
+
+
+def misread_in_orc(rows: pyarrow.Table | pyarrow.RecordBatch) -> list[str]:
+    """Return the columns that Spark reads wrongly from an ORC file that pyarrow wrote."""
+    return [name for name in rows.column_names if _is_misread(rows[name])]
+
+
+def _is_misread(column: Any) -> bool:
+    import pyarrow
+    from pyarrow import compute, types
+
+    kind = column.type
+    if types.is_map(kind):
+        return _is_misread(column.cast(pyarrow.list_(kind.field(0))))
+    if types.is_struct(kind):
+        return any(map(_is_misread, column.flatten()))
+    if types.is_list(kind):
+        return _is_misread(compute.list_flatten(column))
+    if types.is_timestamp(kind):
+        early = column.filter(compute.less(column.cast(pyarrow.int64()), 0))
+        return bool(compute.max(compute.subsecond(early)).as_py())
+    # pyarrow does not record its calendar, so Spark assumes the Julian one for earlier dates.
+    return types.is_date(kind) and bool(
+        compute.any(compute.less(column, date(1582, 10, 15))).as_py()
+    )
+
+
+def _changed_in_orc(frame: DataFrame, settings: Settings) -> Column:
+    """Return an aggregate that describes a value that Spark's ORC writer changes, or is NULL."""
+    from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
+
+    found = [F.lit(None).cast("string")]
+    for name, kind in frame.dtypes:
+        if kind not in ("date", "timestamp") or name in settings.partition_by:
+            continue
+        column = F.col(quoted(name))
+        # The writer goes through Java's old calendar, which skips these days.
+        changed = column.cast("date").between("1582-10-05", "1582-10-14")
+        if kind == "timestamp":
+            # ORC stores most of the last second of 1969 like the first second of 1970.
+            changed |= F.unix_micros(column).between(-999_000, -1)
+        found.append(F.when(changed, F.concat(column.cast("string"), F.lit(f" of column {name}"))))
+    return F.max(F.coalesce(*found))
 
 
 # ----------------------------------------------------------------------------
@@ -128,6 +173,8 @@ _INNER = {
 }
 _DEFAULT = {"parquet": "snappy", "orc": "zstd"}
 _CSV_OPTIONS = ("header", "sep")
+# Readers take a column that starts with "1" for integers, and Spark reads "nan" and "inf" as NULL.
+_CSV_FLOATS = {r"^(-?\d+)$": r"\1.0", "nan": "NaN", "inf": "Infinity"}
 # How many lines are encoded at a time.
 _ROWS_AT_ONCE = 10_000
 
@@ -135,7 +182,7 @@ _ROWS_AT_ONCE = 10_000
 def write_table(
     table: pyarrow.Table, folder: str, window_id: int, settings: Settings, tree: Tree, sink: str
 ) -> None:
-    """Write a table into an existing folder. Raises FormatUnavailable or BlankCsvRows."""
+    """Write a table into an existing folder. Raises FormatUnavailable or ValuesLost."""
     only = only_column(settings, table.column_names)
     refuse_blank_rows(table.column(only).null_count if only is not None else 0, only or "")
     codec, ending = _codec(settings, sink)
@@ -220,17 +267,47 @@ def _text(rows: pyarrow.Table, stream: BinaryIO, codec: str | None, settings: Se
 
 def _lines(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
     if settings.format == "csv":
-        import pyarrow.csv
-
-        options = pyarrow.csv.WriteOptions(
-            include_header=settings.is_enabled("header"),
-            delimiter=settings.options.get("sep", ","),
-        )
-        pyarrow.csv.write_csv(rows, stream, options)
+        _csv(rows, stream, settings)
         return
     as_line = to_json if settings.format == "json" else _text_line
     for some in rows.to_batches(_ROWS_AT_ONCE):
         stream.write("".join(f"{as_line(row)}\n" for row in rows_of(some)).encode())
+
+
+def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
+    """Write RFC 4180. pyarrow's own writer has no options for how numbers are spelled."""
+    import pyarrow
+    from pyarrow import compute
+
+    separator = settings.options.get("sep", ",")
+    if len(separator) != 1 or separator.isalnum() or separator in '"\r\n':
+        raise ValueError(f"sep={separator!r} is not a single separator character, such as ';'")
+    if settings.is_enabled("header"):
+        names = _csv_fields(pyarrow.array(rows.column_names), separator).to_pylist()
+        stream.write(f"{separator.join(names)}\n".encode())
+    for some in rows.to_batches(_ROWS_AT_ONCE):
+        fields = (_csv_fields(column, separator).fill_null("") for column in some.columns)
+        lines = compute.binary_join_element_wise(*fields, separator).to_pylist()
+        stream.write("\n".join([*lines, ""]).encode())
+
+
+def _csv_fields(column: pyarrow.Array, separator: str) -> pyarrow.Array:
+    import pyarrow
+    from pyarrow import compute, types
+
+    kind = column.type
+    text = column.cast(pyarrow.string())
+    if types.is_timestamp(kind) and kind.tz is not None:
+        # pyarrow cuts the seconds off historic offsets, which would shift the time.
+        text = column.cast(pyarrow.timestamp(kind.unit, "UTC")).cast(pyarrow.string())
+    if types.is_floating(kind):
+        for pattern, replacement in _CSV_FLOATS.items():
+            text = compute.replace_substring_regex(text, pattern, replacement)
+    if (types.is_primitive(kind) or types.is_decimal(kind)) and separator not in " .:+-":
+        return text
+    return compute.binary_join_element_wise(
+        '"', compute.replace_substring(text, '"', '""'), '"', ""
+    )
 
 
 def _text_line(row: dict[str, Any]) -> str:
@@ -308,6 +385,44 @@ _LOCAL = {
     "fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem",
     "fs.file.impl.disable.cache": "true",
 }
+TIMESTAMP_TYPE = "spark.sql.parquet.outputTimestampType"
+# Spark's own patterns end at milliseconds.
+_MICROSECONDS = {
+    "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXXXX",
+    "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
+}
+# These replace Spark's defaults that change values. docs/file_formats.md has the reason for each.
+_FAITHFUL = {
+    "csv": {
+        **_MICROSECONDS,
+        "ignoreLeadingWhiteSpace": "false",
+        "ignoreTrailingWhiteSpace": "false",
+    },
+    "json": {**_MICROSECONDS, "ignoreNullFields": "false"},
+    "parquet": {TIMESTAMP_TYPE: "TIMESTAMP_MICROS"},
+    "orc": {"orc.proleptic.gregorian": "true"},
+}
+# Readers skip a line that has only blanks and control characters.
+_ONLY_BLANKS = r"\A[\x00-\x20]+\z"
+
+
+def _default_options(frame: DataFrame, folder: str, settings: Settings) -> dict[str, str]:
+    options = dict(_FAITHFUL.get(settings.format, {}))
+    if folder.startswith("file:"):
+        options.update(_LOCAL)
+    if TIMESTAMP_TYPE in options:
+        chosen = frame.sparkSession.conf.get(TIMESTAMP_TYPE, None) or ""
+        if chosen.upper() == "INT96":  # set on purpose, for readers such as older Hive
+            del options[TIMESTAMP_TYPE]
+    quote = settings.option("quote")
+    if settings.format == "csv" and quote not in ("", "\0"):
+        options["escape"] = quote or '"'
+    if "timestampFormat" in options and settings.option("timestampformat") is None:
+        # The zone also applies to folder names, which have no offset and so must not change.
+        named = [kind for name, kind in frame.dtypes if name in settings.partition_by]
+        if "timestamp" not in named:
+            options["timeZone"] = "UTC"
+    return options
 
 
 def write_frame(
@@ -317,7 +432,6 @@ def write_frame(
 
     `input_bytes` is the size of the window's plans, or None if it is unknown.
     """
-    from pyspark.sql import Observation
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
     if settings.target_file_bytes and input_bytes is not None:
@@ -325,15 +439,35 @@ def write_frame(
     if settings.sort_by:
         # Sort by the partition columns first, or Spark's writer sorts again and loses our order.
         columns = [*settings.partition_by, *settings.sort_by]
-        frame = frame.sortWithinPartitions(*(F.col(_quoted(column)) for column in columns))
+        frame = frame.sortWithinPartitions(*(F.col(quoted(column)) for column in columns))
+    settings = settings.with_defaults(_default_options(frame, folder, settings))
+    counts = _save(frame, folder, settings, sink, "error")
+    if counts.get("blanks") and settings.option("quoteall") is None:
+        # Spark cannot quote single values, so write this window again with quotes around all.
+        counts = _save(frame, folder, settings, sink, "overwrite", quoteAll="true")
+    if changed := counts.get("changed"):
+        raise ValuesLost(f"ORC would change the value {changed}, which format='parquet' keeps")
+    return int(counts["rows"])
+
+
+def _save(
+    frame: DataFrame, folder: str, settings: Settings, sink: str, mode: str, **options: str
+) -> dict[str, Any]:
+    """Run the write, and return what Spark counted during it."""
+    from pyspark.sql import Observation
+    from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
+
     observation = Observation()
     sums = [F.count(F.lit(1)).alias("rows")]
     only = only_column(settings, frame.columns)
     if only is not None:
         sums.append(F.count_if(_left_out(only, settings)).alias("left_out"))
+        text = F.col(quoted(only)).try_cast("string")
+        sums.append(F.count_if(text.rlike(_ONLY_BLANKS)).alias("blanks"))
+    if settings.format == "orc":
+        sums.append(_changed_in_orc(frame, settings).alias("changed"))
     counted = frame.observe(observation, *sums)
-    plain = _LOCAL if folder.startswith("file:") else {}
-    writer = counted.write.format(settings.format).options(**{**plain, **settings.options})
+    writer = counted.write.format(settings.format).options(**settings.options, **options)
     if settings.compression:
         writer = writer.option("compression", settings.compression)
     if settings.max_records_per_file:
@@ -341,13 +475,13 @@ def write_frame(
     if settings.partition_by:
         writer = writer.partitionBy(*settings.partition_by)
     try:
-        writer.mode("error").save(folder)
+        writer.mode(mode).save(folder)
     except Exception as error:
         _explain(error, folder, settings, sink)
         raise
     if only is not None:
         refuse_blank_rows(int(observation.get["left_out"]), only)
-    return int(observation.get["rows"])
+    return observation.get
 
 
 def _explain(error: Exception, folder: str, settings: Settings, sink: str) -> None:
@@ -365,18 +499,22 @@ def _left_out(only: str, settings: Settings) -> Column:
     """Return the condition under which Spark silently drops a row of a single-column CSV."""
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
-    column, left_out = F.col(_quoted(only)), F.lit(False)
+    column, left_out = F.col(quoted(only)), F.lit(False)
     if settings.is_enabled("quoteall"):
         return left_out
     if not (settings.option("nullvalue") or "").strip():
         left_out = column.isNull()
     empty = settings.option("emptyvalue")
     if empty is not None and not empty.strip():
-        left_out = left_out | (F.trim(column.cast("string")) == "")
+        text = column.cast("string")
+        left_out = left_out | (text == "")
+        if any(map(settings.is_enabled, ("ignoreleadingwhitespace", "ignoretrailingwhitespace"))):
+            left_out = left_out | text.rlike(_ONLY_BLANKS)
     return left_out
 
 
-def _quoted(column: str) -> str:
+def quoted(column: str) -> str:
+    """Quote a column name for Spark."""
     return f"`{column.replace('`', '``')}`"
 
 

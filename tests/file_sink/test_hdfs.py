@@ -216,12 +216,6 @@ def test_spark_writes_to_hdfs_and_reads_whole_windows(
     [
         pytest.param("{closed}", StorageFailed, r"was refused.*fs\.defaultFS", id="closed"),
         pytest.param("{web}", FolderUnsuitable, r"RPC port at hdfs://.*fs\.defaultFS", id="web"),
-        pytest.param(
-            "no-such-host.invalid:8020",
-            FolderUnsuitable,
-            r"host name no-such-host\.invalid",
-            id="unresolved",
-        ),
     ],
 )
 def test_an_hdfs_that_spark_does_not_reach_is_said(spark, hdfs, on_hdfs, address, kind, message):

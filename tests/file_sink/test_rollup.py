@@ -180,7 +180,7 @@ def test_no_file_gets_more_rows_than_it_may(tmp_path: Path) -> None:
 
 def test_only_files_of_equal_columns_are_joined(tmp_path: Path) -> None:
     """A column more, or another type: each kind for itself."""
-    bench = filled(tmp_path / "out", 2, layout="files")
+    bench = filled(tmp_path / "out", 2, layout="files", evolve="add_columns")
     for number in (3, 4):
         bench.publish(pyarrow.table({"word": ["x"], "n": [number], "more": [Decimal("1.50")]}))
     roll_up(bench)

@@ -69,7 +69,7 @@ def walked(folder: Path, pause: Callable[[], None], *, backwards: bool) -> list[
 
 def windows_of_two_kinds(path: Path) -> Bench:
     """1 and 2, and 4 and 5 can be joined: the one in between has a column more."""
-    bench = Bench(path)
+    bench = Bench(path, evolve="add_columns")
     for number in range(1, 6):
         frame = words((f"w{number % 3}", number))
         if number == 3:

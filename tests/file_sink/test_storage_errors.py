@@ -13,6 +13,7 @@ import pytest
 from file_sink import FileSink
 from file_sink.errors import FolderUnsuitable
 from file_sink.tree import LocalTree
+from file_sink.writers import unreached_error
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from windowed.testing.sink_story import Story
@@ -48,6 +49,31 @@ def test_two_file_systems_are_told_apart(tmp_path: Path) -> None:
     if os.stat("/dev/shm").st_dev != os.stat(tempfile.gettempdir()).st_dev:
         assert not tree.one_system("/dev/shm", tempfile.gettempdir())
     assert tree.one_system(str(tmp_path), str(tmp_path.parent))
+
+
+def test_a_bind_mount_is_refused_before_and_during_a_run(tmp_path, monkeypatch):
+    """Both folders have one device number, but the kernel refuses renames between them."""
+    bench = Bench(tmp_path / "out")
+    window = bench.hold(words(("a", 1)))
+
+    def across_mounts(source, target):
+        raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), source, None, target)
+
+    monkeypatch.setattr("file_sink.tree.rename_exclusively", across_mounts)
+    with pytest.raises(StorageUnsuitable, match="another mount"):
+        bench.sink.committed(window.id)
+    bench.die()
+    with pytest.raises(FolderUnsuitable, match="mount the parent folder"):
+        bench.sink.prepare(words().schema)
+
+
+def test_a_host_name_that_spark_cannot_resolve_is_named():
+    """Hadoop's message is given here, because provoking it would query DNS."""
+    error = Exception("java.net.UnknownHostException: cluster")
+    explained = unreached_error(error, "hdfs://cluster:8020/out", "out")
+    assert isinstance(explained, FolderUnsuitable)
+    assert "cannot resolve the host name cluster" in str(explained)
+    assert unreached_error(error, "hdfs://another:8020/out", "out") is None
 
 
 class Failing(LocalTree):

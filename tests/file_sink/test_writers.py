@@ -117,17 +117,17 @@ def test_csv_has_a_header_where_it_is_wanted(tmp_path: Path) -> None:
 
 
 def test_json_is_one_object_a_line(tmp_path: Path) -> None:
-    """In the order of the frame; nothing for what is null."""
+    """In the order of the frame, with nulls."""
     bench = Bench(tmp_path / "out", format="json", compression="gzip")
     bench.publish(pyarrow.table({"b": ["x\ny", None], "a": [[1, None], []]}))
     [path] = bench.published()
     assert path.endswith(".json.gz")
     lines = gzip.decompress((bench.path / path).read_bytes()).decode().splitlines()
-    assert lines == ['{"b":"x\\ny","a":[1,null]}', '{"a":[]}']
+    assert lines == ['{"b":"x\\ny","a":[1,null]}', '{"b":null,"a":[]}']
 
 
 def test_maps_are_objects_as_spark_writes_them(tmp_path: Path) -> None:
-    """Empty ones too, wherever they are; null is a value in a map, and a field's absence."""
+    """Empty ones too, wherever they are."""
     inner = pyarrow.map_(pyarrow.string(), pyarrow.int64())
     schema = pyarrow.schema(
         [
@@ -147,21 +147,20 @@ def test_maps_are_objects_as_spark_writes_them(tmp_path: Path) -> None:
     bench = Bench(tmp_path / "out", format="json")
     bench.publish(pyarrow.Table.from_pylist(rows, schema=schema))
     assert (bench.path / bench.published()[0]).read_text().splitlines() == [
-        '{"m":{"a":1,"ü":null},"n":{"2024-05-01":[{"b":2},null,{}]},"s":{"m":{}}}',
-        '{"m":{}}',
+        '{"m":{"a":1,"ü":null},"n":{"2024-05-01":[{"b":2},null,{}]},"s":{"m":{},"x":null}}',
+        '{"m":{},"n":null,"s":null}',
     ]
 
 
 @pytest.mark.parametrize(
     ("column", "arguments"),
     [
-        (pyarrow.array([1], pyarrow.timestamp("ns")), {"format": "json"}),
         (pyarrow.array([1], pyarrow.duration("us")), {"format": "json"}),
         (pyarrow.array([2**60], pyarrow.timestamp("us")), {"format": "json"}),
         (pyarrow.array([b"0" * 16], pyarrow.uuid()), {"format": "json"}),
         (pyarrow.array(["a\0b"]), {"partition_by": ["x"]}),
     ],
-    ids=["nanoseconds", "durations", "years", "ids", "zero bytes"],
+    ids=["durations", "years", "ids", "zero bytes"],
 )
 def test_values_for_which_there_are_no_words_are_refused(
     tmp_path: Path, column: pyarrow.Array, arguments: dict[str, Any]
@@ -175,6 +174,12 @@ def test_values_for_which_there_are_no_words_are_refused(
         bench.sink.stage(window, table)
     bench.sink.stage(window, table.slice(0, 0))
     bench.sink.hold(window)
+
+
+def test_json_keeps_nanoseconds_if_pandas_is_installed(tmp_path):
+    bench = Bench(tmp_path / "out", format="json")
+    bench.publish(pyarrow.table({"x": pyarrow.array([1], pyarrow.timestamp("ns"))}))
+    assert "00:00:00.000000001" in (bench.path / bench.published()[0]).read_text()
 
 
 def test_text_is_the_value_and_a_line_end(tmp_path: Path) -> None:
@@ -195,7 +200,7 @@ def test_text_is_the_value_and_a_line_end(tmp_path: Path) -> None:
         (b"\x00\xff", '"AP8="'),
         (date(2024, 5, 1), '"2024-05-01"'),
         (datetime(2024, 5, 1, 2, 3, 4, 5, UTC), '"2024-05-01T02:03:04.000005+00:00"'),
-        ({"a": {"b": None, "c": 1}}, '{"a":{"c":1}}'),
+        ({"a": {"b": None, "c": 1}}, '{"a":{"b":null,"c":1}}'),
         ('ü\u2028"', '"ü\u2028\\""'),
     ],
 )

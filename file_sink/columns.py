@@ -1,0 +1,318 @@
+"""Keeps the columns of a folder the same from window to window.
+
+Readers take a folder's columns from one file. If other files differ, they round values, leave
+columns out or fail. Each manifest therefore records the columns, and windows are converted to them.
+"""
+
+from __future__ import annotations
+
+import base64
+import csv
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+from file_sink.casts import cast_array, cast_frame, leaves, normalized
+from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
+from file_sink.layout import FILES, join_path, published_file
+from file_sink.publishing import data_files
+from file_sink.settings import ANY, COUNTED, FAIL, WARN, other_lines
+from file_sink.writers import TIMESTAMP_TYPE, misread_in_orc
+from windowlog.errors import KitError, RecordNotFound, warn
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from file_sink.settings import Settings
+    from file_sink.tree import Tree
+    from windowlog.contracts import Frame
+    from windowlog.values import Json
+
+
+@dataclass(frozen=True, slots=True)
+class FolderColumns:
+    """The columns inside a folder's files, and the Spark options that keep new files like them."""
+
+    schema: pyarrow.Schema | None = None
+    options: Mapping[str, str] = field(default_factory=dict)
+
+    def to_json(self) -> Json:
+        """Return the manifest's entry. The schema is in Arrow's IPC format."""
+        data = b"" if self.schema is None else self.schema.serialize().to_pybytes()
+        return {"schema": base64.b64encode(data).decode(), "options": dict(self.options)}
+
+    @classmethod
+    def from_json(cls, body: Any) -> FolderColumns:
+        """Parse a manifest's entry."""
+        import pyarrow
+
+        data = pyarrow.py_buffer(base64.b64decode(body["schema"]))
+        return cls(pyarrow.ipc.read_schema(data) if data.size else None, body["options"])
+
+
+# ----------------------------------------------------------------------------
+# What a folder already contains
+
+
+def find_columns(
+    tree: Tree, path: str, settings: Settings, recorded: Json, given: pyarrow.Schema
+) -> FolderColumns:
+    """Return the recorded columns, or else those of the first and the last published file.
+
+    `recorded` is None in manifests from before columns were recorded. `given` is the next frame's.
+    """
+    known = FolderColumns.from_json(recorded) if recorded else FolderColumns()
+    names = _sample(tree, path, settings)
+    if not names:
+        # Nothing that is still published could conflict with other columns.
+        known = FolderColumns(None, known.options)
+    if known.schema is not None:
+        return known
+    options = dict(known.options)
+    if recorded is None and names and settings.format == "csv":
+        options["escape"] = "\\"  # no reader can read two kinds of quoting in one folder
+    schemas = []
+    foreign = next(data_files(tree, path, settings), None) if settings.layout == FILES else None
+    for name in names or filter(None, [foreign]):
+        found = _inspect(tree, join_path(path, name), settings)
+        options.update(found.options)
+        if names and found.schema is not None:
+            schemas.append(found.schema)
+    return FolderColumns(_merged(schemas, given) if schemas else None, options)
+
+
+def _sample(tree: Tree, path: str, settings: Settings) -> list[str]:
+    """Return the sink's first and last file in path order, without listing every folder."""
+    names = []
+    for reverse in (False, True):
+        files = data_files(tree, path, settings, reverse=reverse)
+        name = next((name for name in files if published_file(settings.layout, name)), None)
+        if name is None:
+            break
+        names.append(name)
+    return names
+
+
+def _inspect(tree: Tree, path: str, settings: Settings) -> FolderColumns:
+    """Read a footer or a header. A file that is damaged or was just deleted tells nothing."""
+    import pyarrow
+
+    headed = path.endswith(".csv") and settings.is_enabled("header") and not other_lines(settings)
+    if settings.format not in COUNTED and not headed:
+        return FolderColumns()
+    try:
+        with tree.open(path) as stream:
+            return _header(stream, settings) if headed else _footer(stream, settings)
+    except RecordNotFound:
+        return FolderColumns()
+    except KitError:
+        raise
+    except (pyarrow.ArrowException, OSError, ValueError, csv.Error):
+        return FolderColumns()
+
+
+def _header(stream: BinaryIO, settings: Settings) -> FolderColumns:
+    import pyarrow
+
+    separator = settings.option("sep") or settings.option("delimiter") or ","
+    if len(separator) != 1 or settings.option("quote") is not None:
+        return FolderColumns()
+    [names] = csv.reader([stream.readline().decode()], delimiter=separator, strict=True)
+    return FolderColumns(pyarrow.schema([(name, pyarrow.null()) for name in names]))
+
+
+def _footer(stream: BinaryIO, settings: Settings) -> FolderColumns:
+    import pyarrow.orc
+    import pyarrow.parquet
+
+    if settings.format == "orc":
+        return FolderColumns(pyarrow.orc.ORCFile(stream).schema)
+    file = pyarrow.parquet.ParquetFile(stream)
+    int96 = any(column.physical_type == "INT96" for column in file.schema)
+    return FolderColumns(file.schema_arrow, {TIMESTAMP_TYPE: "INT96"} if int96 else {})
+
+
+def _merged(schemas: list[pyarrow.Schema], given: pyarrow.Schema) -> pyarrow.Schema:
+    """Return the widest columns of these files, or the last file's if they conflict."""
+    import pyarrow
+
+    try:
+        merged = pyarrow.unify_schemas(schemas[::-1], promote_options="permissive")
+    except pyarrow.ArrowException:
+        merged = schemas[-1]
+    kinds = _kinds(merged)
+    for name, kind in _kinds(given).items():
+        # A footer does not tell these types: Spark stores some as plain numbers, or without zone.
+        vague = ("time", "duration", "date64", "fixed_size", "extension")
+        if name in kinds and any(str(part).startswith(vague) for part in (kind, *leaves(kind))):
+            kinds[name] = kind
+    return pyarrow.schema(kinds)
+
+
+def _kinds(schema: pyarrow.Schema) -> dict[str, pyarrow.DataType]:
+    return dict(zip(schema.names, schema.types, strict=True))
+
+
+# ----------------------------------------------------------------------------
+# Converting a window
+
+_OTHER_TYPE = (
+    "column {name} is {given} in this window, and its values do not fit the type {published} of"
+    " the published files (to change a type, use a new folder, or pass evolve='any' if your"
+    " readers merge schemas)"
+)
+_OLD_IN_ORC = (
+    "Spark cannot read {names} correctly. In ORC files that were written without Spark, it shifts"
+    " dates before 1582-10-15 and fails on fractions of a second before 1970. Use format='parquet'"
+)
+_ADDED = (
+    "column {name} is new. Readers leave it out or fail unless they merge schemas (mergeSchema in"
+    " Spark, union_by_name in DuckDB). Pass evolve='add_columns' to accept new columns, or"
+    " evolve='fail' to refuse them"
+)
+_NEW = "column {name} is not in the published files (pass evolve='add_columns' to add it)"
+
+
+class Conforming:
+    """Converts the frames of one run to the columns of the folder `path`."""
+
+    def __init__(self, settings: Settings, sink: str, path: str) -> None:
+        self._settings = settings
+        self._sink = sink
+        self._path = path
+        self._warned: set[str] = set()
+
+    @contextmanager
+    def converted(
+        self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema | None
+    ) -> Iterator[tuple[Frame, pyarrow.Schema | None]]:
+        """Yield the frame to write inside the block, and the folder's columns after that.
+
+        Raises FrameUnsuitable if a value would be changed or lost.
+        """
+        import pyarrow
+
+        settings = self._settings
+        empty = isinstance(frame, pyarrow.Table) and not frame.num_rows
+        if empty or settings.format == "text" or settings.evolve == ANY:
+            yield frame, None
+            return
+        given = _kinds(schema)
+        folders = {name: given.pop(name) for name in settings.partition_by}
+        kinds = self._target(given, None if published is None else _kinds(published))
+        findings = _findings(given, kinds)
+        target = pyarrow.schema({**kinds, **folders})
+        if settings.format == "json" and settings.evolve != FAIL:
+            self._warn_of_types(given, kinds)
+        elif isinstance(frame, pyarrow.Table):
+            frame = self._table(frame, target, findings)
+            if settings.format == "orc" and (names := misread_in_orc(frame.select(list(kinds)))):
+                self._warn(_OLD_IN_ORC.format(names=", ".join(names)))
+        elif findings or list(given) != list(kinds) or pyarrow.null() in target.types:
+            frame = cast_frame(frame, schema, target, findings)
+        try:
+            yield frame, pyarrow.schema(kinds)
+        except Exception as error:
+            raised = [text for text in findings.values() if f"] {text}" in str(error)]
+            if not raised:
+                raise
+            raise self._refused(raised) from error
+
+    def _target(
+        self, given: dict[str, pyarrow.DataType], published: dict[str, pyarrow.DataType] | None
+    ) -> dict[str, pyarrow.DataType]:
+        """Return the published columns in their order, followed by those that may be added."""
+        import pyarrow
+
+        kinds = dict(published or {})
+        adds = not kinds or self._settings.evolve != FAIL
+        for name, kind in given.items():
+            if name in kinds:
+                settles = pyarrow.null() in leaves(kinds[name])
+            else:
+                # A column without a type can wait for its first value.
+                waits = bool(published) and kind == pyarrow.null()
+                clashes = name.lower() in map(str.lower, published or ())
+                settles = (adds and not waits and not clashes) or name in self._settings.sort_by
+            if settles:
+                kinds[name] = self._stored_type(name, kind)
+                if published and name not in published and self._settings.evolve == WARN:
+                    self._warn(_ADDED.format(name=name))
+        return kinds
+
+    def _stored_type(self, name: str, kind: pyarrow.DataType) -> pyarrow.DataType:
+        import pyarrow
+
+        if self._settings.format in ("csv", "json"):
+            return normalized(kind)
+        if pyarrow.null() in leaves(kind):
+            stored = normalized(kind, pyarrow.string())
+            self._warn(
+                f"column {name} has only NULLs and no type, so it is stored as {stored}. If later"
+                " windows have values of another type, cast it to that type in the transform"
+            )
+            return stored
+        if self._settings.format != "parquet":
+            return normalized(kind)
+        if pyarrow.types.is_dictionary(kind):
+            # pandas picks the narrowest index, which a window with more categories overflows.
+            return pyarrow.dictionary(pyarrow.int32(), normalized(kind), kind.ordered)
+        return normalized(kind) if kind.num_fields else kind
+
+    def _table(
+        self, table: pyarrow.Table, target: pyarrow.Schema, findings: Mapping[str, str]
+    ) -> pyarrow.Table:
+        import pyarrow
+
+        kinds = _kinds(target)
+        if list(_kinds(table.schema).items()) == list(kinds.items()):
+            return table
+        cast = {n: cast_array(table[n], kinds.get(n, pyarrow.null())) for n in table.column_names}
+        if lost := [findings[name] for name, column in cast.items() if column is None]:
+            raise self._refused(lost)
+        missing = {n: pyarrow.nulls(len(table), kinds[n]) for n in kinds if n not in cast}
+        # pandas would restore the old types from its metadata.
+        metadata = {
+            key: value
+            for key, value in (table.schema.metadata or {}).items()
+            if key != b"pandas" or not findings
+        }
+        return pyarrow.table(cast | missing, metadata=metadata).select(target.names)
+
+    def _warn_of_types(
+        self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+    ) -> None:
+        """JSON has each value with its name and type, so a change of type loses nothing."""
+        import pyarrow
+
+        for name in _findings(given, kinds):
+            if name in kinds and pyarrow.null() not in leaves(given[name]):
+                self._warn(
+                    f"column {name} was first published as {kinds[name]}, and now has another"
+                    " type. The files have the exact values, but a reader that infers types from"
+                    " the first files may round them or fail. Cast the column in the transform"
+                )
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            warn(ReadersMayDiffer(f"Sink {self._sink}, folder {self._path}: {text}."))
+
+    def _refused(self, findings: list[str]) -> FrameUnsuitable:
+        return FrameUnsuitable(sink=self._sink, path=self._path, findings="; ".join(findings))
+
+
+def _findings(
+    given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+) -> dict[str, str]:
+    """Return the columns that differ, each with what to report if it cannot be converted."""
+    found, spellings = {}, {name.lower(): name for name in kinds}
+    for name, kind in given.items():
+        if name.lower() not in spellings:
+            found[name] = _NEW.format(name=name)
+        elif name not in kinds:
+            found[name] = f"column {name} is spelled {spellings[name.lower()]} in published files"
+        elif normalized(kind) != normalized(kinds[name]):
+            found[name] = _OTHER_TYPE.format(name=name, given=kind, published=kinds[name])
+    return found
