@@ -36,7 +36,7 @@ class DatabaseUnusable(KitError):
 
 
 class TargetUnsuitable(KitError):
-    """Table {table} cannot store the rows of sink {sink}: {findings}. Nothing was changed. Alter
+    """Table {table} cannot store the rows of sink {sink}: {findings}. No row was written. Alter
     the table, or select and cast the columns in the transform.
     """
 

@@ -46,6 +46,10 @@ class Terms:
         """Return the columns as a quoted, comma-separated list."""
         return ", ".join(map(self.quote, columns))
 
+    def is_untyped(self, column: str) -> bool:
+        """Return whether the frame's column has no type, and so only NULLs."""
+        return self.kinds[column] == self.database.placeholder_type
+
     def ordered(self, relation: str, column: str) -> str:
         """Return SQL for the column that sorts as it does in Spark."""
         name = self.quote(column) if not relation else f"{relation}.{self.quote(column)}"
@@ -160,6 +164,10 @@ def _combined(terms: Terms, column: str, how: str | None) -> str:
 
 def _merged(terms: Terms, column: str, how: str, order_by: str | None) -> str:
     old, new = f"target.{terms.quote(column)}", f"excluded.{terms.quote(column)}"
+    if terms.is_untyped(column):
+        if how != "last":
+            return old
+        new = "NULL"
     if how == "last":
         if order_by is None:
             return new
@@ -176,6 +184,8 @@ def _merged(terms: Terms, column: str, how: str, order_by: str | None) -> str:
 def _not_older(terms: Terms, order_by: str) -> str:
     # Comparing with the stored row makes the result independent of window boundaries.
     old, new = terms.ordered("target", order_by), terms.ordered("excluded", order_by)
+    if terms.is_untyped(order_by):
+        return f"({old} IS NULL)"
     return f"({old} IS NULL OR {new} >= {old})"
 
 

@@ -16,7 +16,8 @@ from jdbc_sink.ledger import Ledger
 from jdbc_sink.modes import Mode, append
 from jdbc_sink.rejects import DeadLetters, Staged
 from jdbc_sink.staging import Loads, folder_beside
-from jdbc_sink.tables import ADD_COLUMNS, FAIL, ONLY, Tables
+from jdbc_sink.tables import ONLY, Tables
+from jdbc_sink.target import ADD_COLUMNS, FAIL
 from jdbc_sink.transaction import Committer, Connections
 from windowlog.access.hdfs_path import HdfsPlace, parse_folder
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place

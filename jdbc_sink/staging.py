@@ -6,7 +6,7 @@ import hashlib
 import json
 import shutil
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -72,7 +72,22 @@ class Spool:
         """Yield the rows in batches. A missing or damaged file raises OSError or ArrowInvalid."""
         for path in self.paths:
             with parquet.ParquetFile(path) as file:
-                yield from file.iter_batches(max_chunksize, columns=columns)
+                # Row groups are limited in bytes. A batch that spans several would not be.
+                for group in range(file.num_row_groups):
+                    yield from file.iter_batches(max_chunksize, [group], columns)
+
+    def rewritten(
+        self, schema: pyarrow.Schema, change: Callable[[pyarrow.Table], pyarrow.Table]
+    ) -> Spool:
+        """Replace each file with one of this schema. `change` must keep all rows and NULLs."""
+        for file in self.files:
+            new = file.path.with_suffix(".converted")
+            # Statistics of floats omit NaN, and DuckDB trusts them.
+            with parquet.ParquetWriter(new, schema, write_statistics=False) as writer:
+                for batch in Spool((file,), self.schema).to_batches():
+                    writer.write_table(change(pyarrow.Table.from_batches([batch])))
+            new.replace(file.path)
+        return Spool(self.files, schema, self.nulls)
 
     def ends(self, column: str) -> pyarrow.Array | None:
         """Return each row group's minimum and maximum from the Parquet statistics.
@@ -110,7 +125,12 @@ class Spool:
 
     def read(self) -> pyarrow.Table:
         """Read all rows into memory."""
-        return pyarrow.Table.from_batches(self.to_batches(), self.schema)
+        # Parquet stores timestamps of seconds as milliseconds.
+        batches = (
+            each if each.schema == self.schema else each.cast(self.schema)
+            for each in self.to_batches()
+        )
+        return pyarrow.Table.from_batches(batches, self.schema)
 
 
 class Incomplete(Exception):
@@ -437,8 +457,10 @@ def as_table(rows: Rows) -> pyarrow.Table:
 # instead of 2.1 s). Rows take about as much memory as they took bytes in their files, and 128 MiB
 # fit into any driver.
 EXECUTORS_FROM_BYTES = 128 * 2**20
-# If only the record count is known, assume 100 bytes per record.
+# Even a tiny record takes about 100 bytes with its metadata.
 EXECUTORS_FROM_RECORDS = EXECUTORS_FROM_BYTES // 100
+# The size assumed for a record of unknown size: Kafka's default limit.
+_UNKNOWN_RECORD_BYTES = 2**20
 
 
 class Loads:
@@ -459,6 +481,7 @@ class Loads:
         # Two databases in memory are never the same one.
         self._database = (url or uuid4().hex) if file is None else str(Path(file).absolute())
         self._folders = SpoolFolders(self._place, ())
+        self._is_shared = place != folder_beside(file)
         self._sink = ""
 
     def open(self, owner: Sequence[str], sink: str) -> None:
@@ -475,7 +498,7 @@ class Loads:
         """Return the frame's rows, or raise SpoolFailed. Spark's errors propagate."""
         if isinstance(frame, pyarrow.Table):
             return frame
-        if self._load == "driver" or (self._load == "auto" and not is_large(window)):
+        if not self._spools(frame, window):
             return frame.toArrow()
         try:
             return self._spooled(frame, schema, window, rows_per_file)
@@ -486,6 +509,14 @@ class Loads:
             raise SpoolFailed(
                 sink=self._sink, window_id=window.id, place=where, reason=error
             ) from error
+
+    def _spools(self, frame: DataFrame, window: Window) -> bool:
+        if self._load != "auto":
+            return self._load == "executors"
+        if is_large(window):
+            return True
+        # A mere suspicion must not fail a job whose executors cannot reach the default folder.
+        return may_be_large(window) and (self._is_shared or _runs_here(frame.sparkSession))
 
     def _spooled(
         self, frame: DataFrame, schema: pyarrow.Schema, window: Window, rows_per_file: int
@@ -529,3 +560,18 @@ def is_large(window: Window) -> bool:
     size_bytes = sum(plan.bytes or 0 for plan in plans)
     records = sum(plan.records or 0 for plan in plans)
     return size_bytes >= EXECUTORS_FROM_BYTES or records >= EXECUTORS_FROM_RECORDS
+
+
+def may_be_large(window: Window) -> bool:
+    """Return whether the window is too large for the driver if records of unknown size are."""
+    sizes = (
+        (plan.records or 0) * _UNKNOWN_RECORD_BYTES if plan.bytes is None else plan.bytes
+        for plan in window.plans.values()
+    )
+    return sum(sizes) > EXECUTORS_FROM_BYTES
+
+
+def _runs_here(spark: Any) -> bool:
+    """Return whether Spark's tasks are known to run on this machine."""
+    is_connect = type(spark).__module__.startswith("pyspark.sql.connect")
+    return not is_connect and str(spark.conf.get("spark.master", "")).startswith("local")

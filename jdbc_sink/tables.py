@@ -1,21 +1,19 @@
-"""Creates, checks and writes the target tables."""
+"""Checks a window's rows and writes them to the tables of a sink."""
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import pyarrow
-import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName, fold, quote
+from jdbc_sink.conversion import Changed, Unrelated, convert
+from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import AmbiguousKey, BadValue, TargetUnsuitable, TransactionEnded
 from jdbc_sink.guard import Aborted, Ended
 from jdbc_sink.modes import (
-    RANK,
     Mode,
     OwnFunction,
     OwnStatements,
@@ -25,8 +23,8 @@ from jdbc_sink.modes import (
     repeated_key_sql,
 )
 from jdbc_sink.rejects import Reject, Staged, check_count, sift
-from jdbc_sink.staging import Spool, as_table, count_nulls, parts_of
-from windowlog.access.urls import redacted
+from jdbc_sink.staging import Spool, as_table, count_nulls, parts_of, pieces_of
+from jdbc_sink.target import Conversion, TargetTable, converted_schema
 from windowlog.errors import Choice, pipeline_command
 from windowlog.wiring import SinkIdentity
 
@@ -39,8 +37,6 @@ if TYPE_CHECKING:
     from jdbc_sink.staging import Loads, Rows
     from windowlog.contracts import Output, Schema
     from windowlog.window import Window
-
-logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
@@ -80,165 +76,6 @@ def _window_column(name: str, mode: str, home: str) -> WindowColumn:
 
 
 # ----------------------------------------------------------------------------
-# Creating and checking a table
-
-# The values of `evolve`.
-FAIL = "fail"
-ADD_COLUMNS = "add_columns"
-_NUMBERED = "the database would replace it with a generated row id"
-
-
-@dataclass(frozen=True, slots=True)
-class TargetTable:
-    """One target table with its mode."""
-
-    name: TableName
-    mode: Mode
-    sink: str
-    database: Database
-    evolve: str = FAIL
-
-    def exists(self, connection: Connection) -> bool:
-        """Return whether a table or view of this name exists."""
-        database = self.database
-        return database.is_table(connection, self.name) or database.is_view(connection, self.name)
-
-    def terms(
-        self, connection: Connection, kinds: Mapping[str, str], source: str, window_id: int
-    ) -> Terms:
-        """Collect what the mode needs to build its statements."""
-        return Terms(
-            table=self.name.quoted(connection),
-            source=source,
-            columns=tuple(kinds),
-            kinds=kinds,
-            quote=lambda name: quote(connection, name),
-            database=self.database,
-            window_id=window_id,
-        )
-
-    def check_names(self, names: Sequence[str]) -> None:
-        """Refuse the reserved column name, and names that differ only in letter case."""
-        folded = [fold(name) for name in names]
-        twice = sorted({name for name in folded if folded.count(name) > 1})
-        findings = [f"the frame has column {name} twice" for name in twice]
-        if RANK in folded:
-            findings.append(f"the frame has a column {RANK}, a name that the sink reserves")
-        self.refuse(findings)
-
-    def prepare(
-        self, connection: Connection, kinds: Mapping[str, str], findings: Sequence[str] = ()
-    ) -> None:
-        """Create or check the table. Raise TargetUnsuitable with the given and any new findings."""
-        database = self.database
-        if not self.mode.makes_table:
-            found = [] if self.exists(connection) else ["it does not exist: create it first"]
-            self.refuse([*findings, *found])
-            return
-        if not kinds:
-            findings = [*findings, "the frame has no columns"]
-        findings = [*findings, *self.mode.findings(kinds, self.database)]
-        if database.is_view(connection, self.name):
-            self.refuse([*findings, "it is a view, not a table"])
-        kinds = {**kinds, **self.mode.added()}
-        if database.is_table(connection, self.name):
-            new = self._new_columns(connection, kinds)
-            there = {column: kind for column, kind in kinds.items() if column not in new}
-            findings += [
-                *self._column_findings(connection, there),
-                *self._key_findings(connection),
-            ]
-            self.refuse(findings)
-            for column in new:
-                definition = self._definition(connection, column, kinds[column])
-                logger.info("Sink %s: adding column %s to %s.", self.sink, column, self.name)
-                self._define(connection, "ALTER", f"ADD COLUMN {definition}")
-            return
-        if not database.has_schema(connection, self.name):
-            findings.append(f"there is no schema {self.name.schema}: create it first")
-        self.refuse(findings)
-        self._create(connection, kinds)
-
-    def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
-        logger.info("Sink %s: creating table %s.", self.sink, self.name)
-        definitions = [self._definition(connection, *column) for column in kinds.items()]
-        if self.mode.key:
-            keys = ", ".join(quote(connection, column) for column in self.mode.key)
-            definitions.append(f"PRIMARY KEY ({keys})")
-        self._define(connection, "CREATE", f"({', '.join(definitions)})")
-
-    def _new_columns(self, connection: Connection, kinds: Mapping[str, str]) -> list[str]:
-        """Return the columns to add to the existing table."""
-        if self.evolve != ADD_COLUMNS:
-            return []
-        found = self.database.columns(connection, self.name)
-        return [
-            column for column in kinds if fold(column) not in found and column not in self.mode.key
-        ]
-
-    def _definition(self, connection: Connection, column: str, kind: str) -> str:
-        if column in self.mode.sums():
-            kind = self.database.sum_type(kind) or kind
-        return f"{quote(connection, column)} {kind}"
-
-    def _define(self, connection: Connection, verb: str, what: str) -> None:
-        try:
-            connection.exec_driver_sql(f"{verb} TABLE {self.name.quoted(connection)} {what}")
-        except (sql.exc.ProgrammingError, sql.exc.NotSupportedError) as error:
-            # For example, a type that cannot be part of a key.
-            self.refuse([redacted(error.orig)])
-        except sql.exc.OperationalError as error:
-            # SQLite reports a type that a STRICT table rejects as an OperationalError.
-            if "unknown datatype" not in str(error.orig):
-                raise
-            self.refuse([f"{redacted(error.orig)}: add the column yourself"])
-
-    def never_null(self, connection: Connection) -> dict[str, str]:
-        """Return the lower-case names of the columns that must not get NULL, with the reason."""
-        refused = dict.fromkeys(self.mode.key, "a key may not be NULL")
-        if not self.mode.makes_table:
-            return refused
-        column = self.database.numbered_column(connection, self.name)
-        numbered = {} if column is None else {column: _NUMBERED}
-        return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
-
-    def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
-        found = self.database.columns(connection, self.name)
-        for column, kind in kinds.items():
-            there = found.get(fold(column))
-            if there is None:
-                yield f"column {column} ({kind}) is missing"
-            elif there.generated:
-                yield f"column {column} is generated by the database and cannot be written"
-            elif not self.database.fits(kind, there.type):
-                yield f"column {column} is {there.type} and the frame's is {kind}"
-        given = {fold(column) for column in kinds}
-        for folded, there in found.items():
-            if folded not in given and not there.optional:
-                yield f"column {there.name} is NOT NULL and not in the frame"
-
-    def _key_findings(self, connection: Connection) -> Iterator[str]:
-        if not self.mode.key:
-            return
-        database = self.database
-        unique = [set(map(fold, key)) for key in database.unique_keys(connection, self.name)]
-        if set(map(fold, self.mode.key)) not in unique:
-            keys = ", ".join(self.mode.key)
-            yield f"it has no primary key or unique constraint on exactly ({keys})"
-        there = database.columns(connection, self.name)
-        keys_there = [column for column in self.mode.key if fold(column) in there]
-        for column in database.inexact_keys(connection, self.name, keys_there):
-            yield f"the collation of column {column} makes distinct keys equal: use a binary one"
-
-    def refuse(self, findings: Sequence[str]) -> None:
-        """Raise TargetUnsuitable if there are findings."""
-        if findings:
-            raise TargetUnsuitable(
-                table=str(self.name), sink=self.sink, findings="; ".join(findings)
-            )
-
-
-# ----------------------------------------------------------------------------
 # Writing to a table
 
 _REMEDY = "Remove COMMIT, ROLLBACK, close() and anything that implies them from your code."
@@ -269,6 +106,33 @@ class Writer:
     kinds: Mapping[str, str]
     rows_per_statement: int
     never_null: Mapping[str, str]
+    conversions: Mapping[str, Conversion]
+
+    def converted(self, rows: Rows) -> Rows:
+        """Return the rows in the table's types. Raise TargetUnsuitable if a value would change."""
+        if rows.num_rows and not self.kinds and self.target.mode.makes_table:
+            self.target.refuse(["the frame has no columns"])
+        if not self.conversions:
+            return rows
+        if isinstance(rows, Spool):
+            return rows.rewritten(converted_schema(rows.schema, self.conversions), self.converted)
+        rows, findings = self._convert(rows)
+        self.target.refuse(findings)
+        return rows
+
+    def _convert(self, rows: pyarrow.Table) -> tuple[pyarrow.Table, list[str]]:
+        """Convert and report changed values. Unrelated types raise, as they are no dead letters."""
+        findings, unrelated = [], False
+        for name, conversion in self.conversions.items():
+            try:
+                column = convert(rows[name], conversion.type)
+                rows = rows.set_column(rows.schema.get_field_index(name), name, column)
+            except Changed as value:
+                findings.append(f"{conversion.finding}, so {value} cannot be stored unchanged")
+                unrelated |= isinstance(value, Unrelated)
+        if unrelated:
+            self.target.refuse(findings)
+        return rows, findings
 
     def check(self, rows: Rows, window: Window, *, thorough: bool = False) -> None:
         """Raise BadValue for NULL in a key, or for what `Database.bad_values` finds."""
@@ -283,8 +147,13 @@ class Writer:
 
     def refusal(self, rows: Rows) -> str | None:
         """Return why these rows would be rejected, or None."""
-        found = self._findings(rows, thorough=True)
-        return f"column {found[0][0]} holds {found[0][1]}: {found[0][2]}" if found else None
+        for piece in pieces_of(rows, rows.schema.names) if self.conversions else [rows]:
+            converted, changed = self._convert(piece)
+            if changed:
+                return changed[0]
+            for column, value, reason in self._findings(converted, thorough=True):
+                return f"column {column} holds {value}: {reason}"
+        return None
 
     def _findings(self, rows: Rows, *, thorough: bool) -> list[tuple[str, str, str]]:
         empty = [
@@ -508,8 +377,9 @@ class Tables:
             if found in ("", before) or not target.mode.makes_table:
                 continue
             checked = self._writer(connection, target, ready.schemas[key])
-            if checked.never_null != writer.never_null:
-                target.refuse(["it was altered while the window was computed: start again"])
+            if (checked.never_null, checked.conversions) != (writer.never_null, writer.conversions):
+                types = [each.finding for each in checked.conversions.values()]
+                target.refuse([*types, "it was altered while the window was computed: start again"])
         self._define(connection, ready)
 
     def _check_distinct(self, connection: Connection) -> None:
@@ -524,11 +394,9 @@ class Tables:
     def _writer(
         self, connection: Connection, target: TargetTable, columns: pyarrow.Schema
     ) -> Writer:
-        target.check_names(columns.names)
-        kinds, findings = self._database.column_types(columns)
-        target.prepare(connection, kinds, findings)
+        kinds, conversions = target.prepare(connection, columns)
         never_null = target.never_null(connection)
-        return Writer(target, kinds, self._rows_per_statement, never_null)
+        return Writer(target, kinds, self._rows_per_statement, never_null, conversions)
 
     def name(self, key: str) -> str:
         """Return the table name for a frame name."""
@@ -545,13 +413,13 @@ class Tables:
             writer = self.ready.writers[key]
             schema, size = self.ready.schemas[key], writer.rows_per_statement
             rows = loads.fetch(frame, schema, window, size)
-            if letters is None:
-                writer.check(rows, window)
-            elif writer.refusal(rows) is not None:
+            if letters is not None and writer.refusal(rows) is not None:
                 rows, found = sift(as_table(rows), writer.refusal, letters.most - len(rejects))
                 rejects += [Reject(self.name(key), reason, row) for reason, row in found]
                 check_count(rejects, letters.most, writer.target.sink, window.id)
-            staged[key] = rows
+            staged[key] = writer.converted(rows)
+            if letters is None:
+                writer.check(staged[key], window)
         return Staged(window.id, staged, tuple(rejects))
 
     def explain(self, staged: Mapping[str, Rows], window: Window) -> None:

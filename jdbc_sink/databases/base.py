@@ -73,6 +73,8 @@ class Database:
         type_names: The column type that stores each Arrow type unchanged.
         remedies: Pairs of (part of the driver's message, advice). The first match is used.
         temporary_table: The name by which SQL refers to the temporary table RELATION.
+        placeholder_type: The type of a new column that has only had NULLs, if the sink must
+            replace it by ALTER COLUMN when the first value arrives.
     """
 
     in_file = False
@@ -86,6 +88,7 @@ class Database:
     }
     remedies: Sequence[tuple[str, str]] = ()
     temporary_table = RELATION
+    placeholder_type: str | None = None
 
     # Connections
 
@@ -254,6 +257,14 @@ class Database:
     def fits(self, source: str, target: str) -> bool:
         """Return whether a column of type `target` stores every value of `source` unchanged."""
         return target in (source, self.sum_type(source))
+
+    def arrow_type(self, kind: str) -> pyarrow.DataType:
+        """Return the type to convert values to if their own does not fit a column of type `kind`.
+
+        The null type means that only NULL is converted.
+        """
+        found = (each for each, name in self.type_names.items() if name == kind)
+        return next(found, pyarrow.null())
 
     def has_order(self, kind: str) -> bool:
         """Return whether values of this type sort as they do in Spark."""

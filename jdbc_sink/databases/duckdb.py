@@ -21,6 +21,7 @@ import sqlalchemy as sql
 from sqlalchemy import event
 from sqlalchemy.exc import DBAPIError
 
+from jdbc_sink.databases import duckdb_types
 from jdbc_sink.databases.base import (
     RELATION,
     Column,
@@ -36,16 +37,7 @@ from jdbc_sink.errors import TransactionOpen
 from jdbc_sink.guard import Guard
 from jdbc_sink.staging import Spool
 from jdbc_sink.values import (
-    broken_text,
     findings_by_column,
-    first_beyond,
-    first_failing,
-    leaves,
-    maps,
-    opaque_type,
-    per_second,
-    repeated_key,
-    shown_value,
 )
 from windowlog.access.urls import engine_for_file, make_engine, misread_url_error
 
@@ -277,99 +269,31 @@ class DuckDb(Database):
 
     # Types
 
-    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
-        """Let DuckDB map the Arrow types, and report those that it would reject or change."""
-        import duckdb
-
-        types: dict[str, str] = {}
-        findings: list[str] = []
-        # Use a scratch database, because an unsupported type would abort the transaction.
-        with duckdb.connect() as scratch:
-            for field in schema:
-                why = _unstorable(field.type)
-                try:
-                    types[field.name] = "" if why else _described(scratch, field)
-                except duckdb.Error as error:
-                    why = str(error).partition("\n")[0]
-                if why:
-                    findings.append(
-                        f"column {field.name} is {opaque_type(field.type) or field.type}: {why}"
-                    )
-        return types, findings
-
-    def fits(self, source: str, target: str) -> bool:
-        """Accept the same type, and wider integers, floats and decimals."""
-        if source == target:
-            return True
-        if source in _INTEGERS and target in _INTEGERS:
-            bits, signed = _INTEGERS[source]
-            target_bits, target_signed = _INTEGERS[target]
-            return (
-                target_bits >= bits
-                if signed == target_signed
-                else target_signed and target_bits > bits
-            )
-        if source in _FLOATS and target in _FLOATS:
-            return _FLOATS.index(source) <= _FLOATS.index(target)
-        ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
-        if ours is None or theirs is None:
-            return False
-        whole = int(ours[1]) - int(ours[2]), int(theirs[1]) - int(theirs[2])
-        return whole[0] <= whole[1] and int(ours[2]) <= int(theirs[2])
+    placeholder_type = duckdb_types.PLACEHOLDER
+    column_types = staticmethod(duckdb_types.column_types)
+    arrow_type = staticmethod(duckdb_types.arrow_type)
+    fits = staticmethod(duckdb_types.fits)
+    sum_type = staticmethod(duckdb_types.sum_type)
+    sum_sql = staticmethod(duckdb_types.sum_sql)
+    bad_value = staticmethod(duckdb_types.bad_value)
 
     def has_order(self, kind: str) -> bool:
         """Exclude maps, which have no order in Spark either."""
         return "MAP(" not in kind
 
-    def sum_type(self, summand: str) -> str | None:
-        """Widen to BIGINT, DOUBLE or 38 decimal digits."""
-        decimal = _DECIMAL.fullmatch(summand)
-        if decimal is not None:
-            return f"DECIMAL({_DECIMAL_DIGITS_MAX},{decimal[2]})"
-        if summand in _FLOATS:
-            return "DOUBLE"
-        if summand in _INTEGERS:
-            return "BIGINT" if self.fits(summand, "BIGINT") else summand
-        return summand if summand == "INTERVAL" else None
-
-    def sum_sql(self, column: str, kind: str) -> str:
-        """Use sum(), with special cases for intervals and wide decimals."""
-        if kind == "INTERVAL":
-            # DuckDB has no sum() for intervals. Those of a frame have no days or months.
-            return f"to_microseconds(CAST(sum(epoch_us({column})) AS BIGINT))"
-        decimal = _DECIMAL.fullmatch(kind)
-        if decimal is not None and int(decimal[1]) > _DECIMAL_DIGITS_SAFE:
-            return _checked_total(column, int(decimal[2]))
-        return f"sum({column})"
-
     def order_sql(self, column: str, kind: str) -> str:
         """Compare strings by their bytes."""
         # Otherwise the column's collation would apply across windows, but not within one.
-        return f'{column} COLLATE "binary"' if kind == "VARCHAR" else column
+        return f'CAST({column} AS VARCHAR) COLLATE "binary"' if kind == "VARCHAR" else column
 
     # Loading rows
-
-    def bad_value(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
-        """Find invalid UTF-8, times out of range and duplicate map keys."""
-        for array, _ in leaves(column):
-            broken = broken_text(array)
-            if broken is not None:
-                return broken
-            value = _outside(array)
-            if value is not None:
-                return value, "it is outside the range that DuckDB supports"
-        for each in maps(column):
-            if arrow.is_nested(each.type.value_type.field(0).type):
-                return _duplicate_nested_key(column)
-            value = repeated_key(each)
-            if value is not None:
-                return value, "DuckDB does not allow a duplicate key in a map"
-        return None
 
     def bad_values(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
         """Avoid reading a spool where possible. DuckDB validates its strings while loading."""
         every = thorough or not isinstance(rows, Spool)
-        columns = [field.name for field in rows.schema if every or is_bounded(field.type)]
+        columns = [
+            field.name for field in rows.schema if every or duckdb_types.is_bounded(field.type)
+        ]
         if isinstance(rows, Spool):
             columns = [name for name in columns if not self._is_in_range(rows, name)]
         return findings_by_column(rows, columns, self.bad_value)
@@ -675,120 +599,6 @@ def _is_writable(connection: Connection, table: TableName, column: str) -> bool:
 
 def _parameters(table: TableName) -> dict[str, str | None]:
     return {"name": table.name, "schema": table.schema}
-
-
-# ----------------------------------------------------------------------------
-# Column types
-
-# Type -> (bits, signed). A HUGEINT's range is a little less than 128 bits have, and is not needed.
-_INTEGERS = {
-    "TINYINT": (8, True),
-    "SMALLINT": (16, True),
-    "INTEGER": (32, True),
-    "BIGINT": (64, True),
-    "HUGEINT": (128, True),
-    "UTINYINT": (8, False),
-    "USMALLINT": (16, False),
-    "UINTEGER": (32, False),
-    "UBIGINT": (64, False),
-    "UHUGEINT": (128, False),
-}
-_FLOATS = ("FLOAT", "DOUBLE")
-_DECIMAL = re.compile(r"DECIMAL\((\d+),\s*(\d+)\)")
-_DECIMAL_DIGITS_MAX = 38
-# With this many digits, it takes 10 billion summands to overflow 128 bits.
-_DECIMAL_DIGITS_SAFE = 28
-# A table name in a scratch database.
-_PROBE = "probe"
-
-
-def _checked_total(column: str, scale: int) -> str:
-    """Build a decimal sum that fails beyond 38 digits.
-
-    DuckDB checks only for an overflow of 128 bits, and only within one thread.
-    """
-    wide = f"DECIMAL({_DECIMAL_DIGITS_MAX},{scale})"
-    # The approximate sum is enough to detect an overflow of 128 bits: the cast then fails.
-    fits = f"CAST(sum(CAST({column} AS DOUBLE)) / 1.5 AS {wide}) IS NOT NULL"
-    return f"CASE WHEN {fits} THEN sum({column}) + CAST(0 AS {wide}) END"
-
-
-def _unstorable(kind: pyarrow.DataType) -> str:
-    """Return why DuckDB would change values of this type, or ""."""
-    if opaque_type(kind):
-        return f"DuckDB would store the internal encoding of a {opaque_type(kind)}, so cast it"
-    if arrow.is_null(kind):
-        return "it has no concrete type, so cast it"
-    if arrow.is_decimal(kind) and kind.scale < 0:
-        return "its scale is negative, so cast it"
-    if arrow.is_date64(kind):
-        return "the time of day would be lost, so cast it"
-    zoned = arrow.is_timestamp(kind) and kind.tz is not None
-    if arrow.is_interval(kind) or ((zoned or arrow.is_duration(kind)) and kind.unit == "ns"):
-        return "nanoseconds would be cut to microseconds, so cast it"
-    if arrow.is_dictionary(kind):
-        return _unstorable(kind.value_type)
-    inner = (_unstorable(kind.field(number).type) for number in range(kind.num_fields))
-    return next(filter(None, inner), "")
-
-
-def _described(scratch: Any, field: pyarrow.Field) -> str:
-    scratch.register(_PROBE, pyarrow.schema([field]).empty_table())
-    row = scratch.execute(f"DESCRIBE SELECT * FROM {_PROBE}").fetchall()[0]
-    scratch.unregister(_PROBE)
-    return str(row[1])
-
-
-# ----------------------------------------------------------------------------
-# Value ranges
-
-# DuckDB's ranges. It uses the adjacent values for its infinities.
-_DAYS = (-(2**31) + 2, 2**31 - 2)
-_MICROSECONDS = (-9_223_372_022_400_000_000, 2**63 - 2)
-_NANOSECONDS = (-9_223_286_400_000_000_000, 2**63 - 2)
-_INTERVAL = (-(2**63), 2**63 - 1)
-_PER_SECOND = 10**6
-
-
-def is_bounded(kind: pyarrow.DataType) -> bool:
-    """Return whether DuckDB's range is smaller than Arrow's for any part of this type."""
-    if arrow.is_timestamp(kind) or arrow.is_date32(kind) or arrow.is_duration(kind):
-        return True
-    return any(is_bounded(kind.field(number).type) for number in range(kind.num_fields))
-
-
-def _outside(array: pyarrow.Array) -> str | None:
-    kind = array.type
-    if arrow.is_date32(kind):
-        return first_beyond(array, *_DAYS)
-    if not (arrow.is_timestamp(kind) or arrow.is_duration(kind)):
-        return None
-    ends = _INTERVAL if arrow.is_duration(kind) else _MICROSECONDS
-    if kind.unit == "ns":
-        return first_beyond(array, *_NANOSECONDS)
-    units = _PER_SECOND // per_second(kind)
-    return first_beyond(array, -(-ends[0] // units), ends[1] // units)
-
-
-def _duplicate_nested_key(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
-    """Find a map with a duplicate nested key, by DuckDB's own definition of equality."""
-    reason = _load_error(column)
-    if reason is None:
-        return None
-    row = first_failing(column, lambda part: _load_error(part) is not None)
-    return shown_value(row[0].as_py()), _load_error(row) or reason
-
-
-def _load_error(column: pyarrow.ChunkedArray) -> str | None:
-    import duckdb
-
-    with duckdb.connect() as scratch:
-        scratch.register(_PROBE, pyarrow.table({"x": column}))
-        try:
-            scratch.execute(f"SELECT count(x) FROM {_PROBE}")
-        except duckdb.Error as error:
-            return str(error).partition("\n")[0]
-    return None
 
 
 # ----------------------------------------------------------------------------

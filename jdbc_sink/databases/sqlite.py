@@ -239,7 +239,7 @@ class Sqlite(Database):
 
     def fits(self, source: str, target: str) -> bool:
         """Decide by affinity. The sink's own type names accept only their own kind of value."""
-        if source == target:
+        if source in (target, ""):
             return True
         ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
         if theirs is not None:
@@ -248,6 +248,19 @@ class Sqlite(Database):
         if target in _OURS:
             return False
         return affinity(target) in _KEEPS[_stored(source)]
+
+    def arrow_type(self, kind: str) -> pyarrow.DataType:
+        """Convert numbers only. Other values either fit by their type or not at all."""
+        decimal = _DECIMAL.fullmatch(kind)
+        if decimal is not None:
+            make = pyarrow.decimal128 if int(decimal[1]) <= 38 else pyarrow.decimal256
+            return make(int(decimal[1]), int(decimal[2]))
+        # NUMERIC affinity stores a whole float as the equal integer.
+        if affinity(kind) == "REAL" or kind.startswith(("NUMERIC", "DECIMAL")):
+            return pyarrow.float64()
+        return (
+            pyarrow.int64() if affinity(kind) == "INTEGER" and kind not in _OURS else pyarrow.null()
+        )
 
     def has_order(self, kind: str) -> bool:
         """Exclude JSON, which would sort as text."""
@@ -258,7 +271,7 @@ class Sqlite(Database):
         decimal = _DECIMAL.fullmatch(summand)
         if decimal is not None:
             return f"DECIMAL_TEXT(38,{decimal[2]})"
-        return summand if summand in ("INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
+        return summand if summand in ("", "INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
 
     def sum_sql(self, column: str, kind: str) -> str:
         """Build a sum that fails on overflow and on inf + -inf."""
@@ -280,7 +293,7 @@ class Sqlite(Database):
             return f"coalesce({old} + {new}, {failure})"
         # An integer addition that overflows silently becomes a float.
         total = f"{old} + {new}"
-        fits = f"typeof({total}) = 'integer'"
+        fits = f"typeof({total}) = typeof({old})"
         return f"CASE WHEN {fits} THEN {total} ELSE {failure} END"
 
     def order_sql(self, column: str, kind: str) -> str:
@@ -627,7 +640,7 @@ def _unstorable(kind: pyarrow.DataType) -> str:
     if opaque_type(kind):
         return f"SQLite has no {opaque_type(kind)} type, so cast it"
     if arrow.is_null(kind):
-        return "it has no concrete type, so cast it"
+        return ""  # Its column gets no declared type, and so keeps any later value.
     if not _declared(kind):
         return _NO_FORM
     if (arrow.is_timestamp(kind) or arrow.is_duration(kind)) and kind.unit == "ns":

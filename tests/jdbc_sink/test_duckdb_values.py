@@ -103,14 +103,9 @@ def test_any_text_comes_back(words: list[str]) -> None:
 @pytest.mark.parametrize(
     ("kind", "finding"),
     [
-        (pyarrow.timestamp("ns", "UTC"), "nanoseconds would be cut"),
-        (pyarrow.duration("ns"), "nanoseconds would be cut"),
         (pyarrow.month_day_nano_interval(), "nanoseconds would be cut"),
-        (pyarrow.list_(pyarrow.struct([("t", pyarrow.duration("ns"))])), "would be cut"),
         (pyarrow.dictionary(pyarrow.int8(), pyarrow.duration("ns")), "would be cut"),
-        (pyarrow.null(), "no concrete type"),
         (pyarrow.decimal128(5, -2), "its scale is negative"),
-        (pyarrow.date64(), "the time of day"),
         (pyarrow.struct([]), "no fields"),
         (pyarrow.float16(), "Unsupported"),
         (pyarrow.decimal256(50, 2), "Unsupported"),

@@ -71,7 +71,7 @@ def test_a_table_that_cannot_take_the_rows_is_refused(
     bench = Bench(tmp_path / "x.duckdb", mode=mode)
     bench.ask(statement)
     with pytest.raises(TargetUnsuitable) as refused:
-        bench.sink.prepare(SCHEMA)
+        bench.hold(("a", 2**40))
     for finding in findings:
         assert finding in str(refused.value)
 

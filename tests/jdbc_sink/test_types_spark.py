@@ -98,7 +98,6 @@ def test_a_local_time_that_a_zone_has_twice_or_not_at_all_is_what_spark_makes_of
         ("parse_json('{\"a\": 1}')", "variant"),
         ("array(parse_json('1'))", "variant"),
         ("st_geomfromwkb(X'0101000000000000000000F03F0000000000000040')", "geometry"),
-        ("null", "null"),
     ],
 )
 def test_a_type_without_a_form_is_refused_by_name(

@@ -1,0 +1,186 @@
+"""Converts a frame's columns to the types of a table, without changing any value.
+
+Arrow and pandas infer types from values, so a column's type can differ from window to window.
+Numbers convert to other numbers, and times to other units. Anything else converts only if it is
+NULL.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pyarrow
+import pyarrow.compute as compute
+import pyarrow.types as arrow
+
+from jdbc_sink.values import as_list, first_failing, is_bytes, is_text, shown_value
+
+
+class Changed(Exception):
+    """A value cannot be converted."""
+
+
+class Unrelated(Changed):
+    """No value of this type can be converted, so the fault is not that of single rows."""
+
+
+# ----------------------------------------------------------------------------
+# Types
+
+
+def shape_of(kind: pyarrow.DataType) -> str:
+    """Return "struct", "map", "list", or "" for any other type."""
+    if arrow.is_struct(kind):
+        return "struct"
+    if arrow.is_map(kind):
+        return "map"
+    return "list" if arrow.is_nested(kind) and not arrow.is_union(kind) else ""
+
+
+def inner_types(kind: pyarrow.DataType) -> dict[str, pyarrow.DataType]:
+    """Return the types directly inside a type, by name."""
+    if arrow.is_struct(kind):
+        return {field.name: field.type for field in kind}
+    if arrow.is_map(kind):
+        return {"key": kind.key_type, "value": kind.item_type}
+    return {"item": kind.value_type} if shape_of(kind) else {}
+
+
+def _with_inner(kind: pyarrow.DataType, inner: Sequence[pyarrow.DataType]) -> pyarrow.DataType:
+    if inner == list(inner_types(kind).values()):
+        return kind
+    if arrow.is_struct(kind):
+        return pyarrow.struct(zip(inner_types(kind), inner, strict=True))
+    return pyarrow.map_(*inner) if arrow.is_map(kind) else pyarrow.list_(*inner)
+
+
+def lacks_type(kind: pyarrow.DataType) -> bool:
+    """Return whether Arrow's null type occurs in this type."""
+    return arrow.is_null(kind) or any(map(lacks_type, inner_types(kind).values()))
+
+
+def completed(kind: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+    """Replace each null type in `kind` with the type at the same place in `other`."""
+    if arrow.is_null(kind):
+        return other
+    if shape_of(kind) != shape_of(other):
+        return kind
+    known = inner_types(other)
+    return _with_inner(
+        kind, [completed(each, known.get(name, each)) for name, each in inner_types(kind).items()]
+    )
+
+
+def coarser(kind: pyarrow.DataType) -> pyarrow.DataType:
+    """Replace nanoseconds with microseconds, and dates in milliseconds with days."""
+    if arrow.is_timestamp(kind) and kind.unit == "ns":
+        return pyarrow.timestamp("us", kind.tz)
+    if arrow.is_duration(kind) and kind.unit == "ns":
+        return pyarrow.duration("us")
+    if arrow.is_date64(kind):
+        return pyarrow.date32()
+    return _with_inner(kind, [coarser(each) for each in inner_types(kind).values()])
+
+
+def _are_related(source: pyarrow.DataType, target: pyarrow.DataType) -> bool:
+    if arrow.is_timestamp(source) and arrow.is_timestamp(target):
+        return (source.tz is None) == (target.tz is None)
+    if arrow.is_decimal(source) and arrow.is_floating(target):
+        return False  # An exact number would become an approximate one.
+    families = (_is_number, is_text, is_bytes, arrow.is_date, arrow.is_time, arrow.is_duration)
+    return any(test(source) and test(target) for test in families)
+
+
+def _is_number(kind: pyarrow.DataType) -> bool:
+    return bool(arrow.is_integer(kind) or arrow.is_floating(kind) or arrow.is_decimal(kind))
+
+
+# ----------------------------------------------------------------------------
+# Values
+
+
+def convert(column: pyarrow.ChunkedArray, target: pyarrow.DataType) -> pyarrow.ChunkedArray:
+    """Return the same values with the type `target`. Raise Changed with the first that differs."""
+    return pyarrow.chunked_array([_convert(chunk, target) for chunk in column.chunks], target)
+
+
+def _convert(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
+    if array.type == target:
+        return array
+    if array.null_count == len(array):
+        return pyarrow.nulls(len(array), target)
+    if arrow.is_dictionary(array.type):
+        return _convert(array.dictionary_decode(), target)
+    if shape_of(target) and shape_of(target) == shape_of(array.type):
+        return _struct(array, target) if arrow.is_struct(target) else _list(array, target)
+    if not _are_related(array.type, target):
+        raise Unrelated(_first_value(array))
+    result = _cast_exactly(array, target)
+    if result is None:
+        row = first_failing(array, lambda part: _cast_exactly(part, target) is None)
+        raise Changed(_first_value(row))
+    return result
+
+
+def _struct(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
+    """Match fields by name. A field that only one side has must be NULL."""
+    wanted, found = inner_types(target), {}
+    for field, values in zip(array.type, array.flatten(), strict=True):
+        if field.name in found:
+            raise Unrelated(f"a second field {field.name}")
+        found[field.name] = _convert(values, wanted.get(field.name, pyarrow.null()))
+    parts = [
+        found[name] if name in found else pyarrow.nulls(len(array), kind)
+        for name, kind in wanted.items()
+    ]
+    return pyarrow.StructArray.from_arrays(parts, fields=list(target), mask=array.is_null())
+
+
+def _list(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
+    lists = as_list(array)
+    lengths = compute.list_value_length(lists).cast(pyarrow.int32())
+    ends = compute.cumulative_sum_checked(lengths.fill_null(0))
+    # A NULL offset makes its list NULL.
+    offsets = pyarrow.concat_arrays([compute.subtract(ends, lengths), ends[-1:]])
+    if not arrow.is_map(target):
+        return pyarrow.ListArray.from_arrays(offsets, _convert(lists.flatten(), target.value_type))
+    keys, items = lists.flatten().flatten()
+    return pyarrow.MapArray.from_arrays(
+        offsets, _convert(keys, target.key_type), _convert(items, target.item_type)
+    )
+
+
+def _cast_exactly(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array | None:
+    """Cast, or return None. Arrow's checked cast still rounds floats, so numbers are cast back."""
+    try:
+        result = _cast(array, target)
+        if not _is_number(target):
+            return result
+        same = compute.equal(_cast(result, array.type), array)
+        if arrow.is_floating(target):
+            same = compute.or_(same, compute.is_nan(result))
+    except (pyarrow.ArrowInvalid, pyarrow.ArrowNotImplementedError):
+        return None
+    return result if compute.all(same, min_count=0).as_py() else None
+
+
+def _cast(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
+    if arrow.is_decimal(target) and not arrow.is_floating(array.type):
+        # Arrow demands room for the type's largest integer, and rescaling can overflow 128 bits.
+        array = array.cast(pyarrow.decimal256(76, target.scale))
+    elif arrow.is_decimal(array.type) and arrow.is_floating(target):
+        array = array.cast(pyarrow.string())  # The direct cast can miss the nearest float.
+    return array.cast(target)
+
+
+def _first_value(array: pyarrow.Array) -> str:
+    first: Any = array[compute.index(array.is_valid(), True).as_py()]
+    try:
+        return (
+            str(first.cast(pyarrow.string()))
+            if arrow.is_temporal(array.type)
+            else shown_value(first.as_py())
+        )
+    except (ValueError, OverflowError, pyarrow.ArrowException):
+        return "a value"  # Python cannot represent it.

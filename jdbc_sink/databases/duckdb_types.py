@@ -1,0 +1,277 @@
+"""DuckDB's column types, and the values that they can store."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import pyarrow.types as arrow
+
+from jdbc_sink.conversion import inner_types, lacks_type
+from jdbc_sink.values import (
+    broken_text,
+    first_beyond,
+    first_failing,
+    leaves,
+    maps,
+    opaque_type,
+    per_second,
+    repeated_key,
+    shown_value,
+)
+
+if TYPE_CHECKING:
+    pass
+
+# ----------------------------------------------------------------------------
+# Column types
+
+# Type -> (bits, signed). A HUGEINT's range is a little less than 128 bits have, and is not needed.
+_INTEGERS = {
+    "TINYINT": (8, True),
+    "SMALLINT": (16, True),
+    "INTEGER": (32, True),
+    "BIGINT": (64, True),
+    "HUGEINT": (128, True),
+    "UTINYINT": (8, False),
+    "USMALLINT": (16, False),
+    "UINTEGER": (32, False),
+    "UBIGINT": (64, False),
+    "UHUGEINT": (128, False),
+}
+_FLOATS = ("FLOAT", "DOUBLE")
+_DECIMAL = re.compile(r"DECIMAL\((\d+),\s*(\d+)\)")
+_DECIMAL_DIGITS_MAX = 38
+# With this many digits, it takes 10 billion summands to overflow 128 bits.
+_DECIMAL_DIGITS_SAFE = 28
+# A table name in a scratch database.
+_PROBE = "probe"
+# Stands for Arrow's null type, which DuckDB would store as INTEGER. Tables contain this text, so
+# never reword it.
+PLACEHOLDER = "ENUM('no type yet')"
+_ARROW_TYPES = {
+    **{
+        name: pyarrow.type_for_alias(f"{'int' if signed else 'uint'}{min(bits, 64)}")
+        for name, (bits, signed) in _INTEGERS.items()
+    },
+    "BOOLEAN": pyarrow.bool_(),
+    "FLOAT": pyarrow.float32(),
+    "DOUBLE": pyarrow.float64(),
+    "VARCHAR": pyarrow.string(),
+    "BLOB": pyarrow.binary(),
+    "DATE": pyarrow.date32(),
+    "TIME": pyarrow.time64("us"),
+    "INTERVAL": pyarrow.duration("us"),
+    "TIMESTAMP_S": pyarrow.timestamp("s"),
+    "TIMESTAMP_MS": pyarrow.timestamp("ms"),
+    "TIMESTAMP": pyarrow.timestamp("us"),
+    "TIMESTAMP_NS": pyarrow.timestamp("ns"),
+    "TIMESTAMP WITH TIME ZONE": pyarrow.timestamp("us", "UTC"),
+    PLACEHOLDER: pyarrow.null(),
+}
+
+
+def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+    """Let DuckDB map the Arrow types, and report those that it would reject or change."""
+    import duckdb
+
+    types: dict[str, str] = {}
+    findings: list[str] = []
+    # Use a scratch database, because an unsupported type would abort the transaction.
+    with duckdb.connect() as scratch:
+        for field in schema:
+            why = _unstorable(field.type)
+            try:
+                types[field.name] = "" if why else _described(scratch, field.type)
+            except duckdb.Error as error:
+                why = str(error).partition("\n")[0]
+            if why:
+                findings.append(
+                    f"column {field.name} is {opaque_type(field.type) or field.type}: {why}"
+                )
+    return types, findings
+
+
+def arrow_type(kind: str) -> pyarrow.DataType:
+    """Return the Arrow type whose values a column stores unchanged, or else the null type."""
+    import duckdb
+
+    if kind in _ARROW_TYPES:
+        return _ARROW_TYPES[kind]
+    with duckdb.connect() as scratch, suppress(KeyError, duckdb.Error):
+        return _as_arrow(scratch.sqltype(kind))
+    return pyarrow.null()
+
+
+def _as_arrow(kind: Any) -> pyarrow.DataType:
+    if kind.id == "decimal":
+        return pyarrow.decimal128(*(number for _, number in kind.children))
+    if kind.id == "struct":
+        return pyarrow.struct([(name, _as_arrow(inner)) for name, inner in kind.children])
+    if kind.id in ("list", "map"):
+        make = pyarrow.list_ if kind.id == "list" else pyarrow.map_
+        return make(*(_as_arrow(inner) for _, inner in kind.children))
+    return _ARROW_TYPES[str(kind)]
+
+
+def fits(source: str, target: str) -> bool:
+    """Accept the same type, and wider integers, floats and decimals."""
+    if source == target:
+        return True
+    if source == "VARCHAR" and target != PLACEHOLDER:
+        # DuckDB stores such a string as it is, or rejects it.
+        return target == "JSON" or (target.startswith("ENUM(") and target.endswith(")"))
+    if source in _INTEGERS and target in _INTEGERS:
+        bits, signed = _INTEGERS[source]
+        target_bits, target_signed = _INTEGERS[target]
+        return (
+            target_bits >= bits if signed == target_signed else target_signed and target_bits > bits
+        )
+    if source in _FLOATS and target in _FLOATS:
+        return _FLOATS.index(source) <= _FLOATS.index(target)
+    ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
+    if ours is None or theirs is None:
+        return False
+    whole = int(ours[1]) - int(ours[2]), int(theirs[1]) - int(theirs[2])
+    return whole[0] <= whole[1] and int(ours[2]) <= int(theirs[2])
+
+
+def sum_type(summand: str) -> str | None:
+    """Widen to BIGINT, DOUBLE or 38 decimal digits."""
+    decimal = _DECIMAL.fullmatch(summand)
+    if decimal is not None:
+        return f"DECIMAL({_DECIMAL_DIGITS_MAX},{decimal[2]})"
+    if summand in _FLOATS:
+        return "DOUBLE"
+    if summand in _INTEGERS:
+        return "BIGINT" if fits(summand, "BIGINT") else summand
+    return summand if summand in ("INTERVAL", PLACEHOLDER) else None
+
+
+def sum_sql(column: str, kind: str) -> str:
+    """Use sum(), with special cases for intervals and wide decimals."""
+    if kind == "INTERVAL":
+        # DuckDB has no sum() for intervals. Those of a frame have no days or months.
+        return f"to_microseconds(CAST(sum(epoch_us({column})) AS BIGINT))"
+    decimal = _DECIMAL.fullmatch(kind)
+    if decimal is not None and int(decimal[1]) > _DECIMAL_DIGITS_SAFE:
+        return _checked_total(column, int(decimal[2]))
+    return f"sum({column})"
+
+
+def _checked_total(column: str, scale: int) -> str:
+    """Build a decimal sum that fails beyond 38 digits.
+
+    DuckDB checks only for an overflow of 128 bits, and only within one thread.
+    """
+    wide = f"DECIMAL({_DECIMAL_DIGITS_MAX},{scale})"
+    # The approximate sum is enough to detect an overflow of 128 bits: the cast then fails.
+    fits = f"CAST(sum(CAST({column} AS DOUBLE)) / 1.5 AS {wide}) IS NOT NULL"
+    return f"CASE WHEN {fits} THEN sum({column}) + CAST(0 AS {wide}) END"
+
+
+def _unstorable(kind: pyarrow.DataType) -> str:
+    """Return why DuckDB would change values of this type, or ""."""
+    if opaque_type(kind):
+        return f"DuckDB would store the internal encoding of a {opaque_type(kind)}, so cast it"
+    if arrow.is_decimal(kind) and kind.scale < 0:
+        return "its scale is negative, so cast it"
+    if arrow.is_date64(kind):
+        return "the time of day would be lost, so cast it"
+    zoned = arrow.is_timestamp(kind) and kind.tz is not None
+    if arrow.is_interval(kind) or ((zoned or arrow.is_duration(kind)) and kind.unit == "ns"):
+        return "nanoseconds would be cut to microseconds, so cast it"
+    if arrow.is_dictionary(kind):
+        return _unstorable(kind.value_type)
+    inner = (_unstorable(kind.field(number).type) for number in range(kind.num_fields))
+    return next(filter(None, inner), "")
+
+
+def _described(scratch: Any, kind: pyarrow.DataType) -> str:
+    if arrow.is_null(kind):
+        return PLACEHOLDER
+    if lacks_type(kind):
+        inner = {
+            name: scratch.sqltype(_described(scratch, each))
+            for name, each in inner_types(kind).items()
+        }
+        if arrow.is_struct(kind):
+            return str(scratch.struct_type(inner))
+        make = scratch.map_type if arrow.is_map(kind) else scratch.list_type
+        return str(make(*inner.values()))
+    scratch.register(_PROBE, pyarrow.schema([("x", kind)]).empty_table())
+    row = scratch.execute(f"DESCRIBE SELECT * FROM {_PROBE}").fetchall()[0]
+    scratch.unregister(_PROBE)
+    return str(row[1])
+
+
+# ----------------------------------------------------------------------------
+# Value ranges
+
+# DuckDB's ranges. It uses the adjacent values for its infinities.
+_DAYS = (-(2**31) + 2, 2**31 - 2)
+_MICROSECONDS = (-9_223_372_022_400_000_000, 2**63 - 2)
+_NANOSECONDS = (-9_223_286_400_000_000_000, 2**63 - 2)
+_INTERVAL = (-(2**63), 2**63 - 1)
+_PER_SECOND = 10**6
+
+
+def bad_value(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
+    """Find invalid UTF-8, times out of range and duplicate map keys."""
+    for array, _ in leaves(column):
+        broken = broken_text(array)
+        if broken is not None:
+            return broken
+        value = _outside(array)
+        if value is not None:
+            return value, "it is outside the range that DuckDB supports"
+    for each in maps(column):
+        if arrow.is_nested(each.type.value_type.field(0).type):
+            return _duplicate_nested_key(column)
+        value = repeated_key(each)
+        if value is not None:
+            return value, "DuckDB does not allow a duplicate key in a map"
+    return None
+
+
+def is_bounded(kind: pyarrow.DataType) -> bool:
+    """Return whether DuckDB's range is smaller than Arrow's for any part of this type."""
+    if arrow.is_timestamp(kind) or arrow.is_date32(kind) or arrow.is_duration(kind):
+        return True
+    return any(is_bounded(kind.field(number).type) for number in range(kind.num_fields))
+
+
+def _outside(array: pyarrow.Array) -> str | None:
+    kind = array.type
+    if arrow.is_date32(kind):
+        return first_beyond(array, *_DAYS)
+    if not (arrow.is_timestamp(kind) or arrow.is_duration(kind)):
+        return None
+    ends = _INTERVAL if arrow.is_duration(kind) else _MICROSECONDS
+    if kind.unit == "ns":
+        return first_beyond(array, *_NANOSECONDS)
+    units = _PER_SECOND // per_second(kind)
+    return first_beyond(array, -(-ends[0] // units), ends[1] // units)
+
+
+def _duplicate_nested_key(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
+    """Find a map with a duplicate nested key, by DuckDB's own definition of equality."""
+    reason = _load_error(column)
+    if reason is None:
+        return None
+    row = first_failing(column, lambda part: _load_error(part) is not None)
+    return shown_value(row[0].as_py()), _load_error(row) or reason
+
+
+def _load_error(column: pyarrow.ChunkedArray) -> str | None:
+    import duckdb
+
+    with duckdb.connect() as scratch:
+        scratch.register(_PROBE, pyarrow.table({"x": column}))
+        try:
+            scratch.execute(f"SELECT count(x) FROM {_PROBE}")
+        except duckdb.Error as error:
+            return str(error).partition("\n")[0]
+    return None

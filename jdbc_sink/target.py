@@ -1,0 +1,280 @@
+"""Creates a target table, or checks that it suits a frame."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.conversion import coarser, completed, shape_of
+from jdbc_sink.databases.base import TableName, fold, quote
+from jdbc_sink.errors import TargetUnsuitable
+from jdbc_sink.modes import (
+    RANK,
+    Mode,
+    Terms,
+)
+from windowlog.access.urls import redacted
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases.base import Database
+
+logger = logging.getLogger(__name__)
+
+
+# The values of `evolve`.
+FAIL = "fail"
+ADD_COLUMNS = "add_columns"
+_NUMBERED = "the database would replace it with a generated row id"
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion:
+    """The type that a frame's column is converted to, and the finding if a value would change."""
+
+    type: pyarrow.DataType
+    finding: str
+
+
+def converted_schema(
+    schema: pyarrow.Schema, conversions: Mapping[str, Conversion]
+) -> pyarrow.Schema:
+    """Return the schema that a frame has after the conversions."""
+    return pyarrow.schema(
+        pyarrow.field(field.name, conversions[field.name].type)
+        if field.name in conversions
+        else field
+        for field in schema
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class TargetTable:
+    """One target table with its mode."""
+
+    name: TableName
+    mode: Mode
+    sink: str
+    database: Database
+    evolve: str = FAIL
+
+    def exists(self, connection: Connection) -> bool:
+        """Return whether a table or view of this name exists."""
+        database = self.database
+        return database.is_table(connection, self.name) or database.is_view(connection, self.name)
+
+    def terms(
+        self, connection: Connection, kinds: Mapping[str, str], source: str, window_id: int
+    ) -> Terms:
+        """Collect what the mode needs to build its statements."""
+        return Terms(
+            table=self.name.quoted(connection),
+            source=source,
+            columns=tuple(kinds),
+            kinds=kinds,
+            quote=lambda name: quote(connection, name),
+            database=self.database,
+            window_id=window_id,
+        )
+
+    def _check_names(self, names: Sequence[str]) -> None:
+        """Refuse the reserved column name, and names that differ only in letter case."""
+        folded = [fold(name) for name in names]
+        twice = sorted({name for name in folded if folded.count(name) > 1})
+        findings = [f"the frame has column {name} twice" for name in twice]
+        if RANK in folded:
+            findings.append(f"the frame has a column {RANK}, a name that the sink reserves")
+        self.refuse(findings)
+
+    def prepare(
+        self, connection: Connection, schema: pyarrow.Schema
+    ) -> tuple[dict[str, str], dict[str, Conversion]]:
+        """Create or check the table, or raise TargetUnsuitable with all findings.
+
+        Return the SQL types of the converted frame, and the conversions that it needs.
+        """
+        if not schema.names and self.database.is_table(connection, self.name):
+            return {}, {}  # Arrow infers no columns from an empty list of rows.
+        self._check_names(schema.names)
+        kinds, findings = self.database.column_types(schema)
+        conversions = {
+            field.name: Conversion(
+                coarser(field.type),
+                f"column {field.name} is {field.type}, which is stored as {coarser(field.type)}",
+            )
+            for field in schema
+            if not kinds.get(field.name) and coarser(field.type) != field.type
+        }
+        if conversions:
+            schema = converted_schema(schema, conversions)
+            kinds, findings = self.database.column_types(schema)
+        if self.mode.makes_table and self.database.is_table(connection, self.name):
+            if not findings:
+                self._replace_placeholders(connection, schema)
+            conversions |= self._conversions(connection, kinds)
+            if conversions:
+                kinds, findings = self.database.column_types(converted_schema(schema, conversions))
+        self._create_or_check(connection, kinds, findings, conversions)
+        return kinds, conversions
+
+    def _conversions(
+        self, connection: Connection, kinds: Mapping[str, str]
+    ) -> dict[str, Conversion]:
+        found, conversions = self.database.columns(connection, self.name), {}
+        for column, kind in kinds.items():
+            there = found.get(fold(column))
+            if kind and there is not None and not self.database.fits(kind, there.type):
+                wanted = self.database.arrow_type(there.type)
+                if column in self.mode.sums() and wanted == pyarrow.float32():
+                    wanted = pyarrow.null()  # A sum would be rounded even if each value fits.
+                finding = f"column {column} is {there.type} and the frame's is {kind}"
+                conversions[column] = Conversion(wanted, finding)
+        return conversions
+
+    def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
+        """Give the frame's types to columns that were created without one."""
+        database, placeholder = self.database, self.database.placeholder_type
+        found, typed = database.columns(connection, self.name), []
+        for field in schema:
+            there = found.get(fold(field.name))
+            if there is not None and placeholder is not None and placeholder in there.type:
+                old = database.arrow_type(there.type)
+                if there.type == placeholder or shape_of(old):
+                    new = completed(old, field.type)
+                    typed += [field.with_type(new)] if new != old else []
+        if not typed:
+            return
+        kinds, _ = database.column_types(pyarrow.schema(typed))
+        any_row = f"SELECT 1 FROM {self.name.quoted(connection)} LIMIT 1"
+        if kinds.keys() & set(self.mode.key) and not connection.exec_driver_sql(any_row).first():
+            # A key column cannot be altered. It has no type only if all windows were empty.
+            self._define(connection, "DROP", "")
+            self._create(connection, {each.name: each.type for each in found.values()} | kinds)
+            return
+        for column, kind in kinds.items():
+            name = quote(connection, column)
+            # Without USING, DuckDB cannot write the implied cast of a nested type to its WAL.
+            change = f"{name} TYPE {self._stored_type(column, kind)} USING {name}"
+            self._define(connection, "ALTER", f"ALTER COLUMN {change}")
+
+    def _create_or_check(
+        self,
+        connection: Connection,
+        kinds: Mapping[str, str],
+        findings: Sequence[str],
+        conversions: Mapping[str, Conversion],
+    ) -> None:
+        database = self.database
+        if not self.mode.makes_table:
+            found = [] if self.exists(connection) else ["it does not exist: create it first"]
+            self.refuse([*findings, *found])
+            return
+        if not kinds:
+            findings = [*findings, "the frame has no columns"]
+        findings = [*findings, *self.mode.findings(kinds, self.database)]
+        if database.is_view(connection, self.name):
+            self.refuse([*findings, "it is a view, not a table"])
+        kinds = {**kinds, **self.mode.added()}
+        if database.is_table(connection, self.name):
+            new = self._new_columns(connection, kinds)
+            there = {column: kind for column, kind in kinds.items() if column not in new}
+            findings += [
+                *self._column_findings(connection, there),
+                *self._key_findings(connection),
+            ]
+            if findings:
+                self.refuse([*findings, *(each.finding for each in conversions.values())])
+            for column in new:
+                definition = self._definition(connection, column, kinds[column])
+                logger.info("Sink %s: adding column %s to %s.", self.sink, column, self.name)
+                self._define(connection, "ALTER", f"ADD COLUMN {definition}")
+            return
+        if not database.has_schema(connection, self.name):
+            findings.append(f"there is no schema {self.name.schema}: create it first")
+        self.refuse(findings)
+        self._create(connection, kinds)
+
+    def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
+        logger.info("Sink %s: creating table %s.", self.sink, self.name)
+        definitions = [self._definition(connection, *column) for column in kinds.items()]
+        if self.mode.key:
+            keys = ", ".join(quote(connection, column) for column in self.mode.key)
+            definitions.append(f"PRIMARY KEY ({keys})")
+        self._define(connection, "CREATE", f"({', '.join(definitions)})")
+
+    def _new_columns(self, connection: Connection, kinds: Mapping[str, str]) -> list[str]:
+        """Return the columns to add to the existing table."""
+        if self.evolve != ADD_COLUMNS:
+            return []
+        found = self.database.columns(connection, self.name)
+        return [
+            column for column in kinds if fold(column) not in found and column not in self.mode.key
+        ]
+
+    def _definition(self, connection: Connection, column: str, kind: str) -> str:
+        return f"{quote(connection, column)} {self._stored_type(column, kind)}"
+
+    def _stored_type(self, column: str, kind: str) -> str:
+        return (self.database.sum_type(kind) or kind) if column in self.mode.sums() else kind
+
+    def _define(self, connection: Connection, verb: str, what: str) -> None:
+        try:
+            connection.exec_driver_sql(f"{verb} TABLE {self.name.quoted(connection)} {what}")
+        except (sql.exc.ProgrammingError, sql.exc.NotSupportedError) as error:
+            # For example, a type that cannot be part of a key.
+            self.refuse([redacted(error.orig)])
+        except sql.exc.OperationalError as error:
+            # SQLite reports a type that a STRICT table rejects as an OperationalError.
+            if "unknown datatype" not in str(error.orig):
+                raise
+            self.refuse([f"{redacted(error.orig)}: add the column yourself"])
+
+    def never_null(self, connection: Connection) -> dict[str, str]:
+        """Return the lower-case names of the columns that must not get NULL, with the reason."""
+        refused = dict.fromkeys(self.mode.key, "a key may not be NULL")
+        if not self.mode.makes_table:
+            return refused
+        column = self.database.numbered_column(connection, self.name)
+        numbered = {} if column is None else {column: _NUMBERED}
+        return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
+
+    def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
+        found = self.database.columns(connection, self.name)
+        for column, kind in kinds.items():
+            there = found.get(fold(column))
+            if there is None:
+                yield f"column {column} ({kind}) is missing"
+            elif there.generated:
+                yield f"column {column} is generated by the database and cannot be written"
+            elif column in self.mode.added() and not self.database.fits(kind, there.type):
+                yield f"column {column} is {there.type} and the frame's is {kind}"
+        given = {fold(column) for column in kinds}
+        for folded, there in found.items():
+            if folded not in given and not there.optional:
+                yield f"column {there.name} is NOT NULL and not in the frame"
+
+    def _key_findings(self, connection: Connection) -> Iterator[str]:
+        if not self.mode.key:
+            return
+        database = self.database
+        unique = [set(map(fold, key)) for key in database.unique_keys(connection, self.name)]
+        if set(map(fold, self.mode.key)) not in unique:
+            keys = ", ".join(self.mode.key)
+            yield f"it has no primary key or unique constraint on exactly ({keys})"
+        there = database.columns(connection, self.name)
+        keys_there = [column for column in self.mode.key if fold(column) in there]
+        for column in database.inexact_keys(connection, self.name, keys_there):
+            yield f"the collation of column {column} makes distinct keys equal: use a binary one"
+
+    def refuse(self, findings: Sequence[str]) -> None:
+        """Raise TargetUnsuitable if there are findings."""
+        if findings:
+            raise TargetUnsuitable(
+                table=str(self.name), sink=self.sink, findings="; ".join(findings)
+            )
