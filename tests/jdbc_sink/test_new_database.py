@@ -91,7 +91,7 @@ def test_an_existing_table_is_checked(tmp_path, ddl, finding):
     bench = Bench(tmp_path / "x.db", "acme", mode=upsert(["word"]))
     bench.ask(f"CREATE {ddl}")
     with pytest.raises(TargetUnsuitable, match=finding):
-        bench.hold(("a", 1))
+        bench.hold(("a", 2**15))
 
 
 def test_a_table_that_is_altered_during_a_run_is_checked_again(tmp_path):
