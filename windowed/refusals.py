@@ -238,6 +238,15 @@ class TargetChanged(Refused):
         """Undo the change or accept it."""
         for name in problem.names:
             yield f"Change the target and mode of sink {name} back", ""
+        facts = problem.facts
+        for name in problem.names:
+            first = facts.held_windows()[name] + 1
+            # "oldest" would write earlier windows again, and "now" would skip the unfinished one.
+            if facts.oldest_begin < first <= facts.log.newest and not _after_published(
+                problem, name
+            ):
+                why = f"Continue where sink {name} stopped, with the unfinished window {first}"
+                yield why, continue_command(problem.parts, facts, name, first)
         yield from _sink_starts(problem)
 
 
