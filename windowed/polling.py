@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from statistics import median_low
 
 FIRST_PAUSE_S = 0.01
-# More data is likeliest just after some has arrived. The pauses grow for this long.
+# More data is likeliest just after some has arrived. The pauses grow for at least this long.
 GROWTH_S = 3.0
 # The range of the pauses after that.
 MIN_PAUSE_S = 0.05
@@ -17,6 +18,32 @@ SHORT_PAUSE_S = 0.5
 _PAUSE_PER_CPU = 150
 # A poll that waits for a broker or a name node is cheap here, but not there.
 _PAUSE_PER_ELAPSED = 50
+# Above this share of a core between two polls, the process is busy with other work.
+_BUSY = 0.1
+
+
+class CpuMeter:
+    """Measures a poll's CPU time, including that of a client's I/O thread, such as Kafka's.
+
+    If the process was busy before the poll, other threads are left out, since their work is
+    probably unrelated.
+    """
+
+    def __init__(self) -> None:
+        self._ended_s, self._ended_cpu_s = time.monotonic(), time.process_time()
+        self.begin()
+
+    def begin(self) -> None:
+        """Start measuring a poll."""
+        used_s = time.process_time() - self._ended_cpu_s
+        busy = used_s > _BUSY * (time.monotonic() - self._ended_s)
+        self._read = time.thread_time if busy else time.process_time
+        self._began_s = self._read()
+
+    def end(self) -> float:
+        """Return the poll's CPU seconds."""
+        self._ended_s, self._ended_cpu_s = time.monotonic(), time.process_time()
+        return self._read() - self._began_s
 
 
 class Pauses:
@@ -33,6 +60,8 @@ class Pauses:
         # The median ignores one slow poll, such as one with a garbage collection.
         full_s = min(median_low(self._recent_s), MAX_PAUSE_S)
         self._idle_s += elapsed_s
-        pause_s = max(full_s * min(self._idle_s / GROWTH_S, 1.0), FIRST_PAUSE_S)
+        # However costly polls are, data waits no longer than the inputs had been quiet.
+        grown_s = min(full_s * self._idle_s / GROWTH_S, self._idle_s, full_s)
+        pause_s = max(grown_s, FIRST_PAUSE_S)
         self._idle_s += pause_s
         return pause_s

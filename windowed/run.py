@@ -6,7 +6,6 @@ import logging
 import math
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -25,7 +24,7 @@ from windowed.lifecycle import (
     spark_is_gone,
 )
 from windowed.loop import Loop, Timing
-from windowed.polling import SHORT_PAUSE_S, Pauses
+from windowed.polling import SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.progress import Summary
 from windowed.state import Made, NextState, State, check_next
 from windowlog.errors import BadArgument, KitError
@@ -409,12 +408,14 @@ class _IdlePeriod:
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
         self._pauses = Pauses()
+        self._cpu = CpuMeter()
         self._names: list[str] | None = None
-        self._announced_s = self._began_s = self._began_cpu_s = 0.0
+        self._announced_s = self._began_s = 0.0
 
     def begin_poll(self) -> None:
         """Start measuring."""
-        self._began_s, self._began_cpu_s = self._loop.clock.monotonic_s(), time.thread_time()
+        self._began_s = self._loop.clock.monotonic_s()
+        self._cpu.begin()
 
     def wait(self, names: list[str], limit_s: float) -> None:
         """Announce what the run waits for, and pause for at most `limit_s`."""
@@ -422,7 +423,7 @@ class _IdlePeriod:
         now_s = loop.clock.monotonic_s()
         elapsed_s = now_s - self._began_s
         # The minimum makes the pauses repeatable under a ManualClock.
-        cpu_s = min(time.thread_time() - self._began_cpu_s, elapsed_s)
+        cpu_s = min(self._cpu.end(), elapsed_s)
         if names != self._names or now_s - self._announced_s >= STILL_IDLE_S:
             self._names, self._announced_s = names, now_s
             loop.listener.waiting(names)

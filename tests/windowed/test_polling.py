@@ -1,13 +1,13 @@
 """The pauses of an idle run."""
 
-import time
+from types import SimpleNamespace
 
 import pytest
 
 from tests.windowed.made import Ear, pipeline
 from tests.windowed.test_run import Arriving
 from windowed import every, windows
-from windowed.polling import Pauses
+from windowed.polling import CpuMeter, Pauses
 from windowed.testing import ListSink, ManualClock
 
 
@@ -16,14 +16,28 @@ def test_pauses_grow_until_polls_take_less_than_a_hundredth_of_a_core(cpu_s):
     pauses = Pauses()
     waits = [pauses.after_poll(cpu_s, cpu_s) for _ in range(300)]
     assert waits == sorted(waits)
-    assert waits[0] < 0.25 * waits[-1]
+    assert waits[0] == max(0.01, cpu_s)
     assert 0.001 < cpu_s / waits[-1] < 0.01
     assert pauses.after_poll(9, 9) == waits[-1], "one slow poll changes nothing"
 
 
 @pytest.mark.parametrize(("cpu_s", "longest_s"), [(0.001, 0.5), (4, 30)])
 def test_a_slow_server_or_a_huge_folder_is_still_polled(cpu_s, longest_s):
-    assert Pauses().after_poll(cpu_s, elapsed_s=4) == longest_s
+    assert Pauses().after_poll(cpu_s, elapsed_s=40) == longest_s
+
+
+@pytest.mark.parametrize(("used_in_pause_s", "expected_s"), [(0, 8), (50, 1)])
+def test_other_threads_count_unless_they_were_busy_anyway(used_in_pause_s, expected_s, monkeypatch):
+    wall = process = thread = 0
+    clocks = SimpleNamespace(
+        monotonic=lambda: wall, process_time=lambda: process, thread_time=lambda: thread
+    )
+    monkeypatch.setattr("windowed.polling.time", clocks)
+    meter = CpuMeter()
+    wall, process = 100, used_in_pause_s
+    meter.begin()
+    wall, process, thread = 110, process + 8, 1
+    assert meter.end() == expected_s
 
 
 def test_data_makes_the_pauses_short_again_and_sinks_are_released_before_the_first():
@@ -49,6 +63,6 @@ def test_costly_polls_are_rare_unless_data_is_expected(options, late, longest_s,
     source = Arriving([[("a", 1)]])
     clock = ManualClock(on_wait=lambda c: c.monotonic_s() > 30 and source.arrive("b"))
     source.waiting = lambda bounds: clock.advance(0.1) or late
-    monkeypatch.setattr(time, "thread_time", clock.monotonic_s)
+    monkeypatch.setattr(CpuMeter, "end", lambda self: 0.1)
     pipeline(source).run(None, clock=clock, **{"until": windows(2), **options})
     assert max(clock.waits) == pytest.approx(longest_s)
