@@ -8,14 +8,24 @@ KitError
 ├── UnreadVanished   FI5  a file disappeared before it was read to its end
 ├── LineTooLong      FI6  a record exceeds the size limit
 ├── IndexLost        FI7  the file index does not match the log
-└── FileReplaced     FI8  a file was replaced by what may be a copy of it
+├── FileReplaced     FI8  a file was replaced by what may be a copy of it
+└── NotText          FI9  a file is binary, or is compressed and damaged
 
-NothingMatches is a warning: no file matches the pattern.
+NothingMatches, FileInDoubt, FileIncomplete and InvalidText are warnings.
 """
 
 from __future__ import annotations
 
-from windowlog.errors import KitError, pipeline_command
+import logging
+from collections import Counter
+
+from windowlog.errors import KitError, pipeline_command, warn
+
+logger = logging.getLogger("connectors.files.input")
+
+# A restored folder can raise the same doubt for every file. The logger still gets them all.
+_WARNINGS_MAX = 10
+_REMEMBERED_MAX = 100_000
 
 
 class FolderMissing(KitError, FileNotFoundError):
@@ -36,8 +46,8 @@ class Unreadable(KitError, PermissionError):
 
 class FileTruncated(KitError):
     """Input {input}: {path} was read up to byte {known} and has only {size} bytes now. The file was
-    truncated, so unread records may be lost. Nothing was changed. To prevent this, rotate files by
-    renaming them instead of using copytruncate.
+    truncated and no rotated copy of it is in the folder, so unread records may be lost. Nothing was
+    changed. If there is such a copy elsewhere, move it into the folder and run again.
     """
 
     code = "FI3"
@@ -84,8 +94,47 @@ class FileReplaced(KitError):
     code = "FI8"
 
 
+class NotText(KitError):
+    """Input {input}: {path} cannot be read as text: {reason}. Nothing was changed."""
+
+    code = "FI9"
+
+
+class FileInDoubt(UserWarning):
+    """A file may be new or a copy of one that was read. The message says how it was treated."""
+
+
+class FileIncomplete(UserWarning):
+    """A compressed file ends too early. It is read once it is complete."""
+
+
+class InvalidText(UserWarning):
+    """A file has bytes that are not valid in its encoding. They are read as U+FFFD."""
+
+
 class NothingMatches(UserWarning):
     """No file of an input's folder matches its pattern, and it has read none yet."""
+
+
+class Notices:
+    """Gives each kind of warning once for a path in a run. `name` is the input's."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._given: set[tuple[type[Warning], str]] = set()
+        self._warned: Counter[type[Warning]] = Counter()
+
+    def give(self, kind: type[Warning], path: str, text: str, *, loud: bool = True) -> None:
+        """Log the text, and also issue it as a Python warning if `loud`."""
+        if (kind, path) in self._given:
+            return
+        logger.warning("Input %s: %s", self.name, text)
+        if loud and self._warned[kind] < _WARNINGS_MAX:
+            warn(kind(f"Input {self.name}: {text}"))
+            self._warned[kind] += 1
+        if len(self._given) >= _REMEMBERED_MAX:
+            self._given.clear()
+        self._given.add((kind, path))
 
 
 def reset_to(name: str, position: str) -> str:

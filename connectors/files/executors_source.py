@@ -7,17 +7,20 @@ either the same files under the same paths or the package `hdfs`.
 from __future__ import annotations
 
 import json
+import secrets
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from pyspark.accumulators import Accumulator, AccumulatorParam
 from pyspark.cloudpickle import register_pickle_by_value
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from connectors.files import file_readers, formats
+from connectors.files import compression, file_readers, formats
+from connectors.files.compression import Decompressed
 from connectors.files.file_readers import Read, hdfs_file, local_file, tail_digest
 from connectors.files.formats import Format
 from windowlog.access import hdfs_in_tasks
@@ -27,14 +30,50 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-# (address, path, start, end, digest before start, digest before end)
-TaskRange = tuple[str, str, int, int, str, str]
+# (address, path, start, end, digests before start and end, encoding, codec, bytes on disk)
+TaskRange = tuple[str, str, int, int, str, str, str | None, str | None, int]
 # Opens the file at an address, to be read up to an offset.
 Opener = Callable[[str, int], AbstractContextManager[Read]]
 
 _OPTION = "tasks"
 # Spark shows a source's name, so the name holds a number in place of the login.
 _login_numbers: dict[str, int] = {}
+
+
+class _Merge(AccumulatorParam[dict[str, int]]):
+    """Keeps one row count for each task, however often Spark computes it."""
+
+    def zero(self, value: dict[str, int]) -> dict[str, int]:
+        return {}
+
+    def addInPlace(self, value1: dict[str, int], value2: dict[str, int]) -> dict[str, int]:  # noqa: N802
+        return value1 | value2
+
+
+class RowCounter:
+    """Receives the row counts of tasks. Reuse it, because Spark never frees an accumulator.
+
+    An `Observation` would report only a frame's first action, and block if there is none.
+    """
+
+    def __init__(self) -> None:
+        self._counts = Accumulator(secrets.randbits(62), dict[str, int](), _Merge())
+        self._keys: list[str] = []
+
+    def expect(self, tasks: int) -> list[tuple[int, str]]:
+        """Start a new count, and return what each task passes to `report`."""
+        self._counts.value = {}
+        self._keys = [secrets.token_hex(8) for _ in range(tasks)]
+        return [(self._counts.aid, key) for key in self._keys]
+
+    @staticmethod
+    def report(ticket: tuple[int, str], rows: int) -> None:
+        """Report a task's rows. Spark sends a task's accumulators to the driver when it ends."""
+        Accumulator(ticket[0], {ticket[1]: rows}, _Merge())
+
+    def total(self) -> int:
+        """Return the rows of the tasks that have read all their ranges."""
+        return sum(self._counts.value.get(key, 0) for key in self._keys)
 
 
 class RangeSource(DataSource):
@@ -72,8 +111,11 @@ class RangeReader(DataSourceReader):
 
     def read(self, partition: InputPartition) -> Iterator[Any]:
         """Yield the rows in an executor. Fail if the bytes are not those that were planned."""
-        for address, path, start, end, before_start, before_end in partition.value:
-            with self._opener(address, end) as read:
+        ticket, ranges = partition.value
+        rows = 0
+        for address, path, start, end, before_start, before_end, encoding, codec, size in ranges:
+            with self._opener(address, size) as raw:
+                read = raw if codec is None else Decompressed(raw, codec).read
                 for offset, digest in ((start, before_start), (end, before_end)):
                     if tail_digest(read, offset) != digest:
                         raise RuntimeError(
@@ -81,7 +123,10 @@ class RangeReader(DataSourceReader):
                             " window was planned. Check that executors see the same files as the"
                             " driver, then run the pipeline again."
                         )
-                yield from map(self._format.pack, self._format.decode(read, path, start, end))
+                for batch in self._format.with_encoding(encoding).decode(read, path, start, end):
+                    rows += len(batch)
+                    yield self._format.pack(batch)
+        RowCounter.report(ticket, rows)
 
 
 def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:
@@ -89,7 +134,7 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 
     The login travels with the pickled class and not as an option, because Spark shows options.
     """
-    for module in (file_readers, formats, hdfs_in_tasks, sys.modules[__name__]):
+    for module in (compression, file_readers, formats, hdfs_in_tasks, sys.modules[__name__]):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     name = f"{RangeSource.format_name}_{file_format.name}"
     opener: Opener = local_file
@@ -101,8 +146,12 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 
 
 def load(
-    spark: SparkSession, source: type[RangeSource], tasks: Sequence[Sequence[TaskRange]]
+    spark: SparkSession,
+    source: type[RangeSource],
+    tasks: Sequence[Sequence[TaskRange]],
+    counter: RowCounter,
 ) -> DataFrame:
     """Return a lazy frame of the rows of all tasks, with the format's columns."""
     reader = spark.read.format(register_data_source(spark, source))
-    return source.file_format.unpack(reader.option(_OPTION, json.dumps(tasks)).load())
+    counted = list(zip(counter.expect(len(tasks)), tasks, strict=True))
+    return source.file_format.unpack(reader.option(_OPTION, json.dumps(counted)).load())

@@ -1,4 +1,4 @@
-"""The file systems that FileInput reads, local and HDFS: listing, patterns and file ids."""
+"""The file system interface of FileInput, and local folders: listing, patterns and file ids."""
 
 from __future__ import annotations
 
@@ -11,19 +11,15 @@ import stat
 import struct
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.file_readers import Blocks, Read
-from windowlog.access.hdfs_in_tasks import login_of
-from windowlog.access.hdfs_path import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
-from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowlog.errors import BadArgument, StorageUnsuitable
-from windowlog.storage.hdfs import explain_hdfs_error
+from connectors.files.file_readers import Read
+from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
 # File identity
@@ -230,10 +226,21 @@ class Seen(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Tree:
-    """All files of a folder at one moment. `devices` are those of its files and folders."""
+    """A folder at one moment.
+
+    Attributes:
+        files: The files that match the pattern.
+        others: The remaining files. A file that was begun may have been rotated to such a name.
+        links: The paths of the symbolic links to folders.
+    """
 
     files: dict[FileId, Seen]
-    devices: frozenset[int] = field(default=frozenset())
+    others: dict[FileId, Seen] = field(default_factory=dict)
+    links: tuple[str, ...] = ()
+
+    def ids(self) -> set[FileId]:
+        """Return the ids of all listed files."""
+        return self.files.keys() | self.others.keys()
 
 
 def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
@@ -251,7 +258,8 @@ def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
         raise FolderMissing(input=name, path=folder, found="is not a folder") from error
     while walker.folders or walker.links:
         walker.step()
-    return Tree(walker.files, frozenset(walker.devices))
+    others = {i: seen for i, seen in walker.others.items() if i not in walker.files}
+    return Tree(walker.files, others, tuple(walker.followed))
 
 
 def is_hidden(name: str) -> bool:
@@ -268,10 +276,24 @@ def would_find(folder: str, pattern: re.Pattern[str], path: str) -> bool:
     return not hidden and pattern.fullmatch("/".join(names)) is not None
 
 
+def link_to(folder: str, pattern: re.Pattern[str], tree: Tree, path: str) -> str | None:
+    """Return the symbolic or hard link through which a file at this absolute path is read."""
+    real = os.path.realpath(path) if tree.links else path
+    for link in tree.links:
+        names = os.path.relpath(real, os.path.realpath(os.path.join(folder, link))).split(os.sep)
+        if not any(map(is_hidden, names)) and pattern.fullmatch("/".join([link, *names])):
+            return link
+    with suppress(OSError):
+        if seen := tree.files.get(status_at(os.fsencode(path)).id):
+            return seen.path
+    return None
+
+
 class _Walker:
     def __init__(self, root: bytes, pattern: re.Pattern[str], name: str) -> None:
         self.files: dict[FileId, Seen] = {}
-        self.devices: set[int] = set()
+        self.others: dict[FileId, Seen] = {}
+        self.followed: list[str] = []
         self.folders: list[bytes] = []
         self.links: list[bytes] = []
         self._root = root
@@ -300,7 +322,6 @@ class _Walker:
             if key in self._walked:
                 return
             self._walked.add(key)
-            self.devices.add(found.st_dev)
             with os.scandir(absolute) as entries:
                 for entry in entries:
                     if not is_hidden(os.fsdecode(entry.name)):
@@ -316,6 +337,10 @@ class _Walker:
             if self._pattern.fullmatch(shown) is not None:
                 with suppress(FileNotFoundError):
                     self._file(shown, status_at(entry.path))
+            else:
+                with suppress(FileNotFoundError, PermissionError):
+                    found = status_at(entry.path)
+                    self.others[found.id] = Seen(shown, found.size, found.mtime_ns)
         elif entry.is_symlink():
             self.links.append(path)
         elif entry.is_dir(follow_symlinks=False):
@@ -332,6 +357,7 @@ class _Walker:
             raise self._unreadable(link, error) from error
         shown = os.fsdecode(link)
         if stat.S_ISDIR(found.mode):
+            self.followed.append(shown)
             self.folders.append(link)
         elif stat.S_ISREG(found.mode) and self._pattern.fullmatch(shown) is not None:
             self._linked_file(shown, found)
@@ -347,7 +373,6 @@ class _Walker:
         other = self.files.get(found.id)
         if other is None or path < other.path:
             self.files[found.id] = Seen(path, found.size, found.mtime_ns)
-            self.devices.add(found.id.device)
 
     def _unreadable(self, path: bytes, error: OSError) -> Unreadable:
         shown = os.fsdecode(os.path.join(self._root, path))
@@ -362,6 +387,10 @@ class Gone(FileNotFoundError):
     """A file was deleted while it was being read."""
 
 
+class Cut(Gone):
+    """A file was truncated while it was being read."""
+
+
 @dataclass(frozen=True, slots=True)
 class OpenFile:
     """A file that is open for reading. The caller closes it.
@@ -370,6 +399,8 @@ class OpenFile:
         address: Where a task finds the file.
         read: Returns this file's bytes even after a rename, or raises Gone.
         is_written: Tells whether a writer has the file open. False if that cannot be known.
+        codec: The compression, if `read` and `status.size` refer to uncompressed bytes.
+        compressed_size: The size on disk in that case.
     """
 
     path: str
@@ -378,6 +409,8 @@ class OpenFile:
     read: Read
     close: Callable[[], None]
     is_written: Callable[[], bool]
+    codec: str | None = None
+    compressed_size: int | None = None
 
 
 class FileSystem(Protocol):
@@ -421,6 +454,28 @@ class FileSystem(Protocol):
 
 # A path may have become a pipe since the walk: opening that would wait for a writer.
 _FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK
+# Closing any descriptor of a file drops all POSIX locks that the process holds on it. A file that
+# turns out to be a database therefore stays open, and its descriptor is used again.
+_DATABASE = re.compile(rb"SQLite format 3\x00|.{8}DUCK.\x00", re.DOTALL)
+_kept_open: dict[FileId, int] = {}
+
+
+def _open_descriptor(path: str) -> int:
+    kept = _kept_open.get(status_at(os.fsencode(path)).id) if _kept_open else None
+    return os.open(path, _FLAGS) if kept is None else kept
+
+
+def _close_descriptor(descriptor: int, file_id: FileId, path: str) -> None:
+    # SQLite also locks the -shm file beside a database.
+    with suppress(OSError):
+        if (
+            file_id in _kept_open
+            or path.endswith("-shm")
+            or _DATABASE.match(os.pread(descriptor, 16, 0))
+        ):
+            _kept_open[file_id] = descriptor
+            return
+    os.close(descriptor)
 
 
 class LocalFileSystem(FileSystem):
@@ -454,7 +509,7 @@ class LocalFileSystem(FileSystem):
         """A descriptor keeps the file, whatever becomes of its path."""
         absolute = os.path.join(self.location, path)
         try:
-            descriptor = os.open(absolute, _FLAGS)
+            descriptor = _open_descriptor(absolute)
         except (FileNotFoundError, NotADirectoryError, UnicodeEncodeError):
             # If this locale cannot encode the planned path, the file is found by its id.
             return None
@@ -468,7 +523,8 @@ class LocalFileSystem(FileSystem):
         if not stat.S_ISREG(found.mode):
             os.close(descriptor)
             return None
-        read, close = partial(os.pread, descriptor), partial(os.close, descriptor)
+        read = partial(os.pread, descriptor)
+        close = partial(_close_descriptor, descriptor, found.id, path)
         return OpenFile(path, found, absolute, read, close, is_written=lambda: False)
 
     def task_login(self) -> None:
@@ -476,166 +532,3 @@ class LocalFileSystem(FileSystem):
 
     def close(self) -> None:
         """There is nothing to release."""
-
-
-# ----------------------------------------------------------------------------
-# HDFS, through WebHDFS
-#
-# WebHDFS has no descriptors, so a rotation could swap a file between two requests. Files are
-# therefore read by `fileId`, which survives renames and is never reused. A file that is being
-# written is read only up to the length that the name node reports: it refuses offsets beyond that,
-# even if data nodes have the bytes.
-
-_MISSING = "FileNotFoundException"
-_FORBIDDEN = "AccessControlException"
-_BELOW_A_FILE = "is not a directory"
-_BY_FILE_ID = "/.reserved/.inodes"
-_DEVICE = 0
-_NS_IN_MS = 1_000_000
-# HDFS numbers its files from 16386 on (INodeId.ROOT_INODE_ID is 16385).
-_FIRST_FILE_ID = 16_386
-
-
-class HdfsFileSystem(FileSystem):
-    """A folder on HDFS. `location` is the URL that Spark would use, such as `hdfs://cluster/in`.
-
-    It raises StorageFailed and StorageUnsuitable in the same cases as HdfsStorage.
-    """
-
-    def __init__(self, location: str, name_nodes: HdfsPlace) -> None:
-        self.location = location
-        self.in_tasks = not name_nodes.kerberos
-        self._root = inside(location)
-        self._name_nodes = name_nodes
-        self._web = WebHdfs(name_nodes)
-
-    def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
-        """List each folder with one request. Links are ignored."""
-        files: dict[FileId, Seen] = {}
-        folders = [""]
-        while folders:
-            folder = folders.pop()
-            for each in self._list(folder, name):
-                if is_hidden(each["pathSuffix"]):
-                    continue
-                path = f"{folder}{each['pathSuffix']}"
-                if each["type"] == "DIRECTORY":
-                    folders.append(f"{path}/")
-                elif each["type"] == "FILE" and pattern.fullmatch(path) is not None:
-                    found = _status(each)
-                    other = files.get(found.id)
-                    # It may be moved during the walk, and be seen twice.
-                    if other is None or path < other.path:
-                        files[found.id] = Seen(path, found.size, found.mtime_ns)
-        return Tree(files, frozenset({_DEVICE}))
-
-    def _list(self, folder: str, name: str) -> list[Any]:
-        where = f"{self.location}/{folder}".rstrip("/")
-        try:
-            with self._translating_errors(where, "listing it", name):
-                answer = self._web.ask("LISTSTATUS", f"{self._root}/{folder}".rstrip("/"))
-            found: list[Any] = answer["FileStatuses"]["FileStatus"]
-        except Gone:
-            if folder:
-                return []  # deleted during the walk
-            raise FolderMissing(input=name, path=where, found="does not exist") from None
-        if any(not each["pathSuffix"] for each in found):
-            if folder:
-                return []
-            raise FolderMissing(input=name, path=where, found="is not a folder")
-        return found
-
-    def url(self) -> str:
-        """Return the WebHDFS URL, without options."""
-        return f"{self._name_nodes.text.rstrip('/')}{self._root}"
-
-    def reads(self, pattern: re.Pattern[str], path: str) -> bool:
-        """Match an `hdfs://` or `webhdfs://` URL if it has the same name nodes as this folder."""
-        below = self._inside(path)
-        if below is None or not below.startswith(f"{self._root}/"):
-            return False
-        relative = below.removeprefix(f"{self._root}/")
-        hidden = any(map(is_hidden, relative.split("/")))
-        return not hidden and pattern.fullmatch(relative) is not None
-
-    def _inside(self, path: str) -> str | None:
-        """A URL's path on these name nodes; None if it is elsewhere, or no such URL."""
-        try:
-            if is_hdfs(path):
-                found = hdfs_path(path)
-                here = found.split("/")[2].lower() == self.location.split("/")[2].lower()
-                return inside(found) if here else None
-            place = parse_place(path, {})
-        except BadArgument:
-            return None
-        here = not set(place.name_nodes).isdisjoint(self._name_nodes.name_nodes)
-        return place.path if here else None
-
-    def status(self, path: str, name: str) -> Status | None:
-        """Ask the name node for the status."""
-        try:
-            with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
-                found = self._web.status(f"{self._root}/{path}")
-        except Gone:
-            return None
-        return None if found is None else _status(found)
-
-    def open(self, path: str, name: str) -> OpenFile | None:
-        """Asks for its status; bytes come when they are read."""
-        found = self.status(path, name)
-        if found is None or not stat.S_ISREG(found.mode):
-            return None
-        address = f"{_BY_FILE_ID}/{found.id.inode}"
-        blocks = Blocks(partial(self._fetch, address, path, name), found.size)
-        written = partial(self._is_written, address, path, name, found.size)
-        return OpenFile(path, found, address, blocks.read, close=lambda: None, is_written=written)
-
-    def _fetch(self, address: str, path: str, name: str, offset: int, length: int) -> bytes:
-        with self._translating_errors(f"{self.location}/{path}", "reading it", name):
-            return self._web.read(address, offset, length)
-
-    def _is_written(self, address: str, path: str, name: str, size: int) -> bool:
-        with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
-            found = self._web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
-        # A writer may have ended since the size was asked for: then the last line is longer.
-        return bool(found["isUnderConstruction"]) or found["fileLength"] != size
-
-    def task_login(self) -> Mapping[str, Any]:
-        """Tasks log in as the same user as the driver."""
-        return login_of(self._name_nodes)
-
-    def close(self) -> None:
-        """The next call makes new connections."""
-        self._web.close()
-
-    @contextmanager
-    def _translating_errors(self, where: str, doing: str, name: str) -> Iterator[None]:
-        """Translate WebHDFS failures to Gone, Unreadable or a storage error."""
-        try:
-            yield
-        except (Refusal, Unavailable, Unanswered) as outcome:
-            if isinstance(outcome, Refusal):
-                if outcome.kind == _MISSING or _BELOW_A_FILE in outcome.reason:
-                    raise Gone(f"{where} disappeared while {doing}") from None
-                if outcome.kind == _FORBIDDEN:
-                    reason = outcome.reason
-                    raise Unreadable(input=name, path=where, reason=reason) from None
-            raise explain_hdfs_error(outcome, where, doing) from None
-
-
-def _status(found: Any) -> Status:
-    """Convert a WebHDFS FileStatus."""
-    number = found.get("fileId", 0)
-    if number < _FIRST_FILE_ID:
-        raise _invalid_file_id(number)
-    file_id = FileId(_DEVICE, number, NEVER_AGAIN)
-    kind = stat.S_IFREG if found["type"] == "FILE" else stat.S_IFDIR
-    return Status(file_id, kind, found["length"], found["modificationTime"] * _NS_IN_MS)
-
-
-def _invalid_file_id(number: object) -> StorageUnsuitable:
-    return StorageUnsuitable(
-        where="the name node",
-        reason=f"it reports the invalid file id {number}, so it is probably a proxy",
-        remedy="Pass the addresses of the name nodes themselves in storage=.",
-    )

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import builtins
+import hashlib
 import json
 import zlib
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from connectors.files.archive import Archive
 from connectors.files.errors import IndexLost, reset_to
-from connectors.files.filesystems import FileId, FileSystem, Head, OpenFile, Status, Tree, head_of
+from connectors.files.filesystems import FileId, Head, Seen, Tree
 from windowlog.errors import NewerFormat, RecordTorn
 from windowlog.values import Json, Part, Plan
 
@@ -21,11 +22,15 @@ from windowlog.values import Json, Part, Plan
 
 @dataclass(frozen=True, slots=True)
 class FileRange:
-    """Bytes [start, end) of one file, and how to know that they are still the same.
+    """Bytes [start, end) of one file. Offsets, size and digests refer to uncompressed bytes.
 
-    `before_start` and `before_end` are digests of the last 4 KiB before those places, `head` one of
-    the first bytes; `was` the id under which the index knows it,
-    where its device's number changed.
+    Attributes:
+        before_start: The digest of the 4 KiB before `start`.
+        before_end: The digest of the 4 KiB before `end`.
+        head: The digest of the file's first bytes.
+        was: The id under which the saved index knows the file, if that is another one.
+        compressed_size: The size on disk, if the file is compressed.
+        encoding: The text encoding, unless it is UTF-8.
     """
 
     path: str
@@ -38,6 +43,8 @@ class FileRange:
     before_end: str
     head: Head | None = None
     was: FileId | None = None
+    compressed_size: int | None = None
+    encoding: str | None = None
 
     @property
     def id(self) -> str:
@@ -46,7 +53,7 @@ class FileRange:
 
     @property
     def length(self) -> int:
-        """Its bytes."""
+        """The number of bytes."""
         return self.end - self.start
 
 
@@ -66,6 +73,10 @@ def to_part(piece: FileRange) -> Part:
         detail["head"] = list(piece.head)
     if piece.was is not None:
         detail["was"] = str(piece.was)
+    if piece.compressed_size is not None:
+        detail["compressed_size"] = piece.compressed_size
+    if piece.encoding is not None:
+        detail["encoding"] = piece.encoding
     return Part(piece.id, detail)
 
 
@@ -83,6 +94,8 @@ def from_part(part: Part) -> FileRange:
         detail["before_end"],
         Head(*detail["head"]) if "head" in detail else None,
         FileId.parse(detail["was"]) if "was" in detail else None,
+        detail.get("compressed_size"),
+        detail.get("encoding"),
     )
 
 
@@ -92,9 +105,7 @@ def ranges_of(parts: Iterable[Part]) -> list[FileRange]:
 
 
 def printable(path: str) -> str:
-    """A path as one line of plain text, and no two paths the same: what cannot be printed is
-    escaped.
-    """
+    """Escape unprintable characters. Different paths stay different."""
     plain = path.replace("\\", "\\\\")
     if plain.isprintable():
         return plain
@@ -111,21 +122,32 @@ def _escaped(character: str) -> str:
 # ----------------------------------------------------------------------------
 # The file index
 #
-# The plans determine the index: the same plans always give the same one. Deleted files leave it, so
-# it grows with the folder and not with history.
+# The plans determine how far each file was read. Matching only changes the id under which an entry
+# is kept. Nothing is forgotten: the entries of deleted files move to the archive.
 
-FORMAT = 1
-
-# A file that moves between folders during a walk can be missed by it: one walk is no proof that it
-# is gone.
+# Format 2 added `done_at`, `copy`, and the archive, which follows the compressed JSON.
+FORMAT = 2
+# An entry is archived once its file was missing at this many saves in a row.
 MISSED_FOLDS_MAX = 3
+# Shorter content, such as a header or a status line, often occurs in unrelated files.
+DISTINCT_BYTES = 1024
+_NO_DEVICE = 2**64
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One file: its first `offset` bytes were read. `size` and `mtime_ns` are from when it was last
-    planned, `tail` is the digest before `offset`, `head` one of the first bytes, `missed` counts
-    the folds since it was last seen."""
+    """What was read of one file.
+
+    Attributes:
+        offset: The first unread byte.
+        size: The uncompressed size when the file was last planned.
+        mtime_ns: The modification time when it was last planned.
+        tail: The digest of the 4 KiB before `offset`.
+        head: The digest of the first bytes.
+        missed: How often the index was saved since the file was last seen.
+        done_at: The size on disk and the time at which a compressed or copied file had no more.
+        copy: The id of the file from which these bytes were read, if this is only a copy of it.
+    """
 
     path: str
     offset: int
@@ -134,23 +156,36 @@ class Entry:
     tail: str
     head: Head | None = None
     missed: int = 0
+    done_at: tuple[int, int] | None = None
+    copy: str = ""
+
+    def is_done(self, seen: Seen) -> bool:
+        """Tell whether the file was read to its end and has not changed since."""
+        return (seen.size, seen.mtime_ns) == (self.done_at or (self.offset, self.mtime_ns))
 
 
 @dataclass
 class Index:
-    """`files` counts those begun, `bytes` all that were read, since the log began; both never
-    decrease.
+    """The entries of all files that were ever begun.
 
-    `gap` tells, in words, where plans are missing: the index is then not to be believed.
+    Attributes:
+        files: How many files were begun since the log was created.
+        bytes: How many bytes were read since then.
+        gap: Describes where plans are missing. The index is unusable if this is set.
+        moved: Maps new ids to stored ones, for moves that no plan or saved index has yet.
     """
 
     entries: dict[FileId, Entry] = field(default_factory=dict)
     files: int = 0
     bytes: int = 0
     gap: str | None = None
+    archive: Archive = field(default_factory=Archive)
+    moved: dict[FileId, FileId] = field(default_factory=dict)
+    _copies: dict[FileId, dict[FileId, Entry]] = field(default_factory=dict)
+    _not_archived: set[FileId] = field(default_factory=set)
 
     def end(self, more_files: int = 0, more_bytes: int = 0) -> dict[str, Json]:
-        """A position: the totals after so much more."""
+        """Return the position after this many more files and bytes."""
         return {"files": self.files + more_files, "bytes": self.bytes + more_bytes}
 
     def expect(self, after: Json, name: str) -> None:
@@ -177,19 +212,78 @@ class Index:
         if total - sum(piece.length for piece in pieces) != self.bytes:
             self.gap = self.gap or _words(self.end())
         for piece in pieces:
-            if piece.was is not None:
-                self.entries.pop(piece.was, None)
-            self.entries[piece.file] = Entry(
-                piece.path, piece.end, piece.size, piece.mtime_ns, piece.before_end, piece.head
-            )
+            self._advance(piece)
         self.files, self.bytes = files, total
+
+    def _advance(self, piece: FileRange) -> None:
+        def continues(file_id: FileId) -> bool:
+            entry = self.entries.get(file_id)
+            return entry is not None and entry.offset == piece.start
+
+        if not continues(piece.file):
+            # After a restart, this repeats what matching did before the plan was made.
+            self.retire(piece.file)
+            if piece.start:
+                old = piece.was or piece.file
+                self.archive.removed.add(str(old))
+                retired = retired_id(old, piece.start, piece.before_start)
+                if self.entries.pop(retired, None) is None and continues(old):
+                    del self.entries[old]
+        self.moved.pop(piece.file, None)
+        entry = Entry(
+            piece.path, piece.end, piece.size, piece.mtime_ns, piece.before_end, piece.head
+        )
+        if piece.compressed_size is not None:
+            entry = replace(entry, done_at=(piece.compressed_size, piece.mtime_ns))
+        self.entries[piece.file] = entry
+        for file_id, copy in self._copies.get(piece.file, {}).items():
+            if copy.offset <= piece.end:
+                self.entries.setdefault(file_id, copy)
+
+    def move(self, old: FileId, new: FileId) -> None:
+        """Keep an entry under another id."""
+        self.entries[new] = self.entries.pop(old)
+        self.moved[new] = self.moved.pop(old, old)
+
+    def retire(self, file_id: FileId) -> None:
+        """Free an id for new content. Its entry stays, because a copy may still turn up."""
+        if (entry := self.entries.get(file_id)) is not None:
+            self.move(file_id, retired_id(file_id, entry.offset, entry.tail))
+
+    def expect_copy(self, original: FileId, file_id: FileId, copy: Entry) -> None:
+        """Add the entry of a copy as soon as its original has been read that far."""
+        self._copies.setdefault(original, {})[file_id] = copy
+
+    def drop_expected_copies(self) -> None:
+        """Undo `expect_copy`, which holds for one listing only."""
+        self._copies.clear()
+
+    def recall_ids(self, listed: dict[FileId, Seen]) -> None:
+        """Bring back the archived entries of files that are in the folder again."""
+        if self.archive.rows:
+            unknown = listed.keys() - self.entries.keys()
+            if fresh := [i for i in unknown - self._not_archived if i.born_ns]:
+                self._recall(self.archive.take_ids(fresh))
+            self._not_archived = unknown
+
+    def recall_alike(self, files: list[Seen], heads: list[str]) -> None:
+        """Bring back the archived entries of which these files may be copies."""
+        if files:
+            self._recall(self.archive.take_alike(files, heads, DISTINCT_BYTES))
+
+    def _recall(self, rows: list[Any]) -> None:
+        for file_id, entry in _entries_from_json(rows).items():
+            self.entries.setdefault(file_id, replace(entry, missed=MISSED_FOLDS_MAX))
 
     def _reset(self, reset: dict[str, Any], end: Json) -> None:
         if reset["clear"]:
             self.entries.clear()
+            self.moved.clear()
+            self.archive = Archive()
             self.gap = None
         for file_id in reset["drop"]:
             self.entries.pop(FileId.parse(file_id), None)
+            self.archive.removed.add(file_id)
         self.entries.update(_entries_from_json(reset["files"]))
         self.files, self.bytes = _totals(end)
 
@@ -198,74 +292,100 @@ class Index:
         return self.entries.get(file_id) or self.entries.get(self.known(tree).get(file_id, file_id))
 
     def known(self, tree: Tree) -> dict[FileId, FileId]:
-        """Id in the tree -> id in the index, for files whose device has another number since (a
-        reboot, a mount).
-
-        Birth time and inode say it; the digest before the place where reading goes on is checked by
-        the plan."""
-        strange = tree.files.keys() - self.entries.keys()
+        """Map listed ids to indexed ones where a reboot or a mount changed the device number."""
+        listed = tree.ids()
+        strange = listed - self.entries.keys()
         if not strange:
             return {}
-        lost = {(i.inode, i.born_ns): i for i in self.entries if i.born_ns and i not in tree.files}
+        lost = {(i.inode, i.born_ns): i for i in self.entries.keys() - listed if i.born_ns}
         pairs = ((i, lost.get((i.inode, i.born_ns))) for i in strange) if lost else ()
         return {new: old for new, old in pairs if old is not None}
 
     def gone(self, tree: Tree) -> set[FileId]:
-        """Files of the index that are nowhere in the tree, nor there under another device
-        number."""
-        missing = self.entries.keys() - tree.files.keys()
+        """Return the indexed files that are not listed under any device number."""
+        missing = self.entries.keys() - tree.ids()
         return missing - set(self.known(tree).values()) if missing else set()
 
-    def forget(self, tree: Tree) -> None:
-        """Drop deleted files and take over new device numbers. Part of a fold."""
+    def tidy(self, tree: Tree) -> None:
+        """Before a save, take over new paths and device numbers, and archive deleted files."""
         for new, old in self.known(tree).items():
-            self.entries[new] = self.entries.pop(old)
+            self.move(old, new)
+        archived = []
         for file_id, entry in list(self.entries.items()):
-            # A whole device that is gone is a missing mount, and its files come back with it.
-            gone = file_id not in tree.files and file_id.device in tree.devices
-            if gone and entry.missed + 1 >= MISSED_FOLDS_MAX and entry.offset >= entry.size:
+            if seen := tree.files.get(file_id) or tree.others.get(file_id):
+                if entry.missed or entry.path != seen.path:
+                    self.entries[file_id] = replace(entry, path=seen.path, missed=0)
+            elif entry.missed + 1 >= MISSED_FOLDS_MAX and entry.offset >= entry.size:
                 del self.entries[file_id]
-            elif gone or entry.missed:
-                self.entries[file_id] = replace(entry, missed=entry.missed + 1 if gone else 0)
+                reusable = not file_id.born_ns
+                key = retired_id(file_id, entry.offset, entry.tail) if reusable else file_id
+                archived.append((key, entry))
+            else:
+                self.entries[file_id] = replace(entry, missed=entry.missed + 1)
+        self.archive.add(entries_to_json(archived))
 
     def encode(self) -> builtins.bytes:
-        """The index as bytes: compressed JSON, about 60 bytes for a file."""
+        """Return the index as compressed JSON, followed by the archive."""
+        self.archive.add([])
         body = {
             "format": FORMAT,
             "files": self.files,
             "bytes": self.bytes,
             "entries": entries_to_json(self.entries.items()),
         }
-        return zlib.compress(json.dumps(body, separators=(",", ":")).encode("ascii"), 1)
+        text = json.dumps(body, separators=(",", ":")).encode("ascii")
+        return zlib.compress(text, 1) + self.archive.encode()
 
     @classmethod
     def decode(cls, data: builtins.bytes, name: str) -> Index:
-        """The index that `encode` wrote. RecordTorn or NewerFormat otherwise."""
+        """Undo `encode`, or raise RecordTorn or NewerFormat."""
         try:
-            body = json.loads(zlib.decompress(data))
-            if body["format"] == FORMAT:
-                return cls(_entries_from_json(body["entries"]), body["files"], body["bytes"])
-        except (zlib.error, ValueError, KeyError, TypeError) as error:
+            stream = zlib.decompressobj()
+            body = json.loads(stream.decompress(data))
+            if not stream.eof:
+                raise zlib.error("truncated stream")
+            if body["format"] in (1, FORMAT):
+                entries = _entries_from_json(body["entries"])
+                archive = Archive.decode(stream.unused_data)
+                return cls(entries, body["files"], body["bytes"], archive=archive)
+        except (zlib.error, ValueError, KeyError, TypeError, OSError) as error:
             where = f"file index of input {name}"
             raise RecordTorn(name=where, expected="an index of files", found=error) from error
         raise NewerFormat(name=f"file index of input {name}", version=body["format"], known=FORMAT)
 
 
+def retired_id(file_id: FileId, offset: int, tail: str) -> FileId:
+    """Make up an id that no file has, and that a restart derives again."""
+    digest = hashlib.sha256(f"{file_id.born_ns} {offset} {tail}".encode()).digest()
+    return FileId(_NO_DEVICE + int.from_bytes(digest[:8]), file_id.inode, 0)
+
+
 def entries_to_json(entries: Iterable[tuple[FileId, Entry]]) -> list[Json]:
-    """Entries as JSON: in the memory, and in a reset."""
-    return [
-        [str(i), e.path, e.offset, e.size, e.mtime_ns, e.tail, list(e.head or ()), e.missed]
-        for i, e in entries
-    ]
+    """Return entries as the rows that a saved index and a reset hold."""
+    rows: list[Json] = []
+    for i, e in entries:
+        row: Any = [
+            str(i),
+            e.path,
+            e.offset,
+            e.size,
+            e.mtime_ns,
+            e.tail,
+            list(e.head or ()),
+            e.missed,
+        ]
+        rows.append([*row, list(e.done_at), e.copy] if e.done_at else row)
+    return rows
 
 
 def _entries_from_json(rows: Any) -> dict[FileId, Entry]:
-    return {
-        FileId.parse(i): Entry(
-            path, offset, size, mtime, tail, Head(*head) if head else None, missed
+    entries = {}
+    for i, path, offset, size, mtime, tail, head, missed, *more in rows:
+        done_at, copy = (tuple(more[0]), more[1]) if more else (None, "")
+        entries[FileId.parse(i)] = Entry(
+            path, offset, size, mtime, tail, Head(*head) if head else None, missed, done_at, copy
         )
-        for i, path, offset, size, mtime, tail, head, missed in rows
-    }
+    return entries
 
 
 def _reset_in(end: Any) -> dict[str, Any] | None:
@@ -283,74 +403,3 @@ def _totals(position: Any) -> tuple[int, int]:
 def _words(position: Any) -> str:
     files, total = _totals(position)
     return f"{files} files and {total} bytes"
-
-
-# ----------------------------------------------------------------------------
-# Finding a planned file again after a rename
-
-
-class Locator:
-    """Opens files by id. Walks the folder once, and only when a path does not lead to its file any
-    more.
-    """
-
-    def __init__(self, folder: FileSystem, name: str, walk: Callable[[], Tree]) -> None:
-        self._folder = folder
-        self._name = name
-        self._walk = walk
-        self._now: Tree | None = None
-
-    @contextmanager
-    def open(self, path: str, file_id: FileId, head: Head | None) -> Iterator[OpenFile | None]:
-        """The file, wherever it is now; None if it is gone. Raises Unreadable."""
-        file = self._try(path, file_id, head)
-        if file is None:
-            moved = self.find(file_id)
-            file = self._try(moved, file_id, head) if moved is not None else None
-        try:
-            yield file
-        finally:
-            if file is not None:
-                file.close()
-
-    def status(self, path: str) -> Status | None:
-        """What stands at a path now; None if nothing does."""
-        return self._folder.status(path, self._name)
-
-    def now(self) -> Tree:
-        """The folder as a fresh walk sees it: one walk for each Locator."""
-        if self._now is None:
-            self._now = self._walk()
-        return self._now
-
-    def find(self, file_id: FileId) -> str | None:
-        """The path that a file has now, by a fresh walk."""
-        now = self.now()
-        seen = now.files.get(file_id)
-        if seen is None and file_id.born_ns:
-            alike = (s for i, s in now.files.items() if i.could_be(file_id))
-            seen = next(alike, None)
-        return seen.path if seen is not None else None
-
-    def _try(self, path: str, file_id: FileId, head: Head | None) -> OpenFile | None:
-        file = self._folder.open(path, self._name)
-        if file is None:
-            return None
-        try:
-            if _is_it(file, file_id, head):
-                return file
-        except BaseException:
-            file.close()
-            raise
-        file.close()
-        return None
-
-
-def _is_it(file: OpenFile, file_id: FileId, head: Head | None) -> bool:
-    found = file.status
-    if not found.id.could_be(file_id):
-        return False
-    # Truncated to less than the head: what is left decides, and the size is refused elsewhere.
-    if head is None or found.size < head.length:
-        return True
-    return head_of(file.read, found.size, head.length) == head

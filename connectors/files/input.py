@@ -5,29 +5,39 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, NoReturn
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.files.errors import NothingMatches
-from connectors.files.file_readers import tail_digest
+from connectors.files.checker import Checker
+from connectors.files.errors import (
+    FileRewritten,
+    FileTruncated,
+    NothingMatches,
+    Notices,
+    UnreadVanished,
+)
 from connectors.files.filesystems import (
     ALL_FILES,
     FileSystem,
-    Gone,
-    HdfsFileSystem,
     LocalFileSystem,
     OpenFile,
     Tree,
     compile_pattern,
+    link_to,
 )
 from connectors.files.formats import Format, find_format
-from connectors.files.index import FileRange, Index, Locator, ranges_of, to_part
-from connectors.files.planning import Planner, Seeker, Tails
+from connectors.files.hdfs_filesystem import HdfsFileSystem
+from connectors.files.index import FileRange, Index, ranges_of, to_part
+from connectors.files.locator import Decompressor, Locator
+from connectors.files.matching import Matcher, Matches
+from connectors.files.planning import Planner, Tails
+from connectors.files.resets import Seeker
+from connectors.files.text import check_encoding
 from connectors.tasks import as_dataframe, split_evenly
 from windowlog.access.hdfs_path import (
     WITH_STORAGE,
@@ -39,13 +49,14 @@ from windowlog.access.hdfs_path import (
 )
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.contracts import Input
-from windowlog.errors import BadArgument, SourceChanged, pipeline_command, warn
+from windowlog.errors import BadArgument, warn
 from windowlog.values import Bounds, Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
+    from connectors.files.executors_source import RowCounter
     from windowlog.contracts import Frame, InputContext
 
 logger = logging.getLogger(__name__)
@@ -78,6 +89,7 @@ class Settings:
     last_line: str
     reader: str
     clock: Callable[[], datetime]
+    encoding: str | None
 
 
 def utc_now() -> datetime:
@@ -151,61 +163,6 @@ def checked_reader(folder: FileSystem, reader: Any) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Checking that planned ranges are unchanged
-
-_NO_FILE = "no such file (deleted or replaced?)"
-
-
-class Checker:
-    """Opens planned ranges and checks them. `name` and `window` appear in error messages."""
-
-    def __init__(self, name: str, window: str, locator: Locator) -> None:
-        self._name = name
-        self._window = window
-        self._locator = locator
-
-    @contextmanager
-    def open(self, piece: FileRange) -> Iterator[OpenFile]:
-        """Open the range's file under its current path.
-
-        Raises SourceChanged unless it is the same file, is long enough, and has the planned digests
-        before the start and the end of the range.
-        """
-        # With a birth time, other first bytes are a change of this file, and not another file.
-        head = piece.head if piece.file.born_ns == 0 else None
-        try:
-            with self._locator.open(piece.path, piece.file, head) as file:
-                yield self._checked(piece, file)
-        except Gone:
-            self._refuse(piece, _NO_FILE)
-
-    def _checked(self, piece: FileRange, file: OpenFile | None) -> OpenFile:
-        if file is None:
-            self._refuse(piece, _NO_FILE)
-        if file.status.size < piece.end:
-            self._refuse(piece, f"a file of {file.status.size} bytes (truncated?)")
-        for offset, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
-            if tail_digest(file.read, offset) != digest:
-                self._refuse(piece, f"different content before byte {offset} (rewritten?)")
-        return file
-
-    def _refuse(self, piece: FileRange, found: str) -> NoReturn:
-        words = self._window, self._name, "--part", piece.id, "--reason", "WHY"
-        raise SourceChanged(
-            input=self._name,
-            part=f"part {piece.id}",
-            window_id=self._window,
-            expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
-            found=found,
-            remedy="",
-            choices=[
-                ("move the original file back (a copy will not work)", ""),
-                (f"skip these {piece.length:,} bytes", pipeline_command("skip", *words)),
-            ],
-        )
-
-
-# ----------------------------------------------------------------------------
 # The two readers, which return the same rows and columns
 
 # Up to here the driver alone is faster than tasks with Python workers. CPU seconds of a word count,
@@ -225,12 +182,17 @@ def read_in_driver(
     batches: list[pyarrow.RecordBatch] = []
     for piece in pieces:
         with checker.open(piece) as file:
-            batches += file_format.decode(file.read, piece.path, piece.start, piece.end)
+            decode = file_format.with_encoding(piece.encoding).decode
+            batches += decode(file.read, piece.path, piece.start, piece.end)
     return pyarrow.Table.from_batches(batches, file_format.schema)
 
 
 def read_in_executors(
-    spark: SparkSession, settings: Settings, pieces: Sequence[FileRange], checker: Checker
+    spark: SparkSession,
+    settings: Settings,
+    pieces: Sequence[FileRange],
+    checker: Checker,
+    counter: RowCounter,
 ) -> DataFrame:
     """Return the same rows as a lazy frame. Raise SourceChanged if a file has already changed."""
     from connectors.files.executors_source import TaskRange, load, source_for
@@ -241,10 +203,11 @@ def read_in_executors(
         for piece in group:
             with checker.open(piece) as file:
                 address = file.address
+                storage = piece.encoding, file.codec, file.compressed_size or piece.end
             digests = piece.before_start, piece.before_end
-            task.append((address, piece.path, piece.start, piece.end, *digests))
+            task.append((address, piece.path, piece.start, piece.end, *digests, *storage))
         tasks.append(task)
-    return load(spark, source_for(settings.format, settings.folder.task_login()), tasks)
+    return load(spark, source_for(settings.format, settings.folder.task_login()), tasks, counter)
 
 
 def group_for_tasks(pieces: Sequence[FileRange]) -> list[list[FileRange]]:
@@ -268,9 +231,9 @@ FOLD_EVERY = 100
 class FileInput(Input):
     r"""Reads the files of a folder and its subfolders as they grow.
 
-    A replay returns exactly the same rows as long as files only grow, are renamed within the
-    folder, or are deleted after they were read. Other changes stop the run when a window detects
-    them. docs/file_input.md lists the cases.
+    A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
+    compressed or restored within the folder, or are deleted after they were read. Other changes
+    stop the run when a window detects them. docs/file_input.md lists the cases.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
     to the folder) and `offset` (of the line's first byte). None of them is ever null.
@@ -279,8 +242,9 @@ class FileInput(Input):
         path: A local folder, or an HDFS folder as Spark sees it: `hdfs://namenode:8020/in`.
         format: How bytes become rows. Default: "lines".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
-            spans folders. Default: all files.
-        max_bytes_per_window: Exceeded only by a single longer record. Default: 64 MiB.
+            spans folders. A file that was begun is followed under any name. Default: all files.
+        max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
+            compressed file. Default: 64 MiB.
         max_files_per_window: The most files that a window reads. Default: 1000.
         quiet_s: Seconds without a write before an unterminated last line is read. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
@@ -289,6 +253,7 @@ class FileInput(Input):
         clock: Returns the time as an aware datetime. Default: the system clock.
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
             result of `windowlog.access.hdfs_path.name_nodes`. See docs/hdfs.md.
+        encoding: The encoding of files without a byte order mark. Default: UTF-8.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -326,6 +291,7 @@ class FileInput(Input):
         reader: str = "auto",
         clock: Callable[[], datetime] = utc_now,
         storage: HdfsPlace | str | None = None,
+        encoding: str | None = None,
     ) -> None:
         folder = filesystem_at(path, storage)
         self._settings = Settings(
@@ -343,18 +309,25 @@ class FileInput(Input):
             last_line=check_choice("last_line", last_line, LAST_LINES),
             reader=checked_reader(folder, reader),
             clock=clock,
+            encoding=check_encoding(encoding),
         )
+        self._own_files: set[str] = set()
         self._context: InputContext | None = None
         self._clear_run_state()
 
     def _clear_run_state(self) -> None:
         take = self._settings.last_line == "take" or self._settings.format.read_whole
         self._tails = Tails(self._settings.quiet_s, take=take, clock=self._settings.clock)
+        self._arrivals = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
         self._index = Index()
         self._applied = 0
+        self._driver_rows: int | None = 0
         self._committed: int | None = None
         self._folded: int | None = None
         self._tree: Tree | None = None
+        self._matched: tuple[Bounds, Matches] | None = None
+        self._decompressor = Decompressor()
+        self._notices = Notices(self._name)
         self._warned_no_match = False
 
     @property
@@ -366,8 +339,15 @@ class FileInput(Input):
         return InputIdentity(f"files/{self._settings.format.name}", self._settings.folder.location)
 
     def reads(self, path: str) -> bool:
-        """Tell whether a file at this absolute path or URL would be read."""
-        return self._settings.folder.reads(self._settings.pattern, path)
+        """Tell whether a file that the pipeline writes at this absolute path or URL would be read.
+
+        Links can appear at any time, so each later listing checks that none leads to this path.
+        """
+        folder = self._settings.folder
+        found = folder.reads(self._settings.pattern, path)
+        if not found and os.path.isabs(path) and isinstance(folder, LocalFileSystem):
+            self._own_files.add(path)
+        return found
 
     def folders(self) -> tuple[str, ...]:
         """Return the folder as an absolute path or URL."""
@@ -380,6 +360,7 @@ class FileInput(Input):
             allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
+        self._notices = Notices(context.name)
         newest = context.memory.newest()
         if newest is not None:
             self._applied = self._folded = newest[0]
@@ -396,20 +377,47 @@ class FileInput(Input):
         return Bounds(self._tree)
 
     def _walk(self) -> Tree:
-        return self._settings.folder.walk(self._settings.pattern, self._name)
+        folder, pattern = self._settings.folder, self._settings.pattern
+        tree = folder.walk(pattern, self._name)
+        for path in sorted(self._own_files):
+            if (link := link_to(folder.location, pattern, tree, path)) is not None:
+                allowed = (
+                    f"Through the link {link!r}, input {self._name!r} would read files that the"
+                    f" pipeline writes, such as {path}. Remove the link, or exclude these files"
+                    " with pattern="
+                )
+                raise BadArgument(argument="path", value=folder.location, allowed=allowed)
+        return tree
 
     def _locator(self) -> Locator:
-        return Locator(self._settings.folder, self._name, self._walk)
+        return Locator(self._settings.folder, self._name, self._walk, self._decompressor)
 
-    def _planner(self, bounds: Bounds) -> Planner:
+    def _match(self, tree: Tree) -> Matches:
+        matcher = Matcher(self._index, tree, self._locator(), self._notices, self._is_quiet)
+        previous = self._matched[1] if self._matched is not None else None
+        return matcher.match(previous, self._settings.pattern.fullmatch)
+
+    def _is_quiet(self, file: OpenFile) -> bool:
+        state = file.status.id, 0, file.status.size, file.status.mtime_ns
+        self._arrivals.unready(*state)
+        return self._arrivals.quiet(*state)
+
+    def _planner(self, bounds: Bounds, *, list_again: bool = False) -> Planner:
         assert isinstance(bounds.detail, Tree), "bounds come from bounds()"
+        if list_again:
+            self._tree = self._walk()
+            self._matched = bounds, self._match(self._tree)
+        elif self._matched is None or self._matched[0] is not bounds:
+            self._matched = bounds, self._match(bounds.detail)
         return Planner(
             self._name,
             self._settings.format,
             self._index,
-            bounds.detail,
+            self._matched[1],
             self._locator(),
             self._tails,
+            self._settings.encoding,
+            self._notices,
         )
 
     def waiting(self, bounds: Bounds) -> list[str]:
@@ -421,10 +429,17 @@ class FileInput(Input):
         self._index.expect(after, self._name)
         limits = self._settings.max_bytes_per_window, self._settings.max_files_per_window
         planner = self._planner(bounds)
-        pieces = planner.plan(*limits)
+        if planner.matches.waiting:
+            planner = self._planner(bounds, list_again=True)
+        try:
+            pieces = planner.plan(*limits)
+        except (FileTruncated, FileRewritten, UnreadVanished):
+            pieces = None
+        if pieces is None:  # the file may have been rotated since the listing
+            pieces = self._planner(bounds, list_again=True).plan(*limits)
         new_files = sum(piece.start == 0 for piece in pieces)
         size = sum(piece.length for piece in pieces)
-        if after is None and not planner.tree.files:
+        if after is None and not planner.matches.tree.files:
             self._warn_no_match()
         if pieces:
             files = len({piece.file for piece in pieces})
@@ -447,10 +462,22 @@ class FileInput(Input):
         checker = self._checker()
         if spark is not None and self._in_executors(pieces):
             logger.debug("Input %s: reading %d range(s) in executors", self._name, len(pieces))
-            return read_in_executors(spark, self._settings, pieces, checker)
+            self._driver_rows = None
+            return read_in_executors(spark, self._settings, pieces, checker, self._counter)
         logger.debug("Input %s: reading %d range(s) in the driver", self._name, len(pieces))
         table = read_in_driver(self._settings.format, pieces, checker)
+        self._driver_rows = len(table)
         return table if spark is None else as_dataframe(spark, table)
+
+    def record_count(self) -> int:
+        """Return how many rows the driver or the executors have read for this window."""
+        return self._counter.total() if self._driver_rows is None else self._driver_rows
+
+    @cached_property
+    def _counter(self) -> RowCounter:
+        from connectors.files.executors_source import RowCounter
+
+        return RowCounter()
 
     def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
         if self._settings.reader == "auto" and self._settings.folder.in_tasks:
@@ -493,9 +520,11 @@ class FileInput(Input):
             return
         if self._index.gap is None:
             if self._tree is not None:
-                self._index.forget(self._tree)
-                self._tails.keep(set(self._tree.files))
+                self._index.tidy(self._tree)
+                for tails in (self._tails, self._arrivals):
+                    tails.keep(self._tree.ids())
             self._context.memory.save(self._applied, self._index.encode())
+            self._index.moved.clear()
             self._folded = self._applied
             logger.debug("Input %s: saved the file index at window %d", self._name, self._folded)
 
@@ -508,11 +537,22 @@ class FileInput(Input):
 
         This reads the affected files to count their records.
         """
-        return Seeker(self._settings.format, self._index, self._walk(), self._locator()).seek(to)
+        listed, settings = self._walk(), self._settings
+        matches = self._match(listed)
+        # A reset can also name a file that counts as a copy.
+        tree = replace(listed, files=listed.files | matches.tree.files)
+        return Seeker(
+            settings.format,
+            self._index,
+            tree,
+            self._locator(),
+            matches.questions,
+            settings.encoding,
+        ).seek(to)
 
     def recognised(self) -> tuple[int, int]:
-        """Return how many indexed files are present (copies do not count), and their total."""
-        gone = self._index.gone(self._walk())
+        """Return how many indexed files are present, themselves or as copies, and their total."""
+        gone = self._index.gone(self._match(self._walk()).tree)
         return len(self._index.entries) - len(gone), len(self._index.entries)
 
     def close(self) -> None:

@@ -1,35 +1,48 @@
-"""Chooses the byte ranges of the next window, and resolves resets. Changes no stored state."""
+"""Chooses the byte ranges of the next window. Changes no stored state."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import cached_property
-from itertools import chain
 from typing import NoReturn
 
+from connectors.files.compression import Undecodable
 from connectors.files.errors import (
+    FileIncomplete,
     FileReplaced,
     FileRewritten,
     FileTruncated,
+    InvalidText,
     LineTooLong,
+    Notices,
+    NotText,
     UnreadVanished,
     reset_to,
 )
 from connectors.files.file_readers import Read, tail_digest
-from connectors.files.filesystems import NEVER_AGAIN, FileId, Gone, OpenFile, Seen, Tree, head_of
+from connectors.files.filesystems import (
+    HEAD_BYTES,
+    NEVER_AGAIN,
+    FileId,
+    Gone,
+    OpenFile,
+    Seen,
+    head_of,
+)
 from connectors.files.formats import Format
-from connectors.files.index import Entry, FileRange, Index, Locator, entries_to_json, printable
-from windowlog.errors import BadArgument
-from windowlog.values import Json, Seek
+from connectors.files.index import Entry, FileRange, Index, printable
+from connectors.files.locator import Locator
+from connectors.files.matching import Matches
+from connectors.files.text import UTF_8, first_invalid, marked_encoding, why_not_text
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
 PART_BYTES = 4 * 2**20
 # An Arrow array holds at most 2 GiB, and a task keeps several copies of a record.
 RECORD_BYTES_MAX = 256 * 2**20
+# This much of each planned range is checked for invalid text.
+SAMPLE_BYTES = 2**20
 
 # ----------------------------------------------------------------------------
 # How far a window reads in one file
@@ -182,68 +195,6 @@ class Tails:
 
 
 # ----------------------------------------------------------------------------
-# Replaced files
-#
-# Another file at a known path is either a copy (an editor, `rsync`, a backup) or new (rotation). If
-# it matches one of the two stored digests, the user must decide: continuing would skip records of a
-# new file, and starting over would read a copy twice.
-
-
-@dataclass(frozen=True, slots=True)
-class Replacement:
-    """File `new` has the path of `old` and resembles it; at the read offset if `follows`."""
-
-    path: str
-    old: FileId
-    new: FileId
-    entry: Entry
-    follows: bool
-
-
-def replacements(index: Index, tree: Tree, locator: Locator) -> Iterator[Replacement]:
-    """Files of the tree that were never begun, and look like one that was read under their path and
-    is nowhere any more."""
-    gone: dict[str, list[FileId]] = defaultdict(list)
-    for file_id in index.gone(tree):
-        if index.entries[file_id].offset:
-            gone[index.entries[file_id].path].append(file_id)
-    if not gone:
-        return
-    renumbered = index.known(tree)
-    for new, seen in tree.files.items():
-        if seen.path in gone and new not in index.entries and new not in renumbered:
-            olds = gone[seen.path]
-            yield from _replacement(index, locator, new, seen.path, olds)
-
-
-def _replacement(
-    index: Index, locator: Locator, new: FileId, path: str, olds: list[FileId]
-) -> Iterator[Replacement]:
-    found: list[Replacement] = []
-    try:
-        with locator.open(path, new, None) as file:
-            for old in olds if file is not None else ():
-                entry = index.entries[old]
-                assert file is not None
-                follows = _follows(file, entry)
-                if (follows or _begins_alike(file, entry)) and locator.find(old) is None:
-                    found.append(Replacement(path, old, new, entry, follows))
-    except Gone:
-        return  # the new file was deleted too
-    # Choose the match that was read furthest, or some records would be read twice.
-    yield from sorted(found, key=lambda r: r.entry.offset)[-1:]
-
-
-def _follows(file: OpenFile, entry: Entry) -> bool:
-    return tail_digest(file.read, entry.offset) == entry.tail
-
-
-def _begins_alike(file: OpenFile, entry: Entry) -> bool:
-    head = entry.head
-    return head is not None and head_of(file.read, file.status.size, head.length) == head
-
-
-# ----------------------------------------------------------------------------
 # Planning a window
 #
 # The file that has waited longest comes first, and ties go by path. A known file waits since the
@@ -253,7 +204,7 @@ def _begins_alike(file: OpenFile, entry: Entry) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A file with something unread: `entry` and `was` are what the index knows of it."""
+    """A file that may have unread bytes. `was` is its stored id, if that is another one."""
 
     id: FileId
     seen: Seen
@@ -266,7 +217,7 @@ class Candidate:
         return self.entry.offset if self.entry is not None else 0
 
     def order(self) -> tuple[int, str]:
-        """First come, first served."""
+        """Return the sort key: since when the file has waited, and its path."""
         if self.entry is not None:
             return self.entry.mtime_ns, self.seen.path
         kept = self.id.born_ns > NEVER_AGAIN
@@ -281,13 +232,15 @@ class Planner:
     name: str
     format: Format
     index: Index
-    tree: Tree
+    matches: Matches
     locator: Locator
     tails: Tails
+    encoding: str | None
+    notices: Notices
 
     def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
         """Return the next ranges. Only a single record or whole file exceeds `max_bytes`."""
-        self._refuse_replaced(self.tree)
+        self._refuse_replaced()
         self._refuse_lost()
         pieces: list[FileRange] = []
         files, used = 0, 0
@@ -299,6 +252,9 @@ class Planner:
             except Gone:
                 self._refuse_vanished(candidate)
                 found = []
+            except Undecodable as error:
+                self._report_undecodable(candidate, error)
+                found = []
             if found:
                 pieces += found
                 files += 1
@@ -307,22 +263,18 @@ class Planner:
 
     def waiting(self) -> list[str]:
         """Return the paths whose tail will be read once quiet, including those now quiet."""
-        if not self.tails.take:
-            return []
-        unread = (c for c in self.candidates() if c.seen.size > c.start)
-        return sorted(printable(c.seen.path) for c in unread if self._has_tail(c))
+        tails = [c for c in self.candidates() if self._has_tail(c)] if self.tails.take else []
+        return sorted([*self.matches.waiting, *(printable(c.seen.path) for c in tails)])
 
     def candidates(self) -> Iterator[Candidate]:
         """Yield the files that are new, or whose size or mtime changed since they were planned."""
-        renumbered = self.index.known(self.tree)
-        for file_id, seen in self.tree.files.items():
-            was = renumbered.get(file_id)
-            entry = self.index.entries.get(was or file_id)
+        for file_id, seen in self.matches.tree.files.items():
+            entry = self.index.entries.get(file_id)
             if entry is None:
                 if seen.size:
                     yield Candidate(file_id, seen, None, None)
-            elif (seen.size, seen.mtime_ns) != (entry.offset, entry.mtime_ns):
-                yield Candidate(file_id, seen, entry, was)
+            elif not entry.is_done(seen):
+                yield Candidate(file_id, seen, entry, self.index.moved.get(file_id))
 
     def _take(self, candidate: Candidate, bytes_left: int, *, alone: bool) -> list[FileRange]:
         if self._settled(candidate):
@@ -333,13 +285,57 @@ class Planner:
                 self._refuse_vanished(candidate)
                 return []
             candidate = self._checked(candidate, file)
+            if candidate.start == 0:
+                self._refuse_binary(file)
             end = self._end(candidate, file, bytes_left, alone=alone)
             if end is None:
                 self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
                 return []
             if end == candidate.start:
                 return []
-            return _pieces(self.format, candidate, file, end, tail_counts=self.tails.take)
+            encoding = encoding_of(self.format, file, self.encoding)
+            self._warn_invalid(file, encoding or UTF_8, candidate.start, end)
+            return _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
+
+    def _refuse_binary(self, file: OpenFile) -> None:
+        if self.format.is_text:
+            first = file.read(HEAD_BYTES, 0)
+            if reason := why_not_text(first, marked_encoding(first) or self.encoding):
+                remedy = (
+                    "if it is text, pass encoding=, such as 'utf-16-le', or 'utf-8' to keep NULs"
+                )
+                self._not_text(file.path, reason, remedy)
+
+    def _not_text(self, path: str, reason: str, remedy: str) -> NoReturn:
+        choices = [
+            ("exclude the file with pattern=, or move it out of the folder", ""),
+            (remedy, ""),
+            ("skip the file's current content", self._reset(path, "end")),
+        ]
+        raise NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
+
+    def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
+        sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
+        if (at := first_invalid(sample, encoding)) is not None:
+            text = (
+                f"{printable(file.path)} is not valid {encoding} at byte {start + at}. Such"
+                " bytes are read as U+FFFD. If the file has another encoding, pass it, as in"
+                " encoding='cp1252'."
+            )
+            self.notices.give(InvalidText, file.path, text)
+
+    def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
+        """Say nothing while the compressed file may still be being written."""
+        path, size, mtime_ns = candidate.seen
+        if not self.tails.quiet(candidate.id, candidate.start, size, mtime_ns):
+            return
+        if not error.incomplete:
+            self._not_text(path, f"it is damaged ({error})", "replace it with an intact copy")
+        text = (
+            f"{printable(path)} ends in the middle of its compressed data, and will be read once it"
+            " is complete. If nothing is writing it, replace it with an intact copy."
+        )
+        self.notices.give(FileIncomplete, path, text)
 
     def _settled(self, candidate: Candidate) -> bool:
         """Ask `Tails.settled` with the current status, as the listing may be as old as the run."""
@@ -352,6 +348,11 @@ class Planner:
         self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
     ) -> int | None:
         start, found = candidate.start, file.status
+        if file.codec is not None:
+            # It can only be decompressed from its beginning, so it is not split. If it changed
+            # after the listing, it may have been incomplete when matching looked at it.
+            listed = file.compressed_size == candidate.seen.size
+            return found.size if listed and (alone or found.size - start <= bytes_left) else start
         bound = min(candidate.seen.size, found.size)
         if bound <= start:
             # Bytes beyond the bound wait for the next listing.
@@ -363,7 +364,8 @@ class Planner:
 
         limits = Limits(start, bound, found.size, bytes_left, alone, RECORD_BYTES_MAX, take_tail)
         try:
-            return choose_end(self.format, file.read, limits)
+            encoding = encoding_of(self.format, file, self.encoding)
+            return choose_end(self.format.with_encoding(encoding), file.read, limits)
         except TooLong as error:
             raise LineTooLong(
                 input=self.name,
@@ -387,7 +389,7 @@ class Planner:
             another = found.length == entry.head.length and found != entry.head
         # The inode of a file that was read to its end may be used again. An unread rest is missed.
         if another and entry.offset >= entry.size:
-            return replace(candidate, entry=None)
+            return replace(candidate, entry=None, was=None)
         values = {
             "input": self.name,
             "path": printable(file.path),
@@ -409,19 +411,21 @@ class Planner:
 
     def _has_tail(self, candidate: Candidate) -> bool:
         # A writer may keep its file open for days, so its last record is not waited for.
+        if candidate.seen.size <= candidate.start:
+            return False
         try:
             with self._open(candidate) as file:
-                more = file is not None and file.status.size > candidate.start
+                more = file is not None and not file.codec and file.status.size > candidate.start
                 return file is not None and more and not file.is_written()
-        except Gone:
+        except (Gone, Undecodable):
             return False
 
     def _open(self, candidate: Candidate) -> AbstractContextManager[OpenFile | None]:
         return self.locator.open(candidate.seen.path, candidate.id, None)
 
-    def _refuse_replaced(self, tree: Tree) -> None:
-        """A copy would be read again from its beginning, silently."""
-        for found in replacements(self.index, tree, self.locator):
+    def _refuse_replaced(self) -> None:
+        """Let the user decide where either guess could lose or repeat records."""
+        for found in sorted(self.matches.questions, key=lambda found: found.path):
             known = found.entry.offset
             target, words, agreement = "end", "its current end", "that starts the same way"
             if found.follows and not self.format.read_whole:
@@ -439,24 +443,23 @@ class Planner:
             )
 
     def _refuse_lost(self) -> None:
-        """A file that was read in part must not disappear silently. One that was never begun
-        may.
-        """
-        for file_id in self.index.gone(self.tree):
+        """Stop if a partly read file has disappeared, unless its copy is still arriving."""
+        for file_id in self.index.gone(self.matches.tree):
             entry = self.index.entries[file_id]
+            if printable(entry.path) in self.matches.waiting:
+                continue
             if entry.offset < entry.size and self.locator.find(file_id) is None:
                 self._vanished(entry.path, entry.offset, entry.size)
 
     def _refuse_vanished(self, candidate: Candidate) -> None:
         entry = candidate.entry
         if entry is not None and candidate.seen.size > entry.offset:
-            self._refuse_replaced(self.locator.now())
             self._vanished(entry.path, entry.offset, max(candidate.seen.size, entry.size))
 
     def _vanished(self, path: str, known: int, size: int) -> NoReturn:
         choices = [
             ("move the original file back, under any name", ""),
-            ("restore a copy under the same name (the next run asks where to continue)", ""),
+            ("restore a copy under the same name", ""),
             ("skip the unread bytes", self._reset(path, "end")),
         ]
         raise UnreadVanished(
@@ -464,17 +467,30 @@ class Planner:
         )
 
 
+def encoding_of(file_format: Format, file: OpenFile, default: str | None) -> str | None:
+    """Return a file's encoding, or None for UTF-8. A byte order mark overrides the default."""
+    found = (marked_encoding(file.read(4, 0)) or default) if file_format.is_text else None
+    return None if found == UTF_8 else found
+
+
 def _pieces(
-    file_format: Format, candidate: Candidate, file: OpenFile, end: int, *, tail_counts: bool
+    file_format: Format,
+    encoding: str | None,
+    candidate: Candidate,
+    file: OpenFile,
+    end: int,
+    *,
+    tail_counts: bool,
 ) -> list[FileRange]:
     start, found = candidate.start, file.status
+    file_format = file_format.with_encoding(encoding)
     # An unterminated record that would never be read is not missed when its file is deleted.
     more = tail_counts or file_format.next_record_end(file.read, end, end, found.size) is not None
     size = found.size if more else end
     head = head_of(file.read, found.size)
     pieces: list[FileRange] = []
     before = tail_digest(file.read, start)
-    for piece_end in part_ends(file_format, file.read, start, end):
+    for piece_end in [end] if file.codec else part_ends(file_format, file.read, start, end):
         piece_start = pieces[-1].end if pieces else start
         after = tail_digest(file.read, piece_end)
         pieces.append(
@@ -489,176 +505,9 @@ def _pieces(
                 before_end=after,
                 head=head,
                 was=candidate.was,
+                compressed_size=file.compressed_size,
+                encoding=encoding,
             )
         )
         before = after
     return pieces
-
-
-# ----------------------------------------------------------------------------
-# Resets
-
-_ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
-
-
-@dataclass(frozen=True)
-class Seeker:
-    """Resolves a reset against one listing of the folder. Files that arrive later count as new."""
-
-    format: Format
-    index: Index
-    tree: Tree
-    locator: Locator
-
-    def seek(self, to: str) -> Seek:
-        """Return the new position and its cost in records, or raise BadArgument."""
-        if to == "beginning":
-            again = _total([self._records_read(file_id) for file_id in self.tree.files])
-            return self._answer(to, {}, again=again, clear=True)
-        if to == "end":
-            return self._to_end()
-        path, _, target = to.rpartition("@")
-        file_id = self._lost(path) if target == "end" else None
-        file_id = file_id or self._find(path)
-        if not (path and (target in ("beginning", "end") or _is_number(target))):
-            raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
-        if file_id is None:
-            allowed = f"The input knows no file {path}. Pass a path relative to its folder"
-            raise BadArgument(argument="to", value=to, allowed=allowed)
-        if file_id not in self.tree.files:
-            return self._give_up(to, file_id, target)
-        return self._to_offset(to, file_id, target)
-
-    @cached_property
-    def _old(self) -> dict[FileId, FileId]:
-        """Map each replacing file to the file that it replaced."""
-        found = replacements(self.index, self.tree, self.locator)
-        return {r.new: r.old for r in found}
-
-    def _lost(self, path: str) -> FileId | None:
-        """Find a deleted file with unread bytes at this path. It has to be resolved first."""
-        gone = self.index.gone(self.tree) - set(self._old.values())
-        entries = ((i, self.index.entries[i]) for i in gone)
-        names = ((i, e.path) for i, e in entries if e.offset < e.size)
-        return next((i for i, p in names if path in (p, printable(p))), None)
-
-    def _find(self, path: str) -> FileId | None:
-        """Find a file by its raw or escaped path, preferring one that still exists."""
-        seen = ((i, s.path) for i, s in self.tree.files.items())
-        gone = ((i, e.path) for i, e in self.index.entries.items())
-        return next((i for i, p in chain(seen, gone) if path in (p, printable(p))), None)
-
-    def _entry(self, file_id: FileId) -> Entry | None:
-        return self.index.entry(self._old.get(file_id, file_id), self.tree)
-
-    def _records_read(self, file_id: FileId) -> int | None:
-        entry = self._entry(file_id)
-        if entry is None:
-            return 0
-        with self._open(file_id) as file:
-            if file is None:
-                return 0
-            return self._count(file, 0, min(entry.offset, file.status.size))
-
-    def _to_end(self) -> Seek:
-        """Move each file past its last complete record, so that a growing one is not cut in two."""
-        entries: dict[FileId, Entry] = {}
-        counts: list[int | None] = []
-        for file_id in self.tree.files:
-            with self._open(file_id) as file:
-                if file is not None and file.status.size:
-                    known = self._entry(file_id)
-                    start = known.offset if known is not None else 0
-                    end = self._complete_end(file, start)
-                    entries[file_id] = _entry_at(file, end)
-                    counts.append(self._count(file, start, end))
-        return self._answer("end", entries, passed_over=_total(counts), clear=True)
-
-    def _to_offset(self, to: str, file_id: FileId, target: str) -> Seek:
-        with self._open(file_id) as file:
-            if file is None:
-                raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
-            known = self._entry(file_id)
-            start = min(known.offset if known is not None else 0, file.status.size)
-            offset = self._offset(file, target, start)
-            if not self._is_boundary(file, offset):
-                size = file.status.size
-                allowed = f"Pass an offset where a record begins, from 0 to {size}"
-                if self.format.read_whole:
-                    allowed = "This format reads files whole. Pass PATH@beginning or PATH@end"
-                raise BadArgument(argument="to", value=to, allowed=allowed)
-            again, passed_over = self._count(file, offset, start), self._count(file, start, offset)
-            entries = {file_id: _entry_at(file, offset)}
-            return self._answer(to, entries, again=again, passed_over=passed_over)
-
-    def _offset(self, file: OpenFile, target: str, start: int) -> int:
-        if target == "beginning":
-            return 0
-        if target == "end":
-            # If only an unterminated record is left, that is what the user wants to skip.
-            end = self._complete_end(file, start)
-            return end if end > start else file.status.size
-        return int(target)
-
-    def _is_boundary(self, file: OpenFile, offset: int) -> bool:
-        if offset in (0, file.status.size):
-            return True
-        if self.format.read_whole or offset > file.status.size:
-            return False
-        return self.format.next_record_end(file.read, 0, offset - 1, offset) == offset
-
-    def _complete_end(self, file: OpenFile, start: int) -> int:
-        """Return the end of the last complete record, but never go back before `start`."""
-        size = file.status.size
-        if self.format.read_whole:
-            return size
-        if start > size:  # the file was truncated
-            start = 0
-        return self.format.last_record_end(file.read, start, size) or start
-
-    def _count(self, file: OpenFile, start: int, end: int) -> int | None:
-        return self.format.count_records(file.read, start, end) if start < end else 0
-
-    def _give_up(self, to: str, file_id: FileId, target: str) -> Seek:
-        """Skip the unread bytes of a deleted file."""
-        if target != "end":
-            allowed = "This file no longer exists. Pass PATH@end to skip its unread bytes"
-            raise BadArgument(argument="to", value=to, allowed=allowed)
-        entry = self.index.entries[file_id]
-        return self._answer(to, {file_id: replace(entry, offset=entry.size)}, passed_over=None)
-
-    def _answer(
-        self,
-        to: str,
-        entries: dict[FileId, Entry],
-        *,
-        again: int | None = 0,
-        passed_over: int | None = 0,
-        clear: bool = False,
-    ) -> Seek:
-        before = self.index.known(self.tree) | self._old
-        reset: dict[str, Json] = {
-            "to": to,
-            "clear": clear,
-            "drop": [str(before[i]) for i in entries if i in before],
-            "files": entries_to_json(entries.items()),
-        }
-        return Seek({**self.index.end(), "reset": reset}, again, passed_over)
-
-    def _open(self, file_id: FileId) -> AbstractContextManager[OpenFile | None]:
-        return self.locator.open(self.tree.files[file_id].path, file_id, None)
-
-
-def _is_number(target: str) -> bool:
-    return target.isascii() and target.isdecimal() and len(target) < 19
-
-
-def _total(counts: list[int | None]) -> int | None:
-    return None if None in counts else sum(count or 0 for count in counts)
-
-
-def _entry_at(file: OpenFile, offset: int) -> Entry:
-    found = file.status
-    head = head_of(file.read, found.size)
-    tail = tail_digest(file.read, offset)
-    return Entry(file.path, offset, found.size, found.mtime_ns, tail, head)

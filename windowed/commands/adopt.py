@@ -248,9 +248,9 @@ def _open_as(opened: Opened, name: str, known_as: str) -> None:
 # Inputs
 
 _COPIED = (
-    "Copies count as new data and would be read again. If everything was read before it was copied,"
-    " pass --from end. To read all of it, pass --from beginning. Otherwise point the input at its"
-    " old location, run until it is drained, and then adopt the copy with --from end."
+    "What is there counts as new data and would be read. If everything was read before it was"
+    " copied, pass --from end. To read all of it, pass --from beginning. Otherwise point the input"
+    " at its old location, run until it is drained, and then adopt the copy with --from end."
 )
 
 
@@ -300,7 +300,7 @@ def _recognised(opened: Opened, name: str, identity: InputIdentity, words: list[
         raise refuse(words, f"none of {what} is in {identity.place}", _COPIED)
     lines = [f"the new location has {found:,} of {what}"]
     if found < known:
-        lines.append("the others were deleted or copied; the next run asks what to do with them")
+        lines.append("the others were deleted or changed; a changed file may be read again")
     return lines
 
 

@@ -33,10 +33,12 @@ class Format(ABC):
         schema: The columns of the rows.
         read_whole: True if a file cannot be split. It is then read in one piece once it has been
             unchanged for `quiet_s`, and must not grow afterwards.
+        is_text: True if binary files are refused and `with_encoding` is called for each file.
     """
 
     schema: pyarrow.Schema
     read_whole = False
+    is_text = False
 
     @property
     def name(self) -> str:
@@ -50,6 +52,10 @@ class Format(ABC):
         `path` is relative to the input's folder. The last record of a file may be unterminated.
         Raise an error if the file ends before `end`; never return fewer rows instead.
         """
+
+    def with_encoding(self, encoding: str | None) -> Format:
+        """Return this format for a file in the given encoding. None stands for UTF-8."""
+        return self
 
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
         """Return the last record end in (start, end], or None. A record begins at `start`."""

@@ -1,12 +1,13 @@
-r"""The format `lines`: one row for each line of a UTF-8 text file.
+r"""The format `lines`: one row for each line of a text file.
 
 A line ends with `\n`. One `\r` at the end of a line is dropped, and so is a byte order mark at the
-beginning of a file. Any other `\r` is data. Bytes that are not valid UTF-8 become U+FFFD.
+beginning of a file. Any other `\r` is data. Invalid bytes become U+FFFD.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import pyarrow.compute
@@ -40,6 +41,11 @@ class Lines(Format):
     """Text lines, with the columns `value`, `path` and `offset`."""
 
     schema = SCHEMA
+    is_text = True
+
+    def with_encoding(self, encoding: str | None) -> Format:
+        """Return the slower, general reader unless the file is in UTF-8."""
+        return self if encoding is None else EncodedLines(encoding)
 
     def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
         """Yield one batch for each block of the range."""
@@ -100,12 +106,68 @@ class Lines(Format):
         return lines.select("value", "path", col("offsets")[col("index")].alias("offset"))
 
 
+class EncodedLines(Lines):
+    """Lines in another encoding than UTF-8. Offsets still count the file's own bytes."""
+
+    def __init__(self, encoding: str) -> None:
+        self._encoding = encoding
+        self._feed = "\n".encode(encoding)
+
+    def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
+        """Yield one batch for each block of the range."""
+        at = start + -start % len(self._feed)
+        while at < end:
+            stop = self.next_record_end(read, at, min(at + BLOCK_BYTES, end), end) or end
+            data = read(stop - at, at)
+            if len(data) < stop - at:
+                raise EOFError(f"{_shown(path)} ends at byte {at + len(data)}, before byte {end}")
+            cuts = [0, *(cut for cut in self._ends_in(data) if cut < len(data)), len(data)]
+            texts = (data[a:b].decode(self._encoding, "replace") for a, b in pairwise(cuts))
+            values = [text.removesuffix("\n").removesuffix("\r") for text in texts]
+            if at == 0:
+                values[0] = values[0].removeprefix("\ufeff")
+            columns = [values, [_shown(path)] * len(values), [at + cut for cut in cuts[:-1]]]
+            yield pyarrow.record_batch(columns, schema=SCHEMA)
+            at = stop
+
+    def last_record_end(self, read: Read, start: int, end: int) -> int | None:
+        """Scan backwards for a line feed."""
+        for high in range(end, start, -_SCAN_BACK_BYTES):
+            if found := max(self._ends(read, max(start, high - _SCAN_BACK_BYTES), high), default=0):
+                return found
+        return None
+
+    def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:
+        """Scan forwards for a line feed."""
+        return next(self._ends(read, after, end), None)
+
+    def count_records(self, read: Read, start: int, end: int) -> int:
+        """Count the lines, including an unterminated last one."""
+        return 1 + sum(found < end for found in self._ends(read, start, end))
+
+    def _ends(self, read: Read, after: int, end: int) -> Iterator[int]:
+        for low in range(after - after % len(self._feed), end, _SCAN_BACK_BYTES):
+            for found in self._ends_in(read(min(_SCAN_BACK_BYTES, end - low), low)):
+                yield low + found
+
+    def _ends_in(self, data: bytes) -> Iterator[int]:
+        """In UTF-16 and UTF-32, the bytes of a line feed can also span two other characters."""
+        at = -1
+        while (at := data.find(self._feed, at + 1)) >= 0:
+            if at % len(self._feed) == 0:
+                yield at + len(self._feed)
+
+
 FORMAT = Lines()
+
+
+def _shown(path: str) -> str:
+    return path.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
 
 
 def split_range(read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
     """Yield the lines of bytes [start, end). Raise EOFError if the file ends before `end`."""
-    shown = path.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
+    shown = _shown(path)
     name = pyarrow.scalar(shown, pyarrow.string())
     at = batch_start = start
     pieces: list[bytes] = []

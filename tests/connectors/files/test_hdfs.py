@@ -3,6 +3,7 @@ cases."""
 
 from __future__ import annotations
 
+import gzip
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -10,14 +11,15 @@ import pytest
 
 from connectors import FileInput
 from connectors.files.errors import (
-    FileReplaced,
+    FileInDoubt,
     FileRewritten,
     FileTruncated,
     FolderMissing,
     Unreadable,
     UnreadVanished,
 )
-from connectors.files.filesystems import Gone, HdfsFileSystem
+from connectors.files.filesystems import Cut, Gone
+from connectors.files.hdfs_filesystem import HdfsFileSystem
 from tests.connectors.files.hdfs_world import HdfsWorld
 from tests.windowlog.storage.fake_name_node import nobody
 from tests.windowlog.storage.hdfs_world import ask
@@ -230,7 +232,7 @@ def test_a_file_truncated_on_hdfs_and_written_again_is_refused(world: HdfsWorld)
         world.run.plan()
 
 
-def test_a_copy_put_again_is_refused(world: HdfsWorld) -> None:
+def test_a_copy_put_again_is_continued(world: HdfsWorld) -> None:
     """`hdfs dfs -put -f` makes another file; one with other content is new."""
     world.write("a.txt", "one\n")
     world.write("b.txt", "eins\n")
@@ -238,8 +240,8 @@ def test_a_copy_put_again_is_refused(world: HdfsWorld) -> None:
     world.write("b.txt", "zwei\n")
     assert world.values() == ["zwei"]
     world.write("a.txt", "one\ntwo\n")
-    with pytest.raises(FileReplaced, match=r"a\.txt"):
-        world.run.plan()
+    with pytest.warns(FileInDoubt, match=r"a\.txt"):
+        assert world.values() == ["two"]
 
 
 def test_a_copy_that_was_interrupted_is_not_read(world: HdfsWorld) -> None:
@@ -323,3 +325,22 @@ def test_a_name_node_that_does_not_answer_is_an_error() -> None:
         run = InputRun(lambda: FileInput("hdfs://cluster/in", storage=storage)).start()
         with pytest.raises(StorageFailed, match=r"hdfs://cluster/in: listing it failed"):
             run.input.bounds()
+
+
+def test_a_file_cut_while_it_is_read_is_not_waited_for(world: HdfsWorld) -> None:
+    world.write("a.txt", "line\n" * 40_000)
+    folder = folder_of(world)
+    file = folder.open("a.txt", "source")
+    world.truncate("a.txt", 5)
+    for offset in (0, 150_000):
+        with pytest.raises(Cut):
+            file.read(100, offset)
+    folder.close()
+
+
+def test_a_log_compressed_on_hdfs_is_continued(world: HdfsWorld) -> None:
+    world.write("a.log", "one\n")
+    assert world.values() == ["one"]
+    ask(world.at("a.log.gz"), "PUT", "CREATE", gzip.compress(b"one\ntwo\n"))
+    world.delete("a.log")
+    assert world.values() == ["two"]

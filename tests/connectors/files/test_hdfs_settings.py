@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from connectors import FileInput
-from connectors.files.executors_source import load, source_for
+from connectors.files.executors_source import RowCounter, load, source_for
 from connectors.files.file_readers import AHEAD_BYTES, BLOCK_BYTES, Blocks
-from connectors.files.filesystems import HdfsFileSystem
 from connectors.files.formats import find_format
+from connectors.files.hdfs_filesystem import HdfsFileSystem
 from connectors.files.input import checked_reader
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
@@ -174,7 +174,12 @@ def test_a_token_is_nowhere_to_be_seen(
         source = FileInput("hdfs://nn:8020/in", storage=storage)
         shown = [repr([source, source.identity(), vars(source), storage])]
         login = HdfsFileSystem("hdfs://nn:8020/in", storage).task_login()
-        frame = load(spark, source_for(find_format("lines"), login), [[("/a", "a", 0, 4, "", "")]])
+        frame = load(
+            spark,
+            source_for(find_format("lines"), login),
+            [[("/a", "a", 0, 4, "", "", None, None, 4)]],
+            RowCounter(),
+        )
         frame.explain(True)
         with pytest.raises(Exception, match="HdfsError: no …") as refused:
             frame.collect()

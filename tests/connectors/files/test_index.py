@@ -1,4 +1,4 @@
-"""What was read of which file: how it is kept, how it follows plans and resets, what it forgets."""
+"""What was read of which file: how it is kept, how it follows plans and resets, its archive."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _reset(files: int, total: int, clear: bool, drop: list[FileId], entries: Any
 
 
 def _tree(*ids: FileId) -> Tree:
-    return Tree({i: Seen("a.txt", 90, 7) for i in ids}, frozenset({1}))
+    return Tree({i: Seen("a.txt", 90, 7) for i in ids})
 
 
 def test_an_index_follows_its_plans() -> None:
@@ -187,19 +187,19 @@ def test_bytes_that_are_no_index_are_damage() -> None:
 def test_an_index_of_a_newer_format_says_so() -> None:
     """It is not damage: a newer version of the kit reads it."""
     with pytest.raises(NewerFormat, match="file index of input lines"):
-        Index.decode(zlib.compress(b'{"format": 2}'), "lines")
+        Index.decode(zlib.compress(b'{"format": 3}'), "lines")
 
 
-def test_a_file_that_is_gone_is_forgotten_after_three_folds() -> None:
+def test_a_file_that_is_gone_is_archived_after_three_folds() -> None:
     """One walk may have missed it: it was being moved."""
     index = Index(
         entries={ONE: Entry("a.txt", 90, 90, 7, "t"), TWO: Entry("b.txt", 90, 90, 7, "t")}
     )
     assert MISSED_FOLDS_MAX == 3
     for _ in range(2):
-        index.forget(_tree(TWO))
+        index.tidy(_tree(TWO))
         assert set(index.entries) == {ONE, TWO}
-    index.forget(_tree(TWO))
+    index.tidy(_tree(TWO))
     assert set(index.entries) == {TWO}
     assert index.entries[TWO].missed == 0
 
@@ -208,25 +208,16 @@ def test_a_file_that_comes_back_is_missed_anew() -> None:
     """Three folds in a row."""
     index = Index(entries={ONE: Entry("a.txt", 90, 90, 7, "t")})
     for present in (False, False, True, False, False):
-        index.forget(_tree(ONE) if present else _tree())
+        index.tidy(_tree(ONE) if present else _tree())
         assert set(index.entries) == {ONE}
-    index.forget(_tree())
+    index.tidy(_tree())
     assert index.entries == {}
 
 
-@pytest.mark.parametrize(
-    ("entry", "tree"),
-    [
-        (Entry("a.txt", 89, 90, 7, "t"), _tree()),
-        (Entry("a.txt", 90, 90, 7, "t"), Tree({}, frozenset({2}))),
-    ],
-    ids=["not read to its end", "its file system is away"],
-)
-def test_a_file_that_may_still_matter_is_never_forgotten(entry: Entry, tree: Tree) -> None:
-    """However often it is not there."""
-    index = Index(entries={ONE: entry})
+def test_a_file_with_unread_bytes_is_never_archived() -> None:
+    index = Index(entries={ONE: Entry("a.txt", 89, 90, 7, "t")})
     for _ in range(10):
-        index.forget(tree)
+        index.tidy(_tree())
     assert set(index.entries) == {ONE}
 
 
@@ -234,12 +225,12 @@ def test_a_fold_takes_over_new_device_numbers() -> None:
     """So that they are looked up once."""
     index = Index(entries={ONE: Entry("a.txt", 90, 90, 7, "t", missed=2)})
     new = FileId(1, ONE.inode, ONE.born_ns)._replace(device=5)
-    index.forget(Tree({new: Seen("a.txt", 90, 7)}, frozenset({1, 5})))
+    index.tidy(Tree({new: Seen("a.txt", 90, 7)}))
     assert index.entries == {new: Entry("a.txt", 90, 90, 7, "t", missed=0)}
 
 
 def test_vanished_files_leave_the_memory_of_a_run(make_world: MakeWorld) -> None:
-    """Seen from outside: what is saved does not grow with history."""
+    """Seen from outside: the entries that each listing goes through do not grow with history."""
     world = make_world()
     sizes = []
     for number in range(12):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import random
 from functools import partial
 from typing import TYPE_CHECKING
@@ -66,13 +67,15 @@ def test_a_file_shorter_than_its_range_is_an_error() -> None:
 
 @pytest.mark.spark
 @pytest.mark.parametrize("reader", ["driver", "executors"])
+@pytest.mark.filterwarnings("ignore::connectors.files.errors.InvalidText")
 def test_each_reader_gives_the_same_rows(
     make_world: MakeWorld, spark: SparkSession, reader: str
 ) -> None:
     """As reading without Spark does, in order inside each file, with the same schema."""
-    world = make_world()
+    world = make_world(encoding="utf-8")
     for number, (data, _) in enumerate(TEXTS):
         world.write(f"{number:02}.txt", data)
+    world.write("packed.gz", gzip.compress("wide\r\né\r\n".encode("utf-16")))
     window = world.run.log(world.run.plan())
     plain = world.run.rows(window)
     world.options["reader"] = reader
@@ -89,7 +92,7 @@ def test_each_reader_gives_the_same_rows(
 @pytest.mark.spark
 def test_lines_are_those_of_sparks_text_reader(make_world: MakeWorld, spark: SparkSession) -> None:
     """Where the two can be compared: without a lone carriage return, and with valid text."""
-    world = make_world()
+    world = make_world(encoding="utf-8")
     comparable = [data for data, _ in TEXTS if b"a\r" not in data and b"\xff" not in data]
     for number, data in enumerate(comparable[:-1]):
         world.write(f"{number:02}.txt", data)

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import shutil
 
 import pytest
 
 from connectors.files import filesystems
-from connectors.files.errors import FileReplaced, FileRewritten, UnreadVanished
+from connectors.files.errors import FileInDoubt, FileReplaced, FileRewritten, UnreadVanished
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
 
 # More than the digests of a file's beginning and of its end cover together.
 LONG = [f"line {number:06}" for number in range(2000)]
+_SECONDS = itertools.count(1)
 
 
 def _text(lines: list[str]) -> str:
@@ -23,14 +25,14 @@ def _text(lines: list[str]) -> str:
 def _replace(world: World, name: str, data: str) -> None:
     """Another file takes the path, as an editor or rsync does it. Its temporary name is hidden."""
     shutil.move(world.write(f".{name}.new", data), world.folder / name)
+    world.set_time(name, -next(_SECONDS))  # never the old file's time, however coarse the clock
 
 
-@pytest.mark.parametrize("more", ["", "two\n", "hal"])
-def test_a_copy_at_the_same_path_is_refused_with_both_ways_out(any_world: World, more: str) -> None:
-    """`cp x y; mv y x`, with what came since: every line was read a second time, silently."""
+def test_a_small_file_replaced_by_its_equal_is_asked_about(any_world: World) -> None:
+    """It may be `cp x y; mv y x`, or a status file that was written again."""
     any_world.write("it's.txt", "one\n")
     any_world.run.drain()
-    _replace(any_world, "it's.txt", "one\n" + more)
+    _replace(any_world, "it's.txt", "one\n")
     for _ in range(2):
         with pytest.raises(FileReplaced) as caught:
             any_world.run.plan()
@@ -51,13 +53,13 @@ def test_a_reset_gets_past_a_copy(
     any_world.write("a.txt", "one\ntwo\n")
     any_world.run.drain()
     any_world.run.stop().start()
-    _replace(any_world, "a.txt", "one\ntwo\nthree\n")
+    _replace(any_world, "a.txt", "one\ntwo\n")
     with pytest.raises(FileReplaced):
         any_world.run.plan()
     seek = any_world.run.reset(f"a.txt@{place}")
     assert (seek.again, seek.passed_over) == (again, 0)
     any_world.restart()
-    any_world.append("a.txt", "four\n")
+    any_world.append("a.txt", "three\nfour\n")
     assert any_world.values() == rest
     any_world.run.stop().start()
     assert any_world.run.plan().empty
@@ -69,7 +71,8 @@ def test_a_reset_of_the_whole_folder_gets_past_a_copy(any_world: World, place: s
     any_world.write("a.txt", "one\n")
     any_world.run.drain()
     _replace(any_world, "a.txt", "one\ntwo\n")
-    seek = any_world.run.reset(place)
+    with pytest.warns(FileInDoubt):
+        seek = any_world.run.reset(place)
     assert (seek.again, seek.passed_over) == ((1, 0) if place == "beginning" else (0, 1))
     any_world.restart()
     assert any_world.values() == (["one", "two"] if place == "beginning" else [])
@@ -156,11 +159,11 @@ def test_a_copy_of_a_file_with_an_unread_rest_is_gone_on_with(
     bounds = world.run.input.bounds()
     world.run.window(bounds)
     _replace(world, "a.txt", "one\ntwo\n")
-    with pytest.raises(FileReplaced, match=r"a\.txt@4"):
-        world.run.plan(bounds if moment == "inside a run" else None)
-    world.run.reset("a.txt@4")
+    with pytest.warns(FileInDoubt):
+        rows = world.run.drain(bounds if moment == "inside a run" else None)
+    assert [row["value"] for row in rows] == ["two"]
     world.restart()
-    assert world.values() == ["two"]
+    assert world.values() == []
 
 
 def test_an_unread_rest_can_be_given_up_when_another_file_has_its_path(
@@ -185,8 +188,8 @@ def test_of_several_old_files_of_a_path_any_counts(world: World) -> None:
     _replace(world, "a.txt", "other\n")
     assert world.values() == ["other"]
     _replace(world, "a.txt", "one\ntwo\n")
-    with pytest.raises(FileReplaced, match=r"a\.txt@4"):
-        world.run.plan()
+    with pytest.warns(FileInDoubt):
+        assert world.values() == ["two"]
 
 
 def _rotate(world: World, name: str, old: str, new: str) -> None:
@@ -225,10 +228,12 @@ def test_of_several_old_files_the_one_of_which_most_was_read_counts(
     (world.folder / "log.1").unlink()
     edited = len(read) > 10_000
     _replace(world, "log", read[:-5] + "edited\n" if edited else read + "three\n")
-    with pytest.raises(FileReplaced, match=r"(?s)up to byte {}.*log@{}".format(
-        len(read), "end" if edited else len(read)
-    )):  # fmt: skip
-        world.run.plan()
+    if edited:
+        with pytest.raises(FileReplaced, match=rf"(?s)up to byte {len(read)}.*log@end"):
+            world.run.plan()
+    else:
+        with pytest.warns(FileInDoubt):
+            assert world.values() == ["three"]
 
 
 def test_a_copy_can_be_passed_over_whole(make_world: MakeWorld) -> None:
@@ -237,7 +242,8 @@ def test_a_copy_can_be_passed_over_whole(make_world: MakeWorld) -> None:
     world.write("a.txt", "one\ntwo\n")
     world.run.window()
     _replace(world, "a.txt", "one\ntwo\nthree\n")
-    seek = world.run.reset("a.txt@end")
+    with pytest.warns(FileInDoubt):
+        seek = world.run.reset("a.txt@end")
     assert (seek.again, seek.passed_over) == (0, 2)
     world.restart()
     world.append("a.txt", "four\n")

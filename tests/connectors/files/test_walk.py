@@ -212,7 +212,7 @@ OPENED_ELSEWHERE = r"""
 import sys
 from connectors.files.filesystems import FileId
 from connectors.files.filesystems import LocalFileSystem
-from connectors.files.index import Locator
+from connectors.files.locator import Locator
 from connectors.files.filesystems import compile_pattern
 
 folder = LocalFileSystem(sys.argv[1])

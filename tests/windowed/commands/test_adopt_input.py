@@ -13,7 +13,7 @@ from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import Numbers, RowsWorld, command
 from windowed import Refused
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced, KitError, SourceChanged
+from windowlog.errors import Fenced, SourceChanged
 
 MORE = "line6 word"
 
@@ -238,11 +238,13 @@ def copied(tmp_path: Path) -> FileWorld:
 
 
 @pytest.mark.parametrize("apply", [[], ["--apply"]])
-def test_a_copied_folder_is_not_the_same_one(
+def test_a_folder_with_other_files_is_not_the_same_one(
     copied: FileWorld, apply: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     """None of its files is one that was read: to keep the position would read all of them twice.
     What is printed instead goes on without a repetition."""
+    for path in copied.folder("copy").iterdir():
+        path.write_text(f"converted {path.read_text()}")
     assert command("adopt", copied.locator, "lines", "--from", "same", *apply) == 1
     said = capsys.readouterr().err
     assert f"none of the 2 files already read is in {copied.folder('copy')}" in said
@@ -256,16 +258,14 @@ def test_a_copied_folder_is_not_the_same_one(
 def test_a_moved_folder_is_recognised_file_by_file(
     copied: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """One file was moved, the other one copied: the number is told before anything is changed, and
-    the next run asks about the copy."""
+    """One file was moved and the other one copied. Neither is read again."""
     copied.folder("in").joinpath("a.txt").replace(copied.folder("copy") / "a.txt")
     assert command("adopt", copied.locator, "lines", "--from", "same", "--apply") == 0
     out = capsys.readouterr().out
-    assert "the new location has 1 of the 2 files already read" in out
-    assert "the others were deleted or copied; the next run asks what to do" in out
-    with pytest.raises(KitError, match=r"b.txt was read up to byte .*FI8") as caught:
-        copied.run()
-    assert caught.value.code == "FI8"
+    assert "the new location has 2 of the 2 files already read" in out
+    copied.write(MORE, folder="copy")
+    copied.run()
+    assert copied.counts() == counted(*LINES[:2], MORE)
 
 
 @pytest.mark.parametrize("where", ["same", "beginning", "end"])

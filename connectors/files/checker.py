@@ -1,0 +1,112 @@
+"""Opens the ranges of a plan and checks that their bytes are still those that were planned."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
+from typing import NoReturn
+
+from connectors.files.compression import Undecodable
+from connectors.files.errors import (
+    Unreadable,
+)
+from connectors.files.file_readers import tail_digest
+from connectors.files.filesystems import (
+    Cut,
+    FileId,
+    Gone,
+    OpenFile,
+    head_of,
+)
+from connectors.files.index import FileRange
+from connectors.files.locator import Locator
+from connectors.files.rotation import earlier_names, name_of
+from windowlog.errors import SourceChanged, pipeline_command
+
+_NO_FILE = "no such file (deleted or replaced?)"
+
+
+def _difference(piece: FileRange, file: OpenFile | None) -> str:
+    """Describe how the file differs from the planned range, or return "" if it does not."""
+    if file is None:
+        return _NO_FILE
+    if file.status.size < piece.end:
+        return f"a file of {file.status.size} bytes (truncated?)"
+    for offset, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
+        if tail_digest(file.read, offset) != digest:
+            return f"different content before byte {offset} (rewritten?)"
+    return ""
+
+
+def _same_head(piece: FileRange, file: OpenFile) -> bool:
+    head = piece.head
+    return head is None or head_of(file.read, file.status.size, head.length) == head
+
+
+class Checker:
+    """Opens planned ranges and checks them. `name` and `window` appear in error messages."""
+
+    def __init__(self, name: str, window: str, locator: Locator) -> None:
+        self._name = name
+        self._window = window
+        self._locator = locator
+
+    @contextmanager
+    def open(self, piece: FileRange) -> Iterator[OpenFile]:
+        """Open the range's file under its current path, or else a rotated or restored copy.
+
+        Raises SourceChanged unless the file is long enough and has the planned digests before the
+        start and the end of the range.
+        """
+        raw = piece.compressed_size is None
+        # With a birth time, other first bytes are a change of this file, and not another file.
+        head = piece.head if piece.file.born_ns == 0 and raw else None
+        try:
+            with ExitStack() as stack:
+                file = stack.enter_context(
+                    self._locator.open(piece.path, piece.file, head, raw=raw)
+                )
+                if difference := _difference(piece, file):
+                    file = self._open_copy(piece, stack)
+                if file is None:
+                    self._refuse(piece, difference)
+                yield file
+        except (Cut, EOFError, Undecodable) as error:
+            self._refuse(piece, f"a truncated or damaged file ({error})")
+        except Gone:
+            self._refuse(piece, _NO_FILE)
+
+    def _open_copy(self, piece: FileRange, stack: ExitStack) -> OpenFile | None:
+        named = self._by_earlier_name.get(name_of(piece.path), [])
+        for path, file_id in sorted(named, key=lambda each: (each[0] != piece.path, each)):
+            with suppress(Gone, Undecodable, Unreadable), ExitStack() as attempt:
+                file = attempt.enter_context(self._locator.open(path, file_id, None))
+                if file is not None and _same_head(piece, file) and not _difference(piece, file):
+                    stack.push(attempt.pop_all())
+                    return file
+        return None
+
+    @cached_property
+    def _by_earlier_name(self) -> dict[str, list[tuple[str, FileId]]]:
+        tree = self._locator.now()
+        found: dict[str, list[tuple[str, FileId]]] = {}
+        for file_id, seen in (tree.files | tree.others).items():
+            for name in (name_of(seen.path), *earlier_names(seen.path)):
+                found.setdefault(name, []).append((seen.path, file_id))
+        return found
+
+    def _refuse(self, piece: FileRange, found: str) -> NoReturn:
+        words = self._window, self._name, "--part", piece.id, "--reason", "WHY"
+        raise SourceChanged(
+            input=self._name,
+            part=f"part {piece.id}",
+            window_id=self._window,
+            expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
+            found=found,
+            remedy="",
+            choices=[
+                ("put the file back, or a copy of it under the same name", ""),
+                (f"skip these {piece.length:,} bytes", pipeline_command("skip", *words)),
+            ],
+        )

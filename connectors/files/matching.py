@@ -1,0 +1,499 @@
+"""Recognises files by their content: restored, copied, compressed and rotated ones.
+
+A file with an unknown id is one of three things:
+
+- the *successor* of a file that is gone or was truncated. It takes over that file's index entry.
+- a *copy* of a file that is still there. It is not read.
+- new. It is read from its beginning, if the pattern selects it.
+
+Equal bytes alone do not decide, because distinct files can be equal. docs/file_input.md has the
+rule as a table. The results reach the disk with the next saved index; after a crash they are
+derived again.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple, TypeVar
+
+from connectors.files.compression import SUFFIXES, Undecodable
+from connectors.files.errors import FileInDoubt, Notices, Unreadable, reset_to
+from connectors.files.file_readers import tail_digest
+from connectors.files.filesystems import FileId, Gone, Head, OpenFile, Seen, Tree, head_of
+from connectors.files.index import (
+    DISTINCT_BYTES,
+    MISSED_FOLDS_MAX,
+    Entry,
+    Index,
+    printable,
+    retired_id,
+)
+from connectors.files.locator import Locator
+from connectors.files.rotation import (
+    earlier_names,
+    is_renumbered,
+    is_rotation,
+    name_of,
+    uncompressed,
+    unrotated,
+)
+
+_T = TypeVar("_T")
+_NS = 10**9
+
+
+class Content(NamedTuple):
+    """A file's uncompressed size and the digests of its first and last bytes."""
+
+    size: int
+    head: Head
+    tail: str
+
+
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """File `new` has the path of `old` and resembles it; at the read offset if `follows`."""
+
+    path: str
+    old: FileId
+    new: FileId
+    entry: Entry
+    follows: bool
+
+
+@dataclass
+class Matches:
+    """A listing after matching.
+
+    Attributes:
+        tree: Its `files` are those to read, and its `others` all the rest.
+        questions: Replaced files about which the user must decide.
+        waiting: Paths that are judged once they are quiet, as a copy may be in progress.
+        contents: What was read of unknown files, so that the next listing need not open them.
+    """
+
+    tree: Tree
+    questions: list[Replacement] = field(default_factory=list)
+    waiting: list[str] = field(default_factory=list)
+    contents: dict[tuple[FileId, Seen], Content] = field(default_factory=dict)
+
+
+class Matcher:
+    """Matches one listing with the index, and moves entries to their successors."""
+
+    def __init__(
+        self,
+        index: Index,
+        tree: Tree,
+        locator: Locator,
+        notices: Notices,
+        is_quiet: Callable[[OpenFile], bool],
+    ) -> None:
+        self._index = index
+        self._entries = index.entries
+        self._tree = tree
+        self._listed = tree.files | tree.others
+        self._locator = locator
+        self._notices = notices
+        self._is_quiet = is_quiet
+        self._result = Matches(tree)
+        self._cached: dict[tuple[FileId, Seen], Content] = {}
+        self._unknown: set[FileId] = set()
+        self._overwritten: set[FileId] = set()
+        self._lost: dict[object, list[FileId]] = defaultdict(list)
+        self._prefixed: dict[FileId, str] = {}
+        self._withheld: set[FileId] = set()
+
+    def match(self, previous: Matches | None, selects: Callable[[str], object]) -> Matches:
+        """Return the files to read. `selects` tells whether the pattern matches a path."""
+        self._cached = previous.contents if previous is not None else {}
+        self._index.drop_expected_copies()
+        self._index.recall_ids(self._listed)
+        for new, old in self._index.known(self._tree).items():
+            self._index.move(old, new)
+        self._check_changed()
+        self._release_copies()
+        self._unknown = {
+            i for i in self._listed.keys() - self._entries.keys() if self._listed[i].size
+        }
+        wanted = set(self._tree.files)
+        if self._unknown:
+            self._recall()
+            self._find_successors()
+        self._release_truncated()
+        wanted |= self._rotated_unseen(selects)
+        if self._unknown:
+            self._find_copies(wanted)
+            self._find_doubts(wanted)
+        wanted = (wanted | (self._tree.others.keys() & self._entries.keys())) - self._withheld
+        if wanted != self._tree.files.keys():
+            files = {i: seen for i, seen in self._listed.items() if i in wanted}
+            others = {i: seen for i, seen in self._listed.items() if i not in wanted}
+            self._result.tree = replace(self._tree, files=files, others=others)
+        return self._result
+
+    # Known ids
+
+    def _check_changed(self) -> None:
+        """Find the files that no longer hold what was read under their id."""
+        for file_id, seen in self._listed.items():
+            entry = self._entries.get(file_id)
+            if entry is None or entry.is_done(seen):
+                continue
+            if entry.copy:  # it was still being written, or only began like its original
+                del self._entries[file_id]
+            elif self._holds(file_id, entry) is False:
+                # Without birth times, an id under another name is a reused inode.
+                if not file_id.born_ns and seen.path != entry.path:
+                    self._index.retire(file_id)
+                else:
+                    self._overwritten.add(file_id)
+
+    def _release_copies(self) -> None:
+        """Let a complete rotated copy succeed its original, once that is gone or truncated."""
+        for file_id, copy in [(i, e) for i, e in self._entries.items() if e.copy]:
+            old = FileId.parse(copy.copy)
+            if (retired := retired_id(old, copy.offset, copy.tail)) in self._entries:
+                old = retired
+            entry = self._entries.get(old)
+            lost = old in self._overwritten or old not in self._listed
+            complete = entry is not None and entry.tail == copy.tail and not entry.missed
+            if lost and complete and is_rotation(self._entries[old].path, copy.path):
+                del self._entries[file_id]
+
+    def _release_truncated(self) -> None:
+        """Start a truncated file over if more was read of it than its rotated copy has."""
+        for file_id in self._overwritten & self._entries.keys():
+            entry = self._entries[file_id]
+            copies = [i for i, e in self._entries.items() if e.copy == str(file_id)]
+            if any(is_rotation(entry.path, self._entries[i].path) for i in copies):
+                self._index.retire(file_id)
+                for i in copies:
+                    self._entries[i] = replace(self._entries[i], copy="")
+
+    def _recall(self) -> None:
+        if self._index.archive.rows:
+            selected = self._unknown & self._tree.files.keys()
+            fresh = [i for i in selected if (i, self._listed[i]) not in self._cached]
+            heads = [found.head.digest for i in fresh if (found := self._content(i))]
+            self._index.recall_alike([self._listed[i] for i in fresh], heads)
+
+    # Successors
+
+    def _find_successors(self) -> None:
+        pairs = sorted(self._pairs(), key=self._rank)
+        same_path = {
+            old: new for old, new in pairs if self._entries[old].path == self._listed[new].path
+        }
+        restored = len(set(same_path.values())) > max(1, len(self._tree.files) // 2)
+        for old, new in pairs:
+            entry = self._entries.get(old)
+            if entry is None or new not in self._unknown:
+                continue
+            # A listing can miss a file that is being moved, so look again.
+            if old not in self._overwritten and self._locator.find(old) is not None:
+                continue
+            # A restored log and its rotated copy, not yet truncated: the log is the one that grows.
+            rival, path = same_path.get(old, new), self._listed[new].path
+            if rival != new and uncompressed(path) == path and self._is_copy(new, rival):
+                continue
+            if not self._is_certain(entry, new):
+                if not self._is_likely(entry, new, restored):
+                    continue
+                self._tell_skipped(new, entry.path, entry.offset)
+            seen, content = self._listed[new], self._content(new)
+            done = content is not None and content.size == entry.offset
+            stamp = (seen.size, seen.mtime_ns) if done else None
+            self._index.move(old, new)
+            self._entries[new] = replace(entry, path=seen.path, missed=0, done_at=stamp)
+            self._unknown.remove(new)
+
+    def _pairs(self) -> Iterator[tuple[FileId, FileId]]:
+        """Yield (old, new) where an unknown file holds all that was read of a lost one."""
+        lost = self._lost
+        for old in (self._entries.keys() - self._listed.keys()) | self._overwritten:
+            entry = self._entries[old]
+            if entry.offset:
+                keys = _content_keys(entry.head, entry.mtime_ns)
+                for key in (("path", uncompressed(entry.path)), name_of(entry.path), *keys):
+                    lost[key].append(old)
+        for new in self._unknown if lost else ():
+            seen = self._listed[new]
+            keys = [("path", uncompressed(seen.path)), *earlier_names(seen.path)]
+            if new in self._tree.files and (content := self._content(new)):
+                keys += _content_keys(content.head, seen.mtime_ns)
+            olds = {old for key in keys for old in lost.get(key, ())}
+            # A restored file need not be compared with all others that share its banner.
+            exact = [old for old in olds if _is_restored(self._entries[old], seen)]
+            for old in exact or olds:
+                entry = self._entries[old]
+                # An editor's backup does not explain a rewritten file. Only rotation does.
+                explains = old not in self._overwritten or is_rotation(entry.path, seen.path)
+                if explains and self._continues(new, entry):
+                    yield old, new
+
+    def _continues(self, new: FileId, entry: Entry) -> bool:
+        if not entry.copy:
+            return bool(self._holds(new, entry))
+        # What follows the end of a copy may have been read from its original.
+        return self._content(new) == (entry.offset, entry.head, entry.tail)
+
+    def _rank(self, pair: tuple[FileId, FileId]) -> tuple[object, ...]:
+        """Prefer the entry that was read furthest, and then the better evidence."""
+        entry, seen = self._entries[pair[0]], self._listed[pair[1]]
+        evidence = (
+            _is_restored(entry, seen),
+            is_rotation(entry.path, seen.path),
+            entry.path == seen.path,
+            uncompressed(seen.path) == seen.path,
+        )
+        return -entry.offset, [not each for each in evidence], seen.mtime_ns, seen.path, pair
+
+    def _is_certain(self, entry: Entry, new: FileId) -> bool:
+        seen = self._listed[new]
+        if _is_restored(entry, seen) or _kept_time(entry, new, seen):
+            return True
+        if is_renumbered(entry.path, seen.path) and _same_time(entry, seen):
+            return True
+        if entry.offset >= DISTINCT_BYTES:
+            return entry.path == seen.path or is_rotation(entry.path, seen.path)
+        recent = not entry.missed or _same_time(entry, seen)
+        return recent and is_rotation(entry.path, seen.path)
+
+    def _is_likely(self, entry: Entry, new: FileId, restored: bool) -> bool:
+        path, content = self._listed[new].path, self._content(new)
+        grown = content is not None and content.size > entry.offset
+        named = entry.path == path or is_renumbered(entry.path, path)
+        if entry.offset >= DISTINCT_BYTES:
+            if named or not grown or name_of(entry.path) in (name_of(path), *earlier_names(path)):
+                return True
+            self._prefixed[new] = entry.path  # it may have been only a banner
+            return False
+        if entry.missed or not named or not (grown or restored):
+            return False
+        # It may rather be an edited copy of a longer file that had this path.
+        rivals = (self._entries.get(i) for i in self._lost["path", uncompressed(entry.path)])
+        return not any(
+            e and content and e.offset > entry.offset and e.head == content.head for e in rivals
+        )
+
+    def _rotated_unseen(self, selects: Callable[[str], object]) -> set[FileId]:
+        """Find logs that were created and rotated out of the pattern between two listings."""
+        bases = {
+            i: unrotated(self._listed[i].path) for i in self._unknown - self._tree.files.keys()
+        }
+        bases = {i: base for i, base in bases.items() if selects(base)}
+        since: dict[str, int] = {}
+        for file_id, entry in self._entries.items() if bases else ():
+            base, seen = unrotated(entry.path), self._listed.get(file_id)
+            if seen is None or seen.path != base:
+                since[base] = min(entry.mtime_ns, since.get(base, entry.mtime_ns))
+        return {i for i, b in bases.items() if b in since and self._listed[i].mtime_ns > since[b]}
+
+    # Copies
+
+    def _find_copies(self, wanted: set[FileId]) -> None:
+        originals = (wanted | self._entries.keys()) - (self._overwritten & self._entries.keys())
+        by_path = {seen.path: i for i, seen in self._listed.items() if i in originals}
+        alike: dict[object, list[FileId]] = defaultdict(list)
+        for file_id, entry in self._entries.items() if self._unknown & wanted else ():
+            if file_id in self._listed and not entry.copy:
+                alike[entry.head, entry.mtime_ns].append(file_id)
+                if entry.offset >= DISTINCT_BYTES:
+                    alike[entry.head, name_of(entry.path)].append(file_id)
+        for new in sorted(self._unknown, key=lambda i: self._listed[i].path):
+            seen = self._listed[new]
+            folder = posixpath.dirname(seen.path)
+            names = sorted({name_of(seen.path), *earlier_names(seen.path)})
+            # logrotate's `olddir` is usually a subfolder.
+            folders = [f and f"{f}/" for f in {folder, posixpath.dirname(folder)}]
+            olds = [by_path[f + n] for f in folders for n in names if f + n in by_path]
+            packed = (by_path.get(seen.path + suffix) for suffix in SUFFIXES)  # gunzip --keep
+            olds += [i for i in packed if i in self._entries and not self._entries[i].copy]
+            if alike and new in wanted and (content := self._content(new)):
+                olds += [
+                    i for k in (seen.mtime_ns, *names) for i in alike.get((content.head, k), ())
+                ]
+            old = next((old for old in olds if old != new and self._is_copy(new, old)), None)
+            if old is not None:
+                self._keep_as_copy(new, old)
+
+    def _is_copy(self, new: FileId, old: FileId) -> bool:
+        seen, original, entry = self._listed[new], self._listed[old], self._entries.get(old)
+        if new not in self._tree.files and seen.mtime_ns < old.born_ns - _NS:
+            return False  # an old archive outside the pattern: not worth decompressing
+        suffixed = (
+            _is_suffixed(original.path, seen.path) or uncompressed(original.path) == seen.path
+        )
+        content = self._content(new) if suffixed or entry is not None else None
+        if content is None or not content.size:
+            return False
+        if content.size < DISTINCT_BYTES:
+            written_again = original.size == content.size and original.mtime_ns > max(
+                seen.mtime_ns, new.born_ns
+            )
+            older = 0 < new.born_ns < old.born_ns
+            kept = entry is not None and _kept_time(entry, new, seen)
+            if not kept and (not suffixed or written_again or older):
+                return False
+        return bool(self._holds(old, _entry_for(seen, content)))
+
+    def _keep_as_copy(self, new: FileId, old: FileId) -> None:
+        seen, content, entry = self._listed[new], self._content(new), self._entries.get(old)
+        assert content is not None
+        self._unknown.remove(new)
+        self._withheld.add(new)
+        original = self._listed[old].path
+        rotated = is_rotation(original, seen.path) and name_of(original) in seen.path
+        if new in self._tree.files and not rotated:
+            self._tell_skipped(new, original, content.size)
+        # Until its bytes were read from the original, the copy may be needed as a successor.
+        copy = replace(_entry_for(seen, content), copy=str(old))
+        if entry is not None and entry.offset >= content.size:
+            self._entries[new] = copy
+        else:
+            self._index.expect_copy(old, new, copy)
+
+    # Doubts
+
+    def _find_doubts(self, wanted: set[FileId]) -> None:
+        """Look at the files that would now be read from their beginning."""
+        if not self._entries or not self._unknown & wanted:
+            return
+        lost: dict[str, list[FileId]] = defaultdict(list)
+        for old in self._entries.keys() - self._listed.keys():
+            if self._entries[old].offset and not self._entries[old].copy:
+                lost[self._entries[old].path].append(old)
+        read = {(e.offset, e.tail): e.path for e in self._entries.values()}
+        for new in self._unknown & wanted:
+            path, content = self._listed[new].path, self._content(new)
+            if content is None or not content.size:
+                continue
+            olds = sorted(lost.get(path, ()), key=lambda old: -self._entries[old].offset)
+            if any(self._must_wait_or_ask(old, new, content) for old in olds):
+                continue
+            if new in self._prefixed:
+                self._tell_read(new, f"begins with all of {printable(self._prefixed[new])}")
+            elif (twin := read.get((content.size, content.tail))) is not None:
+                loud = content.size >= DISTINCT_BYTES or twin == path
+                self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
+
+    def _must_wait_or_ask(self, old: FileId, new: FileId, content: Content) -> bool:
+        entry, seen = self._entries[old], self._listed[new]
+        if self._locator.find(old) is not None:
+            return False
+        if content.size < entry.offset and self._ask(new, self._is_quiet) is False:
+            self._withheld.add(new)
+            self._result.waiting.append(printable(seen.path))
+            return True
+        follows = bool(self._ask(new, lambda file: _follows(file, entry)))
+        alike = follows or self._ask(new, lambda file: _begins_alike(file, entry))
+        recent = entry.missed < (MISSED_FOLDS_MAX if entry.offset >= DISTINCT_BYTES else 1)
+        if alike and recent:
+            self._result.questions.append(Replacement(seen.path, old, new, entry, follows))
+            return True
+        if alike or (content.size < entry.offset and seen.mtime_ns < entry.mtime_ns):
+            self._tell_read(new, "may be another version of the earlier file of this name")
+        return False
+
+    def _tell_skipped(self, new: FileId, original: str, size: int) -> None:
+        path = printable(self._listed[new].path)
+        text = (
+            f"{path} counts as a copy of the file that was read as {printable(original)}, so its"
+            f" first {size} bytes are not read again. If it is a new file, run:"
+            f" {reset_to(self._notices.name, f'{path}@beginning')}"
+        )
+        self._notices.give(FileInDoubt, path, text)
+
+    def _tell_read(self, new: FileId, finding: str, *, loud: bool = True) -> None:
+        path = printable(self._listed[new].path)
+        text = (
+            f"{path} {finding}, which was read before. It is read as a new file. If it is a copy,"
+            " its records are repeated: keep copies out of the folder, or exclude them with"
+            " pattern=."
+        )
+        self._notices.give(FileInDoubt, path, text, loud=loud)
+
+    # Reading
+
+    def _content(self, file_id: FileId) -> Content | None:
+        key = file_id, self._listed[file_id]
+        found = self._result.contents.get(key) or self._cached.get(key)
+        found = found or self._ask(file_id, _content_of)
+        if found is not None:
+            self._result.contents[key] = found
+        return found
+
+    def _holds(self, file_id: FileId, entry: Entry) -> bool | None:
+        def holds(file: OpenFile) -> bool:
+            # The head may cover unread bytes, which a shorter copy lacks.
+            no_head = entry.head is None or entry.offset < entry.head.length > file.status.size
+            return (no_head or _begins_alike(file, entry)) and _follows(file, entry)
+
+        return self._ask(file_id, holds)
+
+    def _ask(self, file_id: FileId, question: Callable[[OpenFile], _T]) -> _T | None:
+        """Return None if the file cannot be read. The planner reports that, where it matters."""
+        path = self._listed[file_id].path
+        with (
+            suppress(Gone, Unreadable, Undecodable),
+            self._locator.open(path, file_id, None) as file,
+        ):
+            return question(file) if file is not None else None
+        return None
+
+
+def _content_of(file: OpenFile) -> Content:
+    size = file.status.size
+    return Content(size, head_of(file.read, size), tail_digest(file.read, size))
+
+
+def _entry_for(seen: Seen, content: Content) -> Entry:
+    size, head, tail = content
+    stamp = seen.size, seen.mtime_ns
+    return Entry(seen.path, size, size, seen.mtime_ns, tail, head, done_at=stamp)
+
+
+def _content_keys(head: Head | None, mtime_ns: int) -> list[object]:
+    if head is None:
+        return []
+    return [head] if head.length >= DISTINCT_BYTES else [(head, mtime_ns)]
+
+
+def _follows(file: OpenFile, entry: Entry) -> bool:
+    return file.status.size >= entry.offset and tail_digest(file.read, entry.offset) == entry.tail
+
+
+def _begins_alike(file: OpenFile, entry: Entry) -> bool:
+    head = entry.head
+    return head is not None and head_of(file.read, file.status.size, head.length) == head
+
+
+def _is_suffixed(original: str, path: str) -> bool:
+    name = posixpath.basename(original)
+    return posixpath.basename(path).startswith(tuple(name + mark for mark in "-._~"))
+
+
+def _is_restored(entry: Entry, seen: Seen) -> bool:
+    return entry.path == seen.path and _same_time(entry, seen)
+
+
+def _same_time(entry: Entry, seen: Seen) -> bool:
+    """Compare modification times. Backup tools round times to microseconds or seconds."""
+    times = [entry.mtime_ns, *(entry.done_at or ())[1:]]
+    return any(
+        abs(time - seen.mtime_ns) < 1000 or seen.mtime_ns == time - time % _NS for time in times
+    )
+
+
+def _kept_time(entry: Entry, new: FileId, seen: Seen) -> bool:
+    """Tell whether the file was given the entry's exact time, as by `cp -p`.
+
+    Whole seconds prove nothing: many files of one archive have the same.
+    """
+    kept = entry.mtime_ns == seen.mtime_ns < new.born_ns and seen.mtime_ns % _NS != 0
+    return kept and (entry.offset >= DISTINCT_BYTES or name_of(entry.path) == name_of(seen.path))

@@ -1,0 +1,65 @@
+"""Chooses the encoding of a file, and recognises files that are not text."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from contextlib import suppress
+from typing import Any
+
+from windowlog.errors import BadArgument
+
+UTF_8 = "utf-8"
+# The mark of UTF-32 LE begins with that of UTF-16 LE, so the order matters.
+_MARKED = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be", UTF_8)
+_ALIASES = {"utf-8-sig": UTF_8, "utf-16": "utf-16-le", "utf-32": "utf-32-le"}
+_BINARY = {
+    "a ZIP archive or an Office document": rb"PK\x03\x04",
+    "an Office document": rb"\xd0\xcf\x11\xe0",
+    "a Parquet file": rb"PAR1\x15",
+    "an Avro file": rb"Obj\x01",
+    "a PDF document": rb"%PDF-\d",
+    "an image": rb"\x89PNG|\xff\xd8\xff|GIF8[79]a",
+    "an SQLite database": rb"SQLite format 3\x00",
+    "a DuckDB database": rb".{8}DUCK.\x00",
+    "a tar archive": rb".{257}ustar(\x00|  \x00)",
+    "compressed in an unsupported way": rb"\x04\x22\x4d\x18|7z\xbc\xaf|Rar!\x1a|\x1f[\x8b\x9d]",
+}
+_ANY_BINARY = re.compile(b"|".join(_BINARY.values()), re.DOTALL)
+
+
+def check_encoding(value: Any) -> str | None:
+    """Return the encoding's canonical name, or raise BadArgument."""
+    if value is None:
+        return None
+    with suppress(LookupError, TypeError, ValueError):
+        name = codecs.lookup(value).name
+        name = _ALIASES.get(name, name)
+        if b"\n".decode(name, "replace") and "\n".encode(name):
+            return name
+    allowed = "Pass the name of a text encoding, such as 'utf-8', 'cp1252' or 'utf-16-le'"
+    raise BadArgument(argument="encoding", value=value, allowed=allowed)
+
+
+def marked_encoding(first: bytes) -> str | None:
+    """Return the encoding that a byte order mark at the beginning of a file names."""
+    return next((name for name in _MARKED if first.startswith("\ufeff".encode(name))), None)
+
+
+def why_not_text(first: bytes, encoding: str | None) -> str | None:
+    """Judge a file's first bytes. NUL bytes are accepted if the encoding is known."""
+    if _ANY_BINARY.match(first):
+        kinds = (kind for kind, magic in _BINARY.items() if re.match(magic, first, re.DOTALL))
+        return f"it is {next(kinds)}"
+    if encoding is None and b"\0" in first:
+        return f"it has a NUL byte at offset {first.index(0)}"
+    return None
+
+
+def first_invalid(data: bytes, encoding: str) -> int | None:
+    """Return the offset of the first invalid byte. `data` may end inside a character."""
+    try:
+        codecs.getincrementaldecoder(encoding)().decode(data)
+    except UnicodeDecodeError as error:
+        return error.start
+    return None
