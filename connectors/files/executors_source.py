@@ -46,7 +46,9 @@ class _Merge(AccumulatorParam[dict[str, int]]):
     def zero(self, value: dict[str, int]) -> dict[str, int]:
         return {}
 
-    def addInPlace(self, value1: dict[str, int], value2: dict[str, int]) -> dict[str, int]:  # noqa: N802
+    def addInPlace(  # noqa: N802
+        self, value1: dict[str, int], value2: dict[str, int]
+    ) -> dict[str, int]:
         return value1 | value2
 
 

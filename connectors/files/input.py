@@ -326,6 +326,7 @@ class FileInput(Input):
         self._folded: int | None = None
         self._tree: Tree | None = None
         self._matched: tuple[Bounds, Matches] | None = None
+        self._last_match: tuple[int, Tree, Matches] | None = None
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
         self._warned_no_match = False
@@ -393,9 +394,15 @@ class FileInput(Input):
         return Locator(self._settings.folder, self._name, self._walk, self._decompressor)
 
     def _match(self, tree: Tree) -> Matches:
+        previous = None
+        if self._last_match is not None:
+            applied, listed, previous = self._last_match
+            if (applied, listed) == (self._applied, tree) and not previous.waiting:
+                return previous  # an idle poll opens no file
         matcher = Matcher(self._index, tree, self._locator(), self._notices, self._is_quiet)
-        previous = self._matched[1] if self._matched is not None else None
-        return matcher.match(previous, self._settings.pattern.fullmatch)
+        matches = matcher.match(previous, self._settings.pattern.fullmatch)
+        self._last_match = self._applied, tree, matches
+        return matches
 
     def _is_quiet(self, file: OpenFile) -> bool:
         state = file.status.id, 0, file.status.size, file.status.mtime_ns
