@@ -14,6 +14,7 @@ derived again.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -44,6 +45,7 @@ from connectors.files.rotation import (
 
 _T = TypeVar("_T")
 _NS = 10**9
+_COPY = re.compile(r"copy|backup|\(\d+\)", re.IGNORECASE)
 
 
 class Content(NamedTuple):
@@ -269,9 +271,10 @@ class Matcher:
         grown = content is not None and content.size > entry.offset
         named = entry.path == path or is_renumbered(entry.path, path)
         if entry.offset >= DISTINCT_BYTES:
-            if named or not grown or name_of(entry.path) in (name_of(path), *earlier_names(path)):
+            related = name_of(entry.path) in (name_of(path), *earlier_names(path))
+            if named or related or _same_time(entry, self._listed[new]):
                 return True
-            self._prefixed[new] = entry.path  # it may have been only a banner
+            self._prefixed[new] = entry.path  # perhaps only a banner, or an unchanged export
             return False
         if entry.missed or not named or not (grown or restored):
             return False
@@ -303,8 +306,6 @@ class Matcher:
         for file_id, entry in self._entries.items() if self._unknown & wanted else ():
             if file_id in self._listed and not entry.copy:
                 alike[entry.head, entry.mtime_ns].append(file_id)
-                if entry.offset >= DISTINCT_BYTES:
-                    alike[entry.head, name_of(entry.path)].append(file_id)
         for new in sorted(self._unknown, key=lambda i: self._listed[i].path):
             seen = self._listed[new]
             folder = posixpath.dirname(seen.path)
@@ -315,9 +316,7 @@ class Matcher:
             packed = (by_path.get(seen.path + suffix) for suffix in SUFFIXES)  # gunzip --keep
             olds += [i for i in packed if i in self._entries and not self._entries[i].copy]
             if alike and new in wanted and (content := self._content(new)):
-                olds += [
-                    i for k in (seen.mtime_ns, *names) for i in alike.get((content.head, k), ())
-                ]
+                olds += alike.get((content.head, seen.mtime_ns), ())
             old = next((old for old in olds if old != new and self._is_copy(new, old)), None)
             if old is not None:
                 self._keep_as_copy(new, old)
@@ -329,16 +328,15 @@ class Matcher:
         suffixed = (
             _is_suffixed(original.path, seen.path) or uncompressed(original.path) == seen.path
         )
-        content = self._content(new) if suffixed or entry is not None else None
+        kept = entry is not None and _kept_time(entry, new, seen)
+        named = suffixed or _COPY.search(seen.path) or is_rotation(original.path, seen.path)
+        content = self._content(new) if kept or named else None
         if content is None or not content.size:
             return False
-        if content.size < DISTINCT_BYTES:
-            written_again = original.size == content.size and original.mtime_ns > max(
-                seen.mtime_ns, new.born_ns
-            )
-            older = 0 < new.born_ns < old.born_ns
-            kept = entry is not None and _kept_time(entry, new, seen)
-            if not kept and (not suffixed or written_again or older):
+        if content.size < DISTINCT_BYTES and not kept:
+            copied_ns = max(seen.mtime_ns, new.born_ns)
+            written_again = original.size == content.size and original.mtime_ns > copied_ns
+            if not suffixed or written_again or 0 < new.born_ns < old.born_ns:
                 return False
         return bool(self._holds(old, _entry_for(seen, content)))
 

@@ -99,6 +99,14 @@ def test_files_that_share_a_banner_are_read_in_full(world, first, delete):
         assert world.values() == [*BANNER.splitlines(), "two"]
 
 
+@pytest.mark.parametrize("name", ["tuesday/export.csv", "export-2.csv", "other.csv"])
+def test_an_unchanged_export_is_read_with_a_warning(world, name):
+    read_long_ago(world, {"export.csv": BANNER})
+    world.write(name, BANNER)
+    with pytest.warns(FileInDoubt, match="same content as export.csv"):
+        assert world.values() == BANNER.splitlines()
+
+
 def test_a_backup_is_not_read_unless_the_user_says_so(world):
     read_long_ago(world, {"a": "one\n"})
     shutil.copy(world.folder / "a", world.folder / "a.bak")
