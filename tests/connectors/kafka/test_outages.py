@@ -218,9 +218,10 @@ def test_a_hidden_topic_of_a_pattern_is_not_a_deleted_one(broker: Broker, capsys
 @pytest.mark.soak
 def test_a_partition_without_a_leader_is_waited_for(own: KafkaService, mine: Broker) -> None:
     with second_broker(own) as second:
-        mine.admin.create_topics({"alone": {"assignments": {0: [2]}}}, wait_for_metadata=True)
-        mine.send("alone", b"one")
-        mine.forget_producer()
+        # A client that connected earlier does not know the second broker.
+        with closing(Broker(own.bootstrap)) as both:
+            both.admin.create_topics({"alone": {"assignments": {0: [2]}}}, wait_for_metadata=True)
+            both.send("alone", b"one")
         second.broker.kill()
         until(lambda: mine.admin.describe_topics(["alone"])[0]["partitions"][0]["leader_id"] < 0)
         with running(mine, "alone", stall_timeout_s=300) as run, ThreadPoolExecutor() as pool:
