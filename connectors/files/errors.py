@@ -109,7 +109,7 @@ class FileIncomplete(UserWarning):
 
 
 class InvalidText(UserWarning):
-    """A file has bytes that are not valid in its encoding. They are read as U+FFFD."""
+    """A file has bytes that are not valid in its encoding, or unsupported line ends."""
 
 
 class NothingMatches(UserWarning):
@@ -119,14 +119,15 @@ class NothingMatches(UserWarning):
 class Notices:
     """Gives each kind of warning once for a path in a run. `name` is the input's."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *, muted: bool = False) -> None:
         self.name = name
+        self._muted = muted
         self._given: set[tuple[type[Warning], str]] = set()
         self._warned: Counter[type[Warning]] = Counter()
 
     def give(self, kind: type[Warning], path: str, text: str, *, loud: bool = True) -> None:
         """Log the text, and also issue it as a Python warning if `loud`."""
-        if (kind, path) in self._given:
+        if self._muted or (kind, path) in self._given:
             return
         logger.warning("Input %s: %s", self.name, text)
         if loud and self._warned[kind] < _WARNINGS_MAX:

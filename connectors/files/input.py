@@ -545,7 +545,10 @@ class FileInput(Input):
         This reads the affected files to count their records.
         """
         listed, settings = self._walk(), self._settings
-        matches = self._match(listed)
+        # Warnings say what a run does with a file, which the reset is about to change.
+        muted = Notices(self._name, muted=True)
+        matcher = Matcher(self._index, listed, self._locator(), muted, self._is_quiet)
+        matches = matcher.match(None, settings.pattern.fullmatch)
         # A reset can also name a file that counts as a copy.
         tree = replace(listed, files=listed.files | matches.tree.files)
         return Seeker(

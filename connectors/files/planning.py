@@ -323,6 +323,12 @@ class Planner:
                 " encoding='cp1252'."
             )
             self.notices.give(InvalidText, file.path, text)
+        elif start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
+            text = (
+                f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
+                " as one line. Save it with LF or CRLF, or split the value in the transform."
+            )
+            self.notices.give(InvalidText, file.path, text)
 
     def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
         """Say nothing while the compressed file may still be being written."""

@@ -71,8 +71,7 @@ def test_a_reset_of_the_whole_folder_gets_past_a_copy(any_world: World, place: s
     any_world.write("a.txt", "one\n")
     any_world.run.drain()
     _replace(any_world, "a.txt", "one\ntwo\n")
-    with pytest.warns(FileInDoubt):
-        seek = any_world.run.reset(place)
+    seek = any_world.run.reset(place)
     assert (seek.again, seek.passed_over) == ((1, 0) if place == "beginning" else (0, 1))
     any_world.restart()
     assert any_world.values() == (["one", "two"] if place == "beginning" else [])
@@ -242,8 +241,7 @@ def test_a_copy_can_be_passed_over_whole(make_world: MakeWorld) -> None:
     world.write("a.txt", "one\ntwo\n")
     world.run.window()
     _replace(world, "a.txt", "one\ntwo\nthree\n")
-    with pytest.warns(FileInDoubt):
-        seek = world.run.reset("a.txt@end")
+    seek = world.run.reset("a.txt@end")
     assert (seek.again, seek.passed_over) == (0, 2)
     world.restart()
     world.append("a.txt", "four\n")

@@ -77,6 +77,12 @@ def test_a_replay_keeps_the_planned_encoding(make_world):
     assert [row["value"] for row in world.run.replay()] == ["€ 5"]
 
 
+def test_classic_mac_line_ends_are_warned_about(world):
+    world.write("a", "one\rtwo\r")
+    with pytest.warns(InvalidText, match="carriage return"):
+        assert world.values() == ["one\rtwo"]
+
+
 def test_invalid_text_is_warned_about(world):
     world.write("a", b"caf\xe9\n")
     with pytest.warns(InvalidText, match="a is not valid utf-8 at byte 3.*encoding="):
