@@ -180,20 +180,13 @@ class KafkaInput(Input):
     ) -> None:
         json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
         self._settings = checked_settings(
-            bootstrap_servers=bootstrap_servers,
-            topics=topics,
-            pattern=pattern,
-            start=start,
-            fallback=fallback,
-            stop_at=stop_at,
+            bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
+            topics=topics, pattern=pattern, group_id=group_id, reader=reader,
+            start=start, fallback=fallback, stop_at=stop_at,
             max_records_per_window=max_records_per_window,
-            group_id=group_id,
-            reader=reader,
-            stall_timeout_s=stall_timeout_s,
-            client=client,
-            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, json),
             max_bytes_per_window=max_bytes_per_window,
-        )
+            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, json),
+        )  # fmt: skip
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
         self._context: InputContext | None = None

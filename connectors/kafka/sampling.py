@@ -83,6 +83,7 @@ def take_samples(connection: Connection, pieces: Sequence[OffsetRange]) -> list[
     """
 
     def request() -> list[Sample]:
+        """Make one attempt. Transient errors pass through, to be retried."""
         from kafka import errors
 
         gone = errors.OffsetOutOfRangeError, errors.LogTruncationError
