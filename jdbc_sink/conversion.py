@@ -160,9 +160,15 @@ def _cast_exactly(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Arr
         same = compute.equal(_cast(result, array.type), array)
         if arrow.is_floating(target):
             same = compute.or_(same, compute.is_nan(result))
+        if not compute.all(same, min_count=0).as_py():
+            return None
+        if arrow.is_floating(array.type) and arrow.is_decimal(target):
+            # With 18 places, the direct cast turns 19.99 into 19.989999999999998437.
+            printed = _cast(array.cast(pyarrow.string()), target)
+            return compute.if_else(compute.equal(compute.floor(array), array), result, printed)
     except (pyarrow.ArrowInvalid, pyarrow.ArrowNotImplementedError):
         return None
-    return result if compute.all(same, min_count=0).as_py() else None
+    return result
 
 
 def _cast(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:

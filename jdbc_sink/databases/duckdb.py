@@ -48,6 +48,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+_NEEDS_DEFAULT = "no default database set"
 _REMEDIES = (
     ("deleted or replaced", "Close all of its duckdb connections to that file, or restart it."),
     ("already attached", "DETACH it, or USE it and pass that connection to the sink."),
@@ -62,6 +63,10 @@ _REMEDIES = (
     (
         "Could not read enough bytes",
         "The file is truncated. Restore it from a backup, or move it away.",
+    ),
+    (
+        _NEEDS_DEFAULT,
+        "Keep FILE.wal. Start duckdb without a file, and run: ATTACH 'FILE' AS d; CHECKPOINT d.",
     ),
     (
         "replaying WAL",
@@ -418,7 +423,7 @@ def _open_file(path: Path) -> Any:
     if read_head(path, len(_SQLITE)) == _SQLITE:
         raise ValueError("it is a SQLite database")
     try:
-        connection = duckdb.connect(str(path))
+        connection = _connect_or_recover(path)
     except duckdb.Error as error:
         if "already attached" in str(error):
             lock_again(path)  # DuckDB itself has opened and closed the file to find its format.
@@ -428,6 +433,25 @@ def _open_file(path: Path) -> Any:
         connection.close()
         raise ValueError("the file was deleted or replaced while this process had it open")
     return connection
+
+
+def _connect_or_recover(path: Path) -> Any:
+    """Connect, even if the WAL alters a table that has a default such as now().
+
+    DuckDB 1.5 replays such a WAL only if another database is already open.
+    """
+    import duckdb
+
+    try:
+        return duckdb.connect(str(path))
+    except duckdb.InternalException as error:
+        if _NEEDS_DEFAULT not in str(error):
+            raise
+    # The doublewrite file of the sink's last commit also covers this checkpoint.
+    with duckdb.connect() as scratch:
+        name = str(path).replace("'", "''")
+        scratch.execute(f"ATTACH '{name}' AS recovered; CHECKPOINT recovered")
+    return duckdb.connect(str(path))
 
 
 def _duplicating_engine(connection: Any) -> Engine:
