@@ -201,8 +201,11 @@ class Conforming:
         given = _kinds(schema)
         folders = {name: given.pop(name) for name in settings.partition_by}
         kinds = self._target(given, None if published is None else _kinds(published))
-        findings = _findings(given, kinds)
-        target = pyarrow.schema({**kinds, **folders})
+        written = dict(kinds)
+        if settings.format == "csv" and settings.evolve != FAIL:
+            written |= {n: given[n] for n in given if n in kinds and _fits_csv(given[n], kinds[n])}
+        findings = _findings(given, written)
+        target = pyarrow.schema({**written, **folders})
         if settings.format == "json" and settings.evolve != FAIL:
             self._warn_of_types(given, kinds)
         elif isinstance(frame, pyarrow.Table):
@@ -301,6 +304,22 @@ class Conforming:
 
     def _refused(self, findings: list[str]) -> FrameUnsuitable:
         return FrameUnsuitable(sink=self._sink, path=self._path, findings="; ".join(findings))
+
+
+def _fits_csv(given: pyarrow.DataType, published: pyarrow.DataType) -> bool:
+    """Return whether no cast is needed. CSV readers infer text, integers or fractions, no width."""
+    from pyarrow import types
+
+    def is_whole(kind: pyarrow.DataType) -> bool:
+        return bool(types.is_integer(kind) or (types.is_decimal(kind) and kind.scale == 0))
+
+    if is_whole(published):
+        return is_whole(given)
+    is_number = bool(types.is_floating(given) or types.is_decimal(given))
+    if types.is_floating(published):
+        return is_number  # integers are cast, which checks that a float can hold them
+    takes_numbers = types.is_decimal(published) or types.is_string(published)
+    return bool(takes_numbers and (is_number or is_whole(given)))
 
 
 def _findings(
