@@ -46,6 +46,8 @@ _NOT_FINITE = ("NaN", "Infinity", "-Infinity")
 _BOOLEANS = {"true": True, "false": False, "1": True, "0": False}
 # The power of ten that converts each unit to microseconds.
 EPOCH_UNITS = {"s": 6, "ms": 3, "us": 0, "ns": -3}
+# As times since the epoch, these digits would lie in 1970 or after 2500.
+_COMPACT_DATE = re.compile(r"(?:19|20)\d\d(?:0[1-9]|1[0-2])[0-3]\d(?:\d{6}|\d{9})?")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -298,6 +300,8 @@ def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, boo
     """Return the time, and whether it had digits below microseconds."""
     if unit is None:
         raise Unfit(f"is a number, not {name} (a string)")
+    if type(given) is str and _COMPACT_DATE.fullmatch(given):
+        raise Unfit("looks like a date without separators, not like a time since 1970")
     try:
         exact = Decimal(given).scaleb(EPOCH_UNITS[unit], _EXACT)
         whole = exact.quantize(Decimal(1), ROUND_FLOOR, _EXACT)
