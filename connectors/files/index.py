@@ -125,7 +125,7 @@ def _escaped(character: str) -> str:
 # The plans determine how far each file was read. Matching only changes the id under which an entry
 # is kept. Nothing is forgotten: the entries of deleted files move to the archive.
 
-# Format 2 added `done_at`, `copy`, and the archive, which follows the compressed JSON.
+# Format 2 added `done_at`, `copy`, `empty`, and the archive, which follows the compressed JSON.
 FORMAT = 2
 # An entry is archived once its file was missing at this many saves in a row.
 MISSED_FOLDS_MAX = 3
@@ -173,6 +173,7 @@ class Index:
         bytes: How many bytes were read since then.
         gap: Describes where plans are missing. The index is unusable if this is set.
         moved: Maps new ids to stored ones, for moves that no plan or saved index has yet.
+        empty: Maps paths that were listed empty to the time after which their rotations are new.
     """
 
     entries: dict[FileId, Entry] = field(default_factory=dict)
@@ -181,6 +182,7 @@ class Index:
     gap: str | None = None
     archive: Archive = field(default_factory=Archive)
     moved: dict[FileId, FileId] = field(default_factory=dict)
+    empty: dict[str, int] = field(default_factory=dict)
     _copies: dict[FileId, dict[FileId, Entry]] = field(default_factory=dict)
     _not_archived: set[FileId] = field(default_factory=set)
 
@@ -279,6 +281,7 @@ class Index:
         if reset["clear"]:
             self.entries.clear()
             self.moved.clear()
+            self.empty.clear()
             self.archive = Archive()
             self.gap = None
         for file_id in reset["drop"]:
@@ -332,6 +335,7 @@ class Index:
             "files": self.files,
             "bytes": self.bytes,
             "entries": entries_to_json(self.entries.items()),
+            "empty": self.empty,
         }
         text = json.dumps(body, separators=(",", ":")).encode("ascii")
         return zlib.compress(text, 1) + self.archive.encode()
@@ -347,7 +351,8 @@ class Index:
             if body["format"] in (1, FORMAT):
                 entries = _entries_from_json(body["entries"])
                 archive = Archive.decode(stream.unused_data)
-                return cls(entries, body["files"], body["bytes"], archive=archive)
+                empty = body.get("empty", {})
+                return cls(entries, body["files"], body["bytes"], archive=archive, empty=empty)
         except (zlib.error, ValueError, KeyError, TypeError, OSError) as error:
             where = f"file index of input {name}"
             raise RecordTorn(name=where, expected="an index of files", found=error) from error

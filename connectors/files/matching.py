@@ -36,6 +36,7 @@ from connectors.files.index import (
 from connectors.files.locator import Locator
 from connectors.files.rotation import (
     earlier_names,
+    earlier_paths,
     is_renumbered,
     is_rotation,
     name_of,
@@ -127,7 +128,7 @@ class Matcher:
             self._recall()
             self._find_successors()
         self._release_truncated()
-        wanted |= self._rotated_unseen(selects)
+        wanted |= self._rotated_unseen(selects) | self._rotated_since_empty(selects)
         if self._unknown:
             self._find_copies(wanted)
             self._find_doubts(wanted)
@@ -296,6 +297,26 @@ class Matcher:
             if seen is None or seen.path != base:
                 since[base] = min(entry.mtime_ns, since.get(base, entry.mtime_ns))
         return {i for i, b in bases.items() if b in since and self._listed[i].mtime_ns > since[b]}
+
+    def _rotated_since_empty(self, selects: Callable[[str], object]) -> set[FileId]:
+        """Find logs that were listed empty, and then filled and rotated out of the pattern."""
+        files, known = self._tree.files, self._index.empty
+        since = {seen.path: seen.mtime_ns for seen in files.values() if not seen.size} | known
+        if not since:
+            return set()
+        found, in_use = set(), {seen.path for seen in files.values()}
+        for file_id in self._unknown - files.keys():
+            seen = self._listed[file_id]
+            for log in earlier_paths(seen.path) & since.keys():
+                if not is_rotation(log, seen.path) or not selects(unrotated(seen.path)):
+                    continue
+                if log not in known:  # rotations that are already there stay excluded
+                    since[log] = max(since[log], seen.mtime_ns)
+                elif seen.mtime_ns > since[log]:
+                    found.add(file_id)
+                    in_use.add(log)
+        self._index.empty = {log: time for log, time in since.items() if log in in_use}
+        return found
 
     # Copies
 

@@ -42,6 +42,13 @@ def earlier_names(path: str) -> set[str]:
     return names - {name}
 
 
+def earlier_paths(path: str) -> set[str]:
+    """Return `earlier_names` in this folder and, for logrotate's `olddir`, in its parent."""
+    folder = posixpath.dirname(path)
+    folders = folder, posixpath.dirname(folder)
+    return {posixpath.join(each, name) for name in earlier_names(path) for each in folders}
+
+
 def is_renumbered(old: str, new: str) -> bool:
     """Tell whether the names are like `app.log.1` and `app.log.2`."""
     first, second = _NUMBERED.fullmatch(name_of(old)), _NUMBERED.fullmatch(name_of(new))
