@@ -202,7 +202,7 @@ def test_the_documentation_shows_what_the_databases_give(tmp_path: Path) -> None
     for case, *cells in zip(cases, *found, strict=True):
         lines.append(f"| {code(case.spark)} | {code(case.expression)} | {' | '.join(cells)} |")
     text = (Path(__file__).parents[2] / "docs" / "sql.md").read_text()
-    section = text.partition("\n## Types\n")[2].partition("\n## ")[0]
+    section = text.partition("\n## Types\n")[2].partition("\n##")[0]
     assert [line for line in section.splitlines() if line.startswith("|")] == lines
 
 
