@@ -31,7 +31,7 @@ NAMES = (
     "kafka_memory",
     "kafka_throughput",
 )
-# `kafka` alone means all of its room.
+# `kafka` alone means all Kafka benchmarks.
 GROUPS = {"kafka": tuple(name for name in NAMES if name.startswith("kafka_"))}
 
 
