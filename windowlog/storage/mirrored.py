@@ -120,6 +120,9 @@ class Pair:
             self._remember(Relation.PAIRED, local, unseen)
             self._outage.begin(error, began_s)
             return
+        if local.folder is None and mirror.pairing is not None and not mirror.pairing.required:
+            # Another driver may have paired this very folder between the two reads.
+            local = replace(local, folder=read_side(self._local).folder)
         self._remember(judge_sides(local, mirror), local, mirror)
         try:
             if self.kept:
