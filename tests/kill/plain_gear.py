@@ -81,9 +81,10 @@ def begin(world: World, trap: Trap) -> tuple[int, int]:
 def was_killed(child: int) -> bool:
     """Wait for its end. AssertionError if it failed."""
     _, status = os.waitpid(child, 0)
-    if os.WIFEXITED(status) and os.WEXITSTATUS(status) != 0:
-        raise AssertionError(f"the driver ended by itself with status {os.WEXITSTATUS(status)}")
-    return os.WIFSIGNALED(status)
+    code = os.waitstatus_to_exitcode(status)
+    if code not in (0, -signal.SIGKILL):
+        raise AssertionError(f"the driver ended by itself with status {code}")
+    return code != 0
 
 
 class Tell(Listener):
