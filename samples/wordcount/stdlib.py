@@ -30,7 +30,10 @@ def copy_standard_library(target: Path = HOME / "standard-library") -> Path:
         if source.is_file() and not _LEFT_OUT.intersection(names):
             copy = unfinished.joinpath(*(f"x{n}" if n.startswith("_") else n for n in names))
             copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(source, copy)
+            # A few files test other encodings, and FileInput would warn about each.
+            copy.write_bytes(
+                source.read_bytes().decode(errors="surrogateescape").encode(errors="replace")
+            )
     return unfinished.rename(target)
 
 
