@@ -5,6 +5,7 @@ python -m tests.windowed.signalled run|wait
 
 from __future__ import annotations
 
+import select
 import signal
 import sys
 import time
@@ -28,6 +29,9 @@ def wait_for_a_line(lines: Any) -> Any:
     while signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         time.sleep(0.01)  # the main thread is on its way into `wait`
     say("in the window")
+    # A blocking read would not notice a signal that the kernel gave to another thread.
+    while not select.select([sys.stdin], [], [], 0.05)[0]:
+        pass
     sys.stdin.readline()
     if sys.argv[1] == "wait":
         STOPPED.wait(30)
