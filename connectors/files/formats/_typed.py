@@ -1,0 +1,195 @@
+"""What the formats with typed columns share: their base class, their faults and their options."""
+
+from __future__ import annotations
+
+import copy
+import io
+from abc import abstractmethod
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, ClassVar, NamedTuple, TypeVar
+
+import pyarrow
+
+from connectors.files.file_readers import Read
+from connectors.files.formats import Format
+
+_Typed = TypeVar("_Typed", bound="TypedFormat")
+
+# Checks and converts an option's value. Its ValueError says what to pass instead.
+OptionParser = Callable[[Any], Any]
+
+
+class Bad(NamedTuple):
+    """A record that cannot become a row. `reason` names the column and the value."""
+
+    offset: int
+    reason: str
+    text: str
+
+
+class Decoded(NamedTuple):
+    """Consecutive records of a file.
+
+    Attributes:
+        rows: The good records, with exactly the format's `schema`. There may be none.
+        offsets: The offset of each row. It may be None unless the format has `with_offsets`.
+        bad: The other records, in order.
+    """
+
+    rows: pyarrow.RecordBatch
+    offsets: pyarrow.Int64Array | None = None
+    bad: Sequence[Bad] = ()
+
+
+class FileFault(Exception):
+    """A fault of a file and not of one record. The reader adds the path and the line.
+
+    Args:
+        reason: What was found, as a clause without a full stop.
+        remedy: What the user can do, such as "pass options={'dateFormat': 'dd/MM/yyyy'}".
+        offset: The offset of the record that shows the fault, if there is one.
+    """
+
+    def __init__(self, reason: str, remedy: str = "", offset: int | None = None) -> None:
+        super().__init__(reason, remedy, offset)
+        self.reason = reason
+        self.remedy = remedy
+        self.offset = offset
+
+
+class Ambiguous(FileFault):
+    """The file can be read in more than one way. The remedy names the option that decides."""
+
+
+class WrongColumns(FileFault):
+    """The names or types of the file's columns do not fit the schema."""
+
+
+class NotThisFormat(FileFault):
+    """The file is in another format, or is damaged."""
+
+
+class TypedFormat(Format):
+    """A format whose columns come from a schema. It defines `records` and `infer`.
+
+    A record's offset is that of its first byte if the format `is_text`, and else its number in the
+    file, from 0. Instances never change: `replace` returns a copy.
+
+    Attributes:
+        option_parsers: The supported options by name. Users may write the names in any case.
+        option_aliases: Other names for options, such as {"delimiter": "sep"}.
+        options: The parsed options that the user gave, under their names in `option_parsers`.
+        schema: The columns to return. Only `records` may use it, as it can be inferred later.
+        evolve: What to do with a file that has other columns than the schema.
+        optional: Columns that this file may lack, because its folders give their values.
+        encoding: The file's encoding, or None for UTF-8.
+        with_offsets: Whether `records` must return the offsets of the rows.
+    """
+
+    option_parsers: ClassVar[Mapping[str, OptionParser]] = {}
+    option_aliases: ClassVar[Mapping[str, str]] = {}
+
+    options: Mapping[str, Any] = {}
+    schema: pyarrow.Schema = pyarrow.schema([])
+    evolve: Any = None
+    optional: frozenset[str] = frozenset()
+    encoding: str | None = None
+    with_offsets = False
+
+    @abstractmethod
+    def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
+        """Yield the records of bytes [start, end) in order, a few megabytes at a time.
+
+        The result may depend only on the bytes before `end` and on the attributes. Raise a
+        FileFault if the file as a whole cannot be read, and EOFError if it ends before `end`.
+        """
+
+    @abstractmethod
+    def infer(self, read: Read, end: int) -> pyarrow.Schema:
+        """Return the columns of the records in bytes [0, end), or raise a FileFault.
+
+        `end` is the end of a record, or of the file if it is read whole. A column without any
+        value has the null type.
+        """
+
+    def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
+        """Return this format with parsed options. A ValueError says why it cannot be used."""
+        return self.replace(options=options)
+
+    def with_encoding(self, encoding: str | None) -> TypedFormat:
+        """Return this format for a file in the given encoding."""
+        return self if encoding == self.encoding else self.replace(encoding=encoding)
+
+    def replace(self: _Typed, **attributes: Any) -> _Typed:
+        """Return a copy with other values for these attributes."""
+        changed = copy.copy(self)
+        vars(changed).update(attributes)
+        return changed
+
+    def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
+        """Yield the rows of `records`, and raise ValueError at the first bad record."""
+        for rows, _, bad in self.records(read, start, end):
+            if bad:
+                raise ValueError(f"{path}, offset {bad[0].offset}: {bad[0].reason}")
+            yield rows
+
+
+def flag(value: Any) -> bool:
+    """Parse an option that is a bool, or Spark's text for one."""
+    if str(value).lower() not in ("true", "false"):
+        raise ValueError("Pass True or False")
+    return str(value).lower() == "true"
+
+
+def text(value: Any) -> str:
+    """Parse an option that is any string."""
+    if not isinstance(value, str):
+        raise ValueError("Pass a string")
+    return value
+
+
+def read_exactly(read: Read, start: int, end: int) -> bytes:
+    """Return bytes [start, end), or raise EOFError."""
+    data = read(end - start, start)
+    if len(data) < end - start:
+        raise EOFError(f"it ends at byte {start + len(data)}, before byte {end}")
+    return data
+
+
+class SeekableFile(io.RawIOBase):
+    """The first `size` bytes of a file, for libraries that need a file object.
+
+    Attributes:
+        failure: The error that reading raised, if any. It tells an I/O error from a damaged file.
+    """
+
+    def __init__(self, read: Read, size: int) -> None:
+        self._read = read
+        self._size = size
+        self._at = 0
+        self.failure: Exception | None = None
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._at = max(0, offset + (0, self._at, self._size)[whence])
+        return self._at
+
+    def read(self, size: int | None = -1) -> bytes:
+        end = self._size if size is None or size < 0 else min(self._size, self._at + size)
+        try:
+            data = read_exactly(self._read, self._at, end) if end > self._at else b""
+        except Exception as error:
+            self.failure = error
+            raise
+        self._at += len(data)
+        return data
+
+    def readinto(self, buffer: Any) -> int:
+        data = self.read(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
