@@ -24,8 +24,8 @@ from connectors.kafka.errors import (
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.json_values import JsonDecoder
 from connectors.kafka.offsets import OffsetRange
-from connectors.kafka.schema import arrow_type, spark_type
 from connectors.kafka.settings import BYTES, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
+from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
 from windowlog.errors import KitError, pipeline_command, warn
 

@@ -16,7 +16,7 @@ from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.json_values import EPOCH_UNITS, JsonOptions
 from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
-from connectors.kafka.schema import arrow_type, schema_of
+from connectors.schema import arrow_type, schema_of
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------

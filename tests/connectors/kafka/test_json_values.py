@@ -19,7 +19,7 @@ from pyspark import cloudpickle
 
 from connectors.kafka import json_times, json_values
 from connectors.kafka.json_values import JsonDecoder, JsonOptions
-from connectors.kafka.schema import schema_of
+from connectors.schema import schema_of
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)

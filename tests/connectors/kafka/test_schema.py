@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from connectors.kafka.schema import parse_ddl, schema_of, spark_type
+from connectors.schema import parse_ddl, schema_of, spark_type
 from tests.connectors.kafka.json_cases import DDL
 from windowlog.errors import BadArgument
 

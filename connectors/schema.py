@@ -1,4 +1,4 @@
-"""Parse and validate the schema of JSON values, and convert it for Spark and pyarrow.
+"""Parse and validate an input's schema, and convert it between DDL, Spark and pyarrow.
 
 A schema is kept in the form of `StructType.jsonValue()`, which needs no Spark session.
 """
@@ -6,7 +6,7 @@ A schema is kept in the form of `StructType.jsonValue()`, which needs no Spark s
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -206,10 +206,13 @@ _TYPES = (
 )
 
 
-def schema_of(value: Any) -> dict[str, Any]:
-    """Return the validated schema of a StructType or DDL string, or raise BadArgument."""
+def schema_of(value: Any, *, any_keys: bool = False) -> dict[str, Any]:
+    """Return the validated schema of a StructType or DDL string, or raise BadArgument.
+
+    Maps must have string keys, unless `any_keys`.
+    """
     try:
-        return _struct_of(_given(value), "", 1)
+        return _struct_of(_given(value), "", 1, any_keys)
     except ValueError as error:
         raise BadArgument(argument="schema", value=value, allowed=str(error)) from None
 
@@ -226,7 +229,7 @@ def _given(value: Any) -> Any:
     return given
 
 
-def _struct_of(kind: Any, path: str, depth: int) -> dict[str, Any]:
+def _struct_of(kind: Any, path: str, depth: int, any_keys: bool) -> dict[str, Any]:
     folded: dict[str, str] = {}
     fields = []
     for field in kind["fields"]:
@@ -239,7 +242,7 @@ def _struct_of(kind: Any, path: str, depth: int) -> dict[str, Any]:
                 " Remove one of them"
             )
         folded[name.lower()] = name
-        inner = _checked(field["type"], f"{path}{name}", depth + 1)
+        inner = _checked(field["type"], f"{path}{name}", depth + 1, any_keys)
         fields.append({"name": name, "type": inner, "nullable": field["nullable"], "metadata": {}})
     if not fields:
         struct = f"Struct {path[:-1]}" if path else "The schema"
@@ -247,7 +250,7 @@ def _struct_of(kind: Any, path: str, depth: int) -> dict[str, Any]:
     return {"type": "struct", "fields": fields}
 
 
-def _checked(kind: Any, path: str, depth: int) -> Any:
+def _checked(kind: Any, path: str, depth: int, any_keys: bool) -> Any:
     if depth > DEPTH_MAX:
         raise ValueError(
             f"Column {path} is nested deeper than {DEPTH_MAX} levels. Use a flatter schema"
@@ -255,13 +258,17 @@ def _checked(kind: Any, path: str, depth: int) -> Any:
     if isinstance(kind, str):
         return _checked_name(kind, path)
     if kind["type"] == "struct":
-        return _struct_of(kind, f"{path}.", depth)
+        return _struct_of(kind, f"{path}.", depth, any_keys)
     if kind["type"] == "array":
-        return {**kind, "elementType": _checked(kind["elementType"], f"{path}[]", depth + 1)}
+        return {
+            **kind,
+            "elementType": _checked(kind["elementType"], f"{path}[]", depth + 1, any_keys),
+        }
     if kind["type"] == "map":
-        if kind["keyType"] != "string":
+        if kind["keyType"] != "string" and not any_keys:
             raise ValueError(f"Map {path} must have string keys, as JSON objects do")
-        return {**kind, "valueType": _checked(kind["valueType"], f"{path}[]", depth + 1)}
+        _checked(kind["keyType"], f"{path}[]", depth + 1, any_keys)
+        return {**kind, "valueType": _checked(kind["valueType"], f"{path}[]", depth + 1, any_keys)}
     raise ValueError(f"Column {path} has a user-defined type. {_TYPES}")
 
 
@@ -284,7 +291,7 @@ def arrow_type(kind: Any) -> pyarrow.DataType:
     if kind["type"] == "array":
         return pyarrow.list_(arrow_type(kind["elementType"]))
     if kind["type"] == "map":
-        return pyarrow.map_(pyarrow.string(), arrow_type(kind["valueType"]))
+        return pyarrow.map_(arrow_type(kind["keyType"]), arrow_type(kind["valueType"]))
     return pyarrow.struct(
         [pyarrow.field(field["name"], arrow_type(field["type"])) for field in kind["fields"]]
     )
@@ -311,3 +318,51 @@ def _nullable(kind: Any) -> Any:
         {**field, "type": _nullable(field["type"]), "nullable": True} for field in kind["fields"]
     ]
     return {**kind, "fields": fields}
+
+
+# ----------------------------------------------------------------------------
+# Arrow schemas
+
+# Marks the string field of a column whose type is json.
+_JSON = {b"type": b"json"}
+_DDL_NAMES = {_ARROW[kind]: name for name, kind in reversed(_NAMES.items())}
+
+
+def arrow_schema(value: Any) -> pyarrow.Schema:
+    """Convert a StructType or DDL string, or raise BadArgument. Nested fields are nullable."""
+    return pyarrow.schema(
+        pyarrow.field(
+            field["name"],
+            arrow_type(field["type"]),
+            field["nullable"],
+            _JSON if field["type"] == "json" else None,
+        )
+        for field in schema_of(value, any_keys=True)["fields"]
+    )
+
+
+def to_ddl(fields: Iterable[pyarrow.Field]) -> str:
+    """Undo `arrow_schema`. Raises ValueError for a type that DDL lacks."""
+    return ", ".join(map(_field_ddl, fields))
+
+
+def _field_ddl(field: pyarrow.Field) -> str:
+    name = field.name
+    if not (name.isascii() and name.isidentifier()):
+        name = "`" + name.replace("`", "``") + "`"
+    kind = "json" if field.metadata == _JSON else _type_ddl(field.type, name)
+    return f"{name} {kind}{'' if field.nullable else ' not null'}"
+
+
+def _type_ddl(kind: pyarrow.DataType, name: str) -> str:
+    if pyarrow.types.is_decimal(kind):
+        return f"decimal({kind.precision},{kind.scale})"
+    if pyarrow.types.is_struct(kind):
+        return f"struct<{to_ddl(kind)}>"
+    if pyarrow.types.is_map(kind):
+        return f"map<{_type_ddl(kind.key_type, name)}, {_type_ddl(kind.item_type, name)}>"
+    if pyarrow.types.is_list(kind):
+        return f"array<{_type_ddl(kind.value_type, name)}>"
+    if kind not in _DDL_NAMES:
+        raise ValueError(f"Column {name} has the type {kind}. {_TYPES}")
+    return _DDL_NAMES[kind]

@@ -1,0 +1,102 @@
+"""Matches the columns of a file to those of the schema by name, never by position."""
+
+from __future__ import annotations
+
+import unicodedata
+from collections.abc import Sequence
+
+import pyarrow
+
+EVOLVE = ("fail", "add_columns", "ignore_extra", "allow_missing", "any")
+# "add_columns" extends the schema before a window is logged, so a column that is still extra when
+# the window is read would be lost.
+IGNORES_EXTRA = ("ignore_extra", "any")
+ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
+
+# A file in another format can seem to have thousands of long names.
+_NAMES_SHOWN = 12
+_NAME_CHARACTERS_SHOWN = 60
+
+
+class WrongColumns(Exception):
+    """A file's columns do not fit the schema. `reason` and `remedy` have no final full stop."""
+
+    def __init__(self, reason: str, remedy: str) -> None:
+        super().__init__(reason, remedy)
+        self.reason = reason
+        self.remedy = remedy
+
+
+def clean_name(name: str) -> str:
+    """Remove the blanks around a name, and turn each run of them inside it into one space."""
+    return " ".join(unicodedata.normalize("NFC", name).replace("\ufeff", "").split())
+
+
+def name_key(name: str) -> str:
+    """Return the form in which names are compared."""
+    return clean_name(name).lower().replace(" ", "_")
+
+
+def match_columns(
+    names: Sequence[str], schema: pyarrow.Schema | pyarrow.StructType, evolve: str, within: str = ""
+) -> list[int | None]:
+    """Return each field's position among a file's `names`, or None if the file may lack it.
+
+    `within` is put before the names in messages, such as "address." for a nested column.
+
+    Raises:
+        WrongColumns: A name is repeated, or `evolve` does not allow the difference.
+    """
+    by_key: dict[str, list[int]] = {}
+    for position, name in enumerate(names):
+        by_key.setdefault(name_key(name), []).append(position)
+    positions = []
+    for field in schema:
+        found = by_key.pop(name_key(field.name), [])
+        if len(found) > 1:
+            repeated = _listed([names[position] for position in found], within)
+            raise WrongColumns(f"{repeated} have the same name", "Rename one of them in the file")
+        positions.append(found[0] if found else None)
+    extra = [names[position] for found in by_key.values() for position in found]
+    missing = [field for field, at in zip(schema, positions, strict=True) if at is None]
+    if missing and len(missing) == len(positions) and not within:
+        raise WrongColumns(
+            f"it has {_listed(extra)}, but the schema has {_listed([f.name for f in missing])}",
+            "Correct the file or the schema, or exclude the file with pattern=",
+        )
+    check_difference(extra, missing, evolve, within)
+    return positions
+
+
+def check_difference(
+    extra: Sequence[str], missing: Sequence[pyarrow.Field], evolve: str, within: str = ""
+) -> None:
+    """Raise WrongColumns unless `evolve` allows these extra and missing columns."""
+    if required := [field.name for field in missing if not field.nullable]:
+        raise WrongColumns(
+            f"it lacks {_listed(required, within)}, which the schema declares NOT NULL",
+            "Correct the file or the schema",
+        )
+    reasons, effects = [], []
+    if extra and evolve not in IGNORES_EXTRA:
+        reasons.append(f"it has {_listed(extra, within)}, which the schema lacks")
+        effects.append("leave out extra columns")
+    if missing and evolve not in ALLOWS_MISSING:
+        reasons.append(f"it lacks {_listed([field.name for field in missing], within)}")
+        effects.append("read missing columns as NULL")
+    if reasons:
+        needed = "ignore_extra" if extra else "allow_missing"
+        if evolve != "fail" or (extra and missing):
+            needed = "any"
+        raise WrongColumns(
+            ", and ".join(reasons),
+            f"Change the schema, or pass evolve={needed!r} to {' and '.join(effects)}",
+        )
+
+
+def _listed(names: Sequence[str], within: str = "") -> str:
+    if not names:
+        return "no columns"
+    shown = ", ".join(repr(within + name[:_NAME_CHARACTERS_SHOWN]) for name in names[:_NAMES_SHOWN])
+    more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+    return f"the column{'s' if len(names) > 1 else ''} {shown}{more}"
