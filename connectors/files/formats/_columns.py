@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import pyarrow
+
+from connectors.files.formats._typed import WrongColumns
 
 EVOLVE = ("fail", "add_columns", "ignore_extra", "allow_missing", "any")
 # "add_columns" extends the schema before a window is logged, so a column that is still extra when
@@ -16,15 +18,6 @@ ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
 _NAME_CHARACTERS_SHOWN = 60
-
-
-class WrongColumns(Exception):
-    """A file's columns do not fit the schema. `reason` and `remedy` have no final full stop."""
-
-    def __init__(self, reason: str, remedy: str) -> None:
-        super().__init__(reason, remedy)
-        self.reason = reason
-        self.remedy = remedy
 
 
 def clean_name(name: str) -> str:
@@ -38,10 +31,15 @@ def name_key(name: str) -> str:
 
 
 def match_columns(
-    names: Sequence[str], schema: pyarrow.Schema | pyarrow.StructType, evolve: str, within: str = ""
+    names: Sequence[str],
+    schema: pyarrow.Schema | pyarrow.StructType,
+    evolve: str,
+    optional: Collection[str] = (),
+    within: str = "",
 ) -> list[int | None]:
     """Return each field's position among a file's `names`, or None if the file may lack it.
 
+    The fields named in `optional` may always be missing.
     `within` is put before the names in messages, such as "address." for a nested column.
 
     Raises:
@@ -55,16 +53,18 @@ def match_columns(
         found = by_key.pop(name_key(field.name), [])
         if len(found) > 1:
             repeated = _listed([names[position] for position in found], within)
-            raise WrongColumns(f"{repeated} have the same name", "Rename one of them in the file")
+            raise WrongColumns(f"{repeated} have the same name", "rename one of them in the file")
         positions.append(found[0] if found else None)
     extra = [names[position] for found in by_key.values() for position in found]
     missing = [field for field, at in zip(schema, positions, strict=True) if at is None]
     if missing and len(missing) == len(positions) and not within:
         raise WrongColumns(
             f"it has {_listed(extra)}, but the schema has {_listed([f.name for f in missing])}",
-            "Correct the file or the schema, or exclude the file with pattern=",
+            "correct the file or the schema, or exclude the file with pattern=",
         )
-    check_difference(extra, missing, evolve, within)
+    check_difference(
+        extra, [field for field in missing if field.name not in optional], evolve, within
+    )
     return positions
 
 
@@ -75,7 +75,7 @@ def check_difference(
     if required := [field.name for field in missing if not field.nullable]:
         raise WrongColumns(
             f"it lacks {_listed(required, within)}, which the schema declares NOT NULL",
-            "Correct the file or the schema",
+            "correct the file or the schema",
         )
     reasons, effects = [], []
     if extra and evolve not in IGNORES_EXTRA:
@@ -86,11 +86,11 @@ def check_difference(
         effects.append("read missing columns as NULL")
     if reasons:
         needed = "ignore_extra" if extra else "allow_missing"
-        if evolve != "fail" or (extra and missing):
+        if evolve in IGNORES_EXTRA + ALLOWS_MISSING or (extra and missing):
             needed = "any"
         raise WrongColumns(
             ", and ".join(reasons),
-            f"Change the schema, or pass evolve={needed!r} to {' and '.join(effects)}",
+            f"change the schema, or pass evolve={needed!r} to {' and '.join(effects)}",
         )
 
 
