@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.kafka import json_times, json_values
+from connectors import json_values, times
+from connectors.json_values import JsonDecoder
 from connectors.kafka.errors import (
     BadRecord,
     CodecMissing,
@@ -22,7 +23,6 @@ from connectors.kafka.errors import (
     TooManySetAside,
 )
 from connectors.kafka.fetch import SCHEMA
-from connectors.kafka.json_values import JsonDecoder
 from connectors.kafka.offsets import OffsetRange
 from connectors.kafka.settings import BYTES, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
 from connectors.schema import arrow_type, spark_type
@@ -448,7 +448,7 @@ def _from_json(decoding: Decoding) -> Column:
     from pyspark.sql.types import StringType, StructField, StructType
 
     assert decoding.schema is not None, "checked on construction"
-    for module in (json_times, json_values):
+    for module in (times, json_values):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     decoder = JsonDecoder(decoding.schema, pairs=False, options=decoding.json)
     kind = StructType(

@@ -12,9 +12,9 @@ from zoneinfo import ZoneInfo
 
 import pyarrow
 
+from connectors.json_values import EPOCH_UNITS, JsonOptions
 from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
-from connectors.kafka.json_values import EPOCH_UNITS, JsonOptions
 from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
 from connectors.schema import arrow_type, schema_of
 from windowlog.errors import BadArgument

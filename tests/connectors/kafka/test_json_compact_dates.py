@@ -2,7 +2,7 @@
 
 import pytest
 
-from connectors.kafka.json_values import JsonOptions, Unfit, scalar_of
+from connectors.json_values import JsonOptions, Unfit, scalar_of
 
 
 @pytest.mark.parametrize(

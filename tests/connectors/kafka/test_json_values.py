@@ -17,10 +17,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyspark import cloudpickle
 
-from connectors.kafka import json_times, json_values
-from connectors.kafka.json_values import JsonDecoder, JsonOptions
+from connectors import json_values, times
+from connectors.json_values import JsonDecoder, JsonOptions
 from connectors.schema import schema_of
-from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
+from tests.connectors.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 
@@ -101,12 +101,12 @@ def test_a_decimal_is_the_same_number_or_none(
 
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
-    for module in (json_times, json_values):
+    for module in (times, json_values):
         cloudpickle.register_pickle_by_value(module)
     try:
         sent: bytes = cloudpickle.dumps(DECODER)
     finally:
-        for module in (json_times, json_values):
+        for module in (times, json_values):
             cloudpickle.unregister_pickle_by_value(module)
     (tmp_path / "decoder").write_bytes(sent)
     code = (
@@ -151,7 +151,7 @@ def test_times_that_python_prints_are_read_back(naive, offset_s) -> None:
         (naive.ctime(), naive.replace(microsecond=0)),
         (format_datetime(aware), aware.replace(microsecond=0)),
     ):
-        assert json_times.parse_time(text) == (expected, False)
+        assert times.parse_time(text) == (expected, False)
 
 
 BERLIN = {"time_zone": "Europe/Berlin"}

@@ -1,6 +1,6 @@
 """Decode JSON according to a schema, accepting what has one meaning and loses nothing.
 
-This module is sent to Spark's tasks by value, so it may import only `json_times` from the kit.
+This module is sent to Spark's tasks by value, so it may import only `times` from the kit.
 Sinks store the rejection reasons, so rewording one changes the rows of a replayed window.
 """
 
@@ -23,7 +23,7 @@ from itertools import accumulate
 from typing import Any, TypeAlias
 from zoneinfo import ZoneInfo
 
-from connectors.kafka.json_times import parse_time
+from connectors.times import parse_time
 
 # ----------------------------------------------------------------------------
 # Scalar values
@@ -117,7 +117,7 @@ def scalar_of(kind: str, options: JsonOptions) -> Convert:
         "string": _string,
         "binary": _binary,
         "date": _date,
-        "json": _json_text,
+        "json": json_text,
         "timestamp": partial(_timestamp, options),
         "timestamp_ntz": partial(_timestamp_ntz, options),
     }
@@ -226,16 +226,16 @@ def _boolean(given: Any) -> bool:
 def _string(given: Any) -> str:
     if type(given) is NotFinite:  # pandas writes NaN for a missing string.
         raise other_type(given, "string")
-    return given if type(given) is str else _json_text(given)
+    return given if type(given) is str else json_text(given)
 
 
-def _json_text(given: Any) -> str:
+def json_text(given: Any) -> str:
     """Write a value as compact JSON, with its keys in order and its numbers as they were sent."""
     if type(given) is dict:
-        members = (f"{_json_text(key)}:{_json_text(one)}" for key, one in given.items())
+        members = (f"{json_text(key)}:{json_text(one)}" for key, one in given.items())
         return "{" + ",".join(members) + "}"
     if type(given) is list:
-        return "[" + ",".join(map(_json_text, given)) + "]"
+        return "[" + ",".join(map(json_text, given)) + "]"
     if type(given) in (WholeNumber, OtherNumber, NotFinite):
         return str(given)
     return json.dumps(given, ensure_ascii=False)
@@ -331,6 +331,36 @@ _REGISTRY_HEADER_BYTES = 5
 Decoded: TypeAlias = "tuple[dict[str, Any] | None, str | None]"
 
 
+class JsonParser:
+    """Parses JSON and keeps its numbers as they were written."""
+
+    def __init__(self) -> None:
+        self._parse = json.JSONDecoder(
+            object_pairs_hook=_object,
+            parse_int=WholeNumber,
+            parse_float=OtherNumber,
+            parse_constant=NotFinite,
+        ).decode
+
+    def __call__(self, data: bytes) -> Any:
+        """Return the one value in these bytes of UTF-8, or raise Unfit."""
+        try:
+            text = data.decode()
+        except UnicodeDecodeError:
+            raise Unfit("is not UTF-8") from None
+        if not text:
+            raise Unfit("is empty")
+        if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth(data) > DEPTH_MAX:
+            raise Unfit(f"is nested deeper than {DEPTH_MAX}")
+        try:
+            document = self._parse(text)
+        except json.JSONDecodeError as error:
+            raise Unfit(f"is not JSON from character {error.pos + 1} on") from None
+        if _SURROGATE.search(text) is not None:
+            _check_surrogates(document)
+        return document
+
+
 class JsonDecoder:
     """Decodes bytes to a struct. Maps are dicts for Spark, or with `pairs` lists for pyarrow.
 
@@ -347,12 +377,7 @@ class JsonDecoder:
         self._unwrap = options.unwrap
         self._names = {field["name"].lower() for field in schema["fields"]}
         self._convert = _converter_of(schema, pairs, options)
-        self._parse = json.JSONDecoder(
-            object_pairs_hook=_object,
-            parse_int=WholeNumber,
-            parse_float=OtherNumber,
-            parse_constant=NotFinite,
-        ).decode
+        self._document = JsonParser()
 
     def __reduce__(self) -> tuple[object, ...]:
         return _rebuild, self._given
@@ -378,23 +403,6 @@ class JsonDecoder:
         if type(document) is dict and document and self._names.isdisjoint(map(str.lower, document)):
             self.unmatched = self.unmatched or document
         return self._convert(document)
-
-    def _document(self, data: bytes) -> Any:
-        try:
-            text = data.decode()
-        except UnicodeDecodeError:
-            raise Unfit("is not UTF-8") from None
-        if not text:
-            raise Unfit("is empty")
-        if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth(data) > DEPTH_MAX:
-            raise Unfit(f"is nested deeper than {DEPTH_MAX}")
-        try:
-            document = self._parse(text)
-        except json.JSONDecodeError as error:
-            raise Unfit(f"is not JSON from character {error.pos + 1} on") from None
-        if _SURROGATE.search(text) is not None:
-            _check_surrogates(document)
-        return document
 
 
 def _rebuild(schema: dict[str, Any], pairs: bool, options: JsonOptions) -> JsonDecoder:
