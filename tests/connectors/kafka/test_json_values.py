@@ -20,7 +20,7 @@ from pyspark import cloudpickle
 from connectors import json_values, times
 from connectors.json_values import JsonDecoder, JsonOptions
 from connectors.schema import schema_of
-from tests.connectors.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
+from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 
