@@ -9,9 +9,10 @@ KitError
 ├── LineTooLong      FI6  a record exceeds the size limit
 ├── IndexLost        FI7  the file index does not match the log
 ├── FileReplaced     FI8  a file was replaced by what may be a copy of it
-└── NotText          FI9  a file is binary, or is compressed and damaged
+├── NotText          FI9  a file is binary, or is compressed and damaged
+└── NotRemoved       FI20 a committed file cannot be deleted or moved
 
-NothingMatches, FileInDoubt, FileIncomplete and InvalidText are warnings.
+NothingMatches, FileInDoubt, FileIncomplete, FileKept and InvalidText are warnings.
 """
 
 from __future__ import annotations
@@ -98,6 +99,19 @@ class NotText(KitError):
     """Input {input}: {path} cannot be read as text: {reason}. Nothing was changed."""
 
     code = "FI9"
+
+
+class NotRemoved(KitError):
+    """Input {input}: {path} could not be {action}: {reason}. Its rows are committed and will not be
+    read again. Check the folders' permissions and free space, and run again. To leave files where
+    they are, pass on_committed="keep".
+    """
+
+    code = "FI20"
+
+
+class FileKept(UserWarning):
+    """`on_committed` leaves a file in the folder. The message says why."""
 
 
 class FileInDoubt(UserWarning):
