@@ -166,6 +166,8 @@ class Loop:
     _since_purge: int = 0
     # What the newest plans were made from. None during the replays, which come first.
     _bounds: Mapping[str, Bounds] | None = None
+    # While an input has nothing to infer its columns from, no input is read.
+    _without_columns: list[str] = field(default_factory=list)
     _seconds_before: dict[str, float] = field(default_factory=dict)
     _written: dict[str, int | None] = field(default_factory=dict)
 
@@ -223,6 +225,10 @@ class Loop:
         with self.timing.step("plan"):
             self._bounds = bounds()
             plans = self.plan(self._bounds)
+        inputs = self.parts.inputs
+        self._without_columns = [n for n in inputs if not inputs[n].knows_columns(plans[n])]
+        if self._without_columns:
+            return None
         # The very first window is logged even when it is empty: it pins where every input starts.
         if self.parts.log.begun and all(plan.empty for plan in plans.values()):
             return None
@@ -285,8 +291,8 @@ class Loop:
         """Name the data that exists but cannot be planned yet."""
         return [
             waits
-            for name, source in self.parts.inputs.items()
-            for waits in source.waiting(bounds[name])
+            for name in self._without_columns or self.parts.inputs
+            for waits in self.parts.inputs[name].waiting(bounds[name])
         ]
 
     def read(self, window: Window) -> dict[str, Frame]:

@@ -306,6 +306,25 @@ class Input(_Interface):
         """Describe a position briefly for `show`; None shows its JSON. May precede `open`."""
         return None
 
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False if there is no data yet to infer the columns of this new plan from.
+
+        The transform needs every input's columns, so the pipeline then logs no window.
+        """
+        return True
+
+    def schema_at(self, position: Json) -> str | None:
+        """Return the inferred schema that a position holds, as DDL. May precede `open`."""
+        return None
+
+    def change_schema(self, to: str | None, after: Json, held: Json) -> Seek | None:
+        """Return position `after` with the schema `to` (None: infer it again). Changes nothing.
+
+        The schema must also apply to the logged plans after position `held`, which no sink holds.
+        None means that this input does not infer its schema.
+        """
+        return None
+
     def clashes(self, other: object) -> str | None:
         """Say what to change if input `other` cannot share the pipeline. Called before `open`."""
         return None

@@ -75,12 +75,13 @@ class Seek:
 
     `end` becomes the end of an empty plan recorded beside the newest window. `again` and
     `passed_over` are numbers of records that will be read a second time, or never; None where that
-    cannot be known.
+    cannot be known. `notes` tell the user what else changes.
     """
 
     end: Json
     again: int | None
     passed_over: int | None
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -315,6 +315,13 @@ NO_SESSION: Any = _NoSession()
 # Moving an input
 
 
+def check_input_exists(opened: Opened, name: str, words: Sequence[str]) -> None:
+    """Refuse unless the pipeline has this input."""
+    if name not in opened.parts.inputs:
+        known = ", ".join(opened.parts.inputs)
+        raise refuse(words, f"the pipeline has no input {name}", f"Pass one of: {known}.")
+
+
 def check_input_may_move(opened: Opened, words: Sequence[str]) -> None:
     """Refuse unless each problem is one that moving an input solves or does not affect."""
     if not opened.refusals().keys() <= {errors.InputChanged, errors.MemoryLost, errors.PlansPurged}:
@@ -328,7 +335,7 @@ def seek_position(opened: Opened, name: str, to: str) -> Seek:
 
 
 def cost_text(name: str, seek: Seek) -> list[str]:
-    """Describe how many records a seek repeats or skips."""
+    """Describe how many records a seek repeats or skips, and what else it changes."""
     lines = []
     for count, what in ((seek.again, "read again"), (seek.passed_over, "skipped and never read")):
         if count is None:
@@ -336,7 +343,8 @@ def cost_text(name: str, seek: Seek) -> list[str]:
         elif count:
             verb = "is" if count == 1 else "are"
             lines.append(f"input {name}: {count_text(count, 'record')} {verb} {what}")
-    return lines or [f"input {name}: no record is read again or skipped"]
+    lines = lines or [f"input {name}: no record is read again or skipped"]
+    return lines + [f"input {name}: {note}" for note in seek.notes]
 
 
 def record_move(

@@ -12,6 +12,7 @@ from windowed.commands._common import (
     Opened,
     Proposal,
     carry_out,
+    check_input_exists,
     check_input_may_move,
     command_words,
     cost_text,
@@ -43,9 +44,7 @@ def reset(
 
 
 def _check(opened: Opened, name: str, to: str, words: list[str]) -> None:
-    if name not in opened.parts.inputs:
-        known = ", ".join(opened.parts.inputs)
-        raise refuse(words, f"the pipeline has no input {name}", f"Pass one of: {known}.")
+    check_input_exists(opened, name, words)
     check_input_may_move(opened, words)
     if not opened.facts.has_windows:
         adopt = command_line(opened.parts, "adopt", name, "--from", to)

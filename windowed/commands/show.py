@@ -116,6 +116,7 @@ def _position_text(opened: Opened, name: str, position: Json) -> str | None:
 
 def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
     position = opened.facts.positions().get(source.name)
+    schema = opened.parts.inputs[source.name].schema_at(position)
     return {
         "name": source.name,
         "kind": source.identity.kind,
@@ -123,6 +124,7 @@ def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
         "position": position,
         "standing": _position_text(opened, source.name, position),
         "memory": source.memory,
+        **({"schema": schema} if schema else {}),
     }
 
 
@@ -335,6 +337,7 @@ def _print(report: dict[str, Any]) -> None:
     for table in (
         _log(report),
         _inputs(report),
+        _schemas(report),
         _sinks(report),
         _places(report),
         _state_table(report),
@@ -380,6 +383,11 @@ def _inputs(report: dict[str, Any]) -> Table:
         rows.append([source["name"], source["kind"], source["place"], position, source["memory"]])
     columns = ("name", "kind", "location", "position", "memory at window")
     return _table("inputs", *columns, rows=rows)
+
+
+def _schemas(report: dict[str, Any]) -> Table:
+    rows = [[source["name"], source["schema"]] for source in report["inputs"] if "schema" in source]
+    return _table("inferred schemas", "input", "columns", rows=rows)
 
 
 def _sinks(report: dict[str, Any]) -> Table:
