@@ -49,7 +49,7 @@ class Checker:
 
     def __init__(self, name: str, window: str, locator: Locator) -> None:
         self._name = name
-        self._window = window
+        self.window = window
         self._locator = locator
 
     @contextmanager
@@ -97,11 +97,11 @@ class Checker:
         return found
 
     def _refuse(self, piece: FileRange, found: str) -> NoReturn:
-        words = self._window, self._name, "--part", piece.id, "--reason", "WHY"
+        words = self.window, self._name, "--part", piece.id, "--reason", "WHY"
         raise SourceChanged(
             input=self._name,
             part=f"part {piece.id}",
-            window_id=self._window,
+            window_id=self.window,
             expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
             found=found,
             remedy="",

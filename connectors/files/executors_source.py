@@ -19,6 +19,7 @@ from pyspark.cloudpickle import register_pickle_by_value
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.pandas.types import from_arrow_schema
 
+from connectors import json_values, times
 from connectors.files import compression, file_readers, formats
 from connectors.files.compression import Decompressed
 from connectors.files.file_readers import Read, hdfs_file, local_file, tail_digest
@@ -140,7 +141,8 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 
     The login travels with the pickled class and not as an option, because Spark shows options.
     """
-    for module in (compression, file_readers, formats, hdfs_in_tasks, sys.modules[__name__]):
+    shipped = compression, file_readers, formats, hdfs_in_tasks, json_values, times
+    for module in (*shipped, sys.modules[__name__]):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     name = f"{RangeSource.format_name}_{file_format.name}"
     opener: Opener = local_file

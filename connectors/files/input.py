@@ -4,16 +4,33 @@ from __future__ import annotations
 
 import logging
 import os
-import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from datetime import UTC, datetime
-from functools import cached_property
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.files.arguments import (
+    LAST_LINES,
+    MAX_BYTES_PER_WINDOW_MAX,
+    MAX_FILES_PER_WINDOW_MAX,
+    MAX_REJECTS,
+    MAX_REJECTS_MAX,
+    ON_BAD_RECORD,
+    Settings,
+    check_choice,
+    check_count,
+    check_metadata,
+    check_seconds,
+    checked_reader,
+    configured,
+    filesystem_at,
+    refuse_unless_typed,
+    utc_now,
+)
 from connectors.files.checker import Checker
+from connectors.files.cleanup import Cleanup
 from connectors.files.errors import (
     FileRewritten,
     FileTruncated,
@@ -23,206 +40,39 @@ from connectors.files.errors import (
 )
 from connectors.files.filesystems import (
     ALL_FILES,
-    FileSystem,
     LocalFileSystem,
     OpenFile,
     Tree,
     compile_pattern,
     link_to,
 )
-from connectors.files.formats import Format, find_format
-from connectors.files.hdfs_filesystem import HdfsFileSystem
+from connectors.files.formats import find_format
+from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import FileRange, Index, ranges_of, to_part
 from connectors.files.locator import Decompressor, Locator
 from connectors.files.matching import Matcher, Matches
 from connectors.files.planning import Planner, Tails
+from connectors.files.problems import record_named
+from connectors.files.reading import Reader, Request
+from connectors.files.removers import remover_for
 from connectors.files.resets import Seeker
-from connectors.files.text import check_encoding
-from connectors.tasks import as_dataframe, split_evenly
+from connectors.schema import arrow_schema
+from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
-    WITH_STORAGE,
     HdfsPlace,
-    hdfs_path,
-    is_hdfs,
-    name_nodes,
-    webhdfs_of,
 )
-from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql import SparkSession
+    from pyspark.sql.types import StructType
 
-    from connectors.files.executors_source import RowCounter
     from windowlog.contracts import Frame, InputContext
 
 logger = logging.getLogger(__name__)
-
-
-# ----------------------------------------------------------------------------
-# Arguments
-
-READERS = ("auto", "driver", "executors")
-LAST_LINES = ("take", "wait")
-
-# Some 4,000 parts: a plan of 1.5 MB, far below what the log takes.
-MAX_BYTES_PER_WINDOW_MAX = 64 * 2**30
-# A plan of 4 MB, and as many files opened to plan and to verify a window.
-MAX_FILES_PER_WINDOW_MAX = 10_000
-_QUIET_S_MAX = 86_400.0
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """The checked arguments. `pattern` is the expression that `glob` stands for."""
-
-    folder: FileSystem
-    format: Format
-    glob: str
-    pattern: re.Pattern[str]
-    max_bytes_per_window: int
-    max_files_per_window: int
-    quiet_s: float
-    last_line: str
-    reader: str
-    clock: Callable[[], datetime]
-    encoding: str | None
-
-
-def utc_now() -> datetime:
-    """The machine's clock."""
-    return datetime.now(UTC)
-
-
-def check_folder(path: Any) -> str:
-    """Return the absolute local path, which need not exist yet, or raise BadArgument."""
-    allowed = f"Pass a local folder as a path or a file:// URL, or {WITH_STORAGE}"
-    try:
-        text = os.fsdecode(path)
-    except TypeError:
-        raise BadArgument(argument="path", value=path, allowed=allowed) from None
-    if text.startswith("file:"):
-        url = re.fullmatch(r"file:(?://(?:localhost)?)?(/(?!/).*)", text, re.DOTALL)
-        if url is None:  # relative, or on another host
-            raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
-        text = url[1]
-    if not text or "\0" in text or re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", text):
-        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
-    refuse_bare_address("path", path, "hdfs")
-    return os.path.abspath(text)
-
-
-def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
-    """Return `value` if it is one of `choices`, or raise BadArgument."""
-    if not isinstance(value, str) or value not in choices:
-        allowed = f"Supported values: {', '.join(map(repr, choices))}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return value
-
-
-def check_count(argument: str, value: Any, highest: int) -> int:
-    """Return `value` if it is an integer from 1 to `highest`, or raise BadArgument."""
-    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
-        allowed = f"Pass a whole number from 1 to {highest}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return value
-
-
-def check_seconds(argument: str, value: Any) -> float:
-    """Return `value` if it is between 0 seconds and one day, or raise BadArgument."""
-    number = isinstance(value, int | float) and not isinstance(value, bool)
-    if not number or not 0 <= value <= _QUIET_S_MAX:
-        allowed = f"Pass a number of seconds from 0 to {_QUIET_S_MAX:.0f}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return float(value)
-
-
-def filesystem_at(path: Any, storage: HdfsPlace | str | None) -> FileSystem:
-    """Return the file system for `path` and `storage` without any I/O, or raise BadArgument."""
-    if storage is None and not is_hdfs(path):
-        return LocalFileSystem(check_folder(path))
-    location = hdfs_path(path)
-    with naming_argument(url="storage"):
-        found = name_nodes(webhdfs_of(location) if storage is None else storage, {})
-    return HdfsFileSystem(location, found)
-
-
-def checked_reader(folder: FileSystem, reader: Any) -> str:
-    """Return `reader` if it can read this folder, or raise BadArgument."""
-    checked = check_choice("reader", reader, READERS)
-    if checked == "executors" and not folder.in_tasks:
-        allowed = (
-            "Executors have no Kerberos ticket. Pass reader='driver' or 'auto', or log in with a"
-            " delegation token"
-        )
-        raise BadArgument(argument="reader", value=reader, allowed=allowed)
-    return checked
-
-
-# ----------------------------------------------------------------------------
-# The two readers, which return the same rows and columns
-
-# Up to here the driver alone is faster than tasks with Python workers. CPU seconds of a word count,
-# driver against executors: 0.54 and 0.66 with 30 kB, 1.10 and 0.99 with 1 MB, 2.04 and 1.42 with
-# 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
-DRIVER_BYTES_MAX = 2**20
-
-# The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
-# four, 1.8 s in eight), but a window should keep several cores busy.
-TASK_BYTES = 16 * 2**20
-
-
-def read_in_driver(
-    file_format: Format, pieces: Sequence[FileRange], checker: Checker
-) -> pyarrow.Table:
-    """Return the rows of all ranges in order, or raise SourceChanged."""
-    batches: list[pyarrow.RecordBatch] = []
-    for piece in pieces:
-        with checker.open(piece) as file:
-            decode = file_format.with_encoding(piece.encoding).decode
-            batches += decode(file.read, piece.path, piece.start, piece.end)
-    return pyarrow.Table.from_batches(batches, file_format.schema)
-
-
-def read_in_executors(
-    spark: SparkSession,
-    settings: Settings,
-    pieces: Sequence[FileRange],
-    checker: Checker,
-    counter: RowCounter,
-) -> DataFrame:
-    """Return the same rows as a lazy frame. Raise SourceChanged if a file has already changed."""
-    from connectors.files.executors_source import TaskRange, load, source_for
-
-    tasks = []
-    for group in group_for_tasks(pieces):
-        task: list[TaskRange] = []
-        for piece in group:
-            with checker.open(piece) as file:
-                address = file.address
-                storage = piece.encoding, file.codec, file.compressed_size or piece.end
-            digests = piece.before_start, piece.before_end
-            task.append((address, piece.path, piece.start, piece.end, *digests, *storage))
-        tasks.append(task)
-    return load(spark, source_for(settings.format, settings.folder.task_login()), tasks, counter)
-
-
-def group_for_tasks(pieces: Sequence[FileRange]) -> list[list[FileRange]]:
-    """Group consecutive ranges into tasks of similar size, at most about TASK_BYTES each.
-
-    The number of tasks is a power of two, as core counts usually are. With seven tasks, two cores
-    would be idle for an eighth of the time.
-    """
-    total = sum(piece.length for piece in pieces)
-    count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
-    return split_evenly(pieces, count)
-
-
-# ----------------------------------------------------------------------------
-# The input
 
 # Plans are kept until they are folded, and a fold costs two syncs, or 0.5 s with 100,000 files.
 FOLD_EVERY = 100
@@ -236,11 +86,13 @@ class FileInput(Input):
     stop the run when a window detects them. docs/file_input.md lists the cases.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
-    to the folder) and `offset` (of the line's first byte). None of them is ever null.
+    to the folder) and `offset` (of the line's first byte). None of them is ever null. The other
+    formats have typed columns, which are matched by name in each file and in folder names such as
+    `day=2026-12-24`. The arguments from `schema` to `metadata` are only for them.
 
     Args:
         path: A local folder, or an HDFS folder as Spark sees it: `hdfs://namenode:8020/in`.
-        format: How bytes become rows. Default: "lines".
+        format: "lines" (default), "csv", "json", "parquet", "orc" or "avro".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
             spans folders. A file that was begun is followed under any name. Default: all files.
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
@@ -254,6 +106,15 @@ class FileInput(Input):
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
             result of `windowlog.access.hdfs_path.name_nodes`. See docs/hdfs.md.
         encoding: The encoding of files without a byte order mark. Default: UTF-8.
+        schema: The columns, as DDL or a StructType. Default: inferred once and kept in the log.
+        options: The format's options under Spark's names, such as {"dateFormat": "dd/MM/yyyy"}.
+        evolve: What to do with a file that has other columns than the schema. Default: "fail".
+        on_bad_record: "fail" (default) stops at a record that does not fit the schema;
+            "set_aside" passes it to the transform in a second frame, NAME_rejects.
+        max_rejects: The most records that one window may set aside. Default: 100.
+        metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
+        on_committed: "keep" (default), "delete" or "move:FOLDER": what happens to a file that was
+            read to its end, once no replay can need it.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -292,11 +153,23 @@ class FileInput(Input):
         clock: Callable[[], datetime] = utc_now,
         storage: HdfsPlace | str | None = None,
         encoding: str | None = None,
+        schema: str | StructType | None = None,
+        options: Mapping[str, Any] | None = None,
+        evolve: str = "fail",
+        on_bad_record: str = "fail",
+        max_rejects: int = MAX_REJECTS,
+        metadata: Sequence[str] | Mapping[str, str] | None = None,
+        on_committed: str = "keep",
     ) -> None:
         folder = filesystem_at(path, storage)
+        file_format, encoding = configured(find_format(format), options, evolve, encoding)
+        refuse_unless_typed(file_format, None, schema=schema, options=options, metadata=metadata)
+        refuse_unless_typed(file_format, "fail", evolve=evolve, on_bad_record=on_bad_record)
+        columns = None if schema is None else arrow_schema(schema)
+        self.sets_aside = check_choice("on_bad_record", on_bad_record, ON_BAD_RECORD) != "fail"
         self._settings = Settings(
             folder=folder,
-            format=find_format(format),
+            format=file_format,
             glob=pattern,
             pattern=compile_pattern(pattern),
             max_bytes_per_window=check_count(
@@ -309,8 +182,14 @@ class FileInput(Input):
             last_line=check_choice("last_line", last_line, LAST_LINES),
             reader=checked_reader(folder, reader),
             clock=clock,
-            encoding=check_encoding(encoding),
+            encoding=encoding,
+            schema=columns,
+            metadata=check_metadata(metadata, columns),
+            sets_aside=self.sets_aside,
+            max_rejects=check_count("max_rejects", max_rejects, MAX_REJECTS_MAX),
         )
+        self._reader = Reader(self._settings)
+        self._remover = remover_for(on_committed, folder)
         self._own_files: set[str] = set()
         self._context: InputContext | None = None
         self._clear_run_state()
@@ -321,7 +200,7 @@ class FileInput(Input):
         self._arrivals = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
         self._index = Index()
         self._applied = 0
-        self._driver_rows: int | None = 0
+        self._reader.release()
         self._committed: int | None = None
         self._folded: int | None = None
         self._tree: Tree | None = None
@@ -330,10 +209,15 @@ class FileInput(Input):
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
         self._warned_no_match = False
+        self._cleanup: Cleanup | None = None
 
     @property
     def _name(self) -> str:
         return self._context.name if self._context is not None else "(not open)"
+
+    @property
+    def _spark(self) -> SparkSession | None:
+        return self._context.spark if self._context is not None else None
 
     def identity(self) -> InputIdentity:
         """Return the format and the folder. The pattern is left out, so users can change it."""
@@ -362,6 +246,9 @@ class FileInput(Input):
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
         self._notices = Notices(context.name)
+        if self._remover is not None:
+            tails = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
+            self._cleanup = Cleanup(self._remover, context, tails)
         newest = context.memory.newest()
         if newest is not None:
             self._applied = self._folded = newest[0]
@@ -439,7 +326,7 @@ class FileInput(Input):
 
     def waiting(self, bounds: Bounds) -> list[str]:
         """Return the files that have data to read once they are quiet."""
-        return self._planner(bounds).waiting()
+        return self._planner(bounds).waiting() + (self._cleanup.waiting if self._cleanup else [])
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""
@@ -461,7 +348,10 @@ class FileInput(Input):
         if pieces:
             files = len({piece.file for piece in pieces})
             logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
-        return Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
+        plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
+        request = Request(self._name, pieces, self._schema(plan), [])
+        self._reader.read_ahead(self._spark, request, self._checker())
+        return plan
 
     def _warn_no_match(self) -> None:
         """Warn once in a run, because a mistyped pattern looks just like an idle folder."""
@@ -474,33 +364,35 @@ class FileInput(Input):
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
-        pieces = self._pieces(plan, skips)
-        spark = self._context.spark if self._context is not None else None
-        checker = self._checker()
-        if spark is not None and self._in_executors(pieces):
-            logger.debug("Input %s: reading %d range(s) in executors", self._name, len(pieces))
-            self._driver_rows = None
-            return read_in_executors(spark, self._settings, pieces, checker, self._counter)
-        logger.debug("Input %s: reading %d range(s) in the driver", self._name, len(pieces))
-        table = read_in_driver(self._settings.format, pieces, checker)
-        self._driver_rows = len(table)
-        return table if spark is None else as_dataframe(spark, table)
+        names = [skip.part for skip in skips if skip.input == self._name]
+        request = Request(self._name, self._pieces(plan, skips), self._schema(plan), names)
+        return self._reader.read(self._spark, request, self._checker())
+
+    def _schema(self, plan: Plan) -> pyarrow.Schema | None:
+        return self._settings.schema
+
+    def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
+        """Return the plan's rows, and its bad records with path, line, offset, reason and text."""
+        rows = self.read(plan, skips)
+        rejects = self._reader.rejects
+        return rows, rejects if self._spark is None else as_dataframe(self._spark, rejects)
 
     def record_count(self) -> int:
-        """Return how many rows the driver or the executors have read for this window."""
-        return self._counter.total() if self._driver_rows is None else self._driver_rows
+        """Return how many records the driver or the executors have read for this window."""
+        return self._reader.record_count()
 
-    @cached_property
-    def _counter(self) -> RowCounter:
-        from connectors.files.executors_source import RowCounter
+    def set_aside_count(self) -> int:
+        """Return how many of them were set aside."""
+        return len(self._reader.rejects)
 
-        return RowCounter()
+    def explain(self, error: Exception) -> Exception | None:
+        """Name the bad record or faulty file that stopped a task."""
+        return self._reader.explain(error)
 
-    def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
-        if self._settings.reader == "auto" and self._settings.folder.in_tasks:
-            return sum(piece.length for piece in pieces) > DRIVER_BYTES_MAX
-        # Without ranges there is nothing to start tasks for.
-        return self._settings.reader == "executors" and bool(pieces)
+    def piece(self, plan: Plan, name: str) -> str | None:
+        """Accept PATH@record:OFFSET, which skips the record at that offset if it is bad."""
+        typed = isinstance(self._settings.format, TypedFormat)
+        return "1 bad record" if typed and record_named(name, self._pieces(plan, ())) else None
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Check every range again. SourceChanged names the part and the command that skips it."""
@@ -519,6 +411,7 @@ class FileInput(Input):
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Apply the plans to the index, unless `open` did, and save it every FOLD_EVERY windows."""
+        self._reader.release()
         for window_id, plan in windows:
             if window_id > self._applied:
                 self._index.apply(plan)
@@ -526,6 +419,11 @@ class FileInput(Input):
             self._committed = max(window_id, self._committed or 0)
         if self._committed is not None and self._committed - (self._folded or 0) >= FOLD_EVERY:
             self._fold()
+
+    def release_windows(self, window_id: int) -> None:
+        """Delete or move the files that these windows finished, as `on_committed` says."""
+        if self._cleanup is not None:
+            self._cleanup.release(window_id, self._applied, self._index, self._locator())
 
     def _fold(self) -> None:
         """Save the index, unless it includes plans that are not committed yet."""
@@ -546,7 +444,9 @@ class FileInput(Input):
             logger.debug("Input %s: saved the file index at window %d", self._name, self._folded)
 
     def folded(self) -> int | None:
-        """The window of the newest saved index."""
+        """The window of the newest saved index, or an older one whose files are still to remove."""
+        if self._cleanup is not None and self._folded is not None:
+            return min(self._folded, self._cleanup.finished_window())
         return self._folded
 
     def seek(self, to: str, after: Json) -> Seek:

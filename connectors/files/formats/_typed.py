@@ -6,14 +6,12 @@ import copy
 import io
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, ClassVar, NamedTuple, TypeVar
+from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
 from connectors.files.file_readers import Read
 from connectors.files.formats import Format
-
-_Typed = TypeVar("_Typed", bound="TypedFormat")
 
 # Checks and converts an option's value. Its ValueError says what to pass instead.
 OptionParser = Callable[[Any], Any]
@@ -50,6 +48,8 @@ class FileFault(Exception):
         offset: The offset of the record that shows the fault, if there is one.
     """
 
+    kind = "format"
+
     def __init__(self, reason: str, remedy: str = "", offset: int | None = None) -> None:
         super().__init__(reason, remedy, offset)
         self.reason = reason
@@ -60,9 +60,13 @@ class FileFault(Exception):
 class Ambiguous(FileFault):
     """The file can be read in more than one way. The remedy names the option that decides."""
 
+    kind = "ambiguous"
+
 
 class WrongColumns(FileFault):
     """The names or types of the file's columns do not fit the schema."""
+
+    kind = "columns"
 
 
 class NotThisFormat(FileFault):
@@ -78,6 +82,7 @@ class TypedFormat(Format):
     Attributes:
         option_parsers: The supported options by name. Users may write the names in any case.
         option_aliases: Other names for options, such as {"delimiter": "sep"}.
+        sparse: True if each record names its own columns and may leave some out, as in JSON.
         options: The parsed options that the user gave, under their names in `option_parsers`.
         schema: The columns to return. Only `records` may use it, as it can be inferred later.
         evolve: What to do with a file that has other columns than the schema.
@@ -88,10 +93,11 @@ class TypedFormat(Format):
 
     option_parsers: ClassVar[Mapping[str, OptionParser]] = {}
     option_aliases: ClassVar[Mapping[str, str]] = {}
+    sparse = False
 
     options: Mapping[str, Any] = {}
     schema: pyarrow.Schema = pyarrow.schema([])
-    evolve: Any = None
+    evolve = "fail"
     optional: frozenset[str] = frozenset()
     encoding: str | None = None
     with_offsets = False
@@ -120,7 +126,7 @@ class TypedFormat(Format):
         """Return this format for a file in the given encoding."""
         return self if encoding == self.encoding else self.replace(encoding=encoding)
 
-    def replace(self: _Typed, **attributes: Any) -> _Typed:
+    def replace(self, **attributes: Any) -> Self:
         """Return a copy with other values for these attributes."""
         changed = copy.copy(self)
         vars(changed).update(attributes)

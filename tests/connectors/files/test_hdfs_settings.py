@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from connectors import FileInput
+from connectors.files.arguments import checked_reader
 from connectors.files.executors_source import RowCounter, load, source_for
 from connectors.files.file_readers import AHEAD_BYTES, BLOCK_BYTES, Blocks
 from connectors.files.formats import find_format
 from connectors.files.hdfs_filesystem import HdfsFileSystem
-from connectors.files.input import checked_reader
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
 from windowed import Pipeline

@@ -11,7 +11,7 @@ import pytest
 from connectors import FileInput
 from connectors.files.filesystems import FileId
 from connectors.files.index import FileRange
-from connectors.files.input import TASK_BYTES, group_for_tasks
+from connectors.files.reading import TASK_BYTES, group_for_tasks
 from windowed import Pipeline, drained
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun

@@ -1,0 +1,206 @@
+"""Completes the records of a typed format with the columns of their folders and their metadata."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+from urllib.parse import unquote
+
+import pyarrow
+
+from connectors.files.file_readers import Read
+from connectors.files.formats import Format
+from connectors.files.formats._columns import name_key
+from connectors.files.formats._typed import Bad, Decoded, FileFault, TypedFormat, WrongColumns
+from connectors.files.formats._values import AmbiguousValue, Converter, Notation, can_convert
+
+METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
+# Tasks return a bad record as a row of nulls, with its Problem in this additional column.
+PROBLEM = "_windowed_problem"
+BAD_RECORD = "record"
+# What Spark and Hive write in a folder's name for null.
+_NULL_FOLDER = "__HIVE_DEFAULT_PARTITION__"
+# An error shows this many characters of a bad record.
+_TEXT_SHOWN = 200
+
+
+class Problem(NamedTuple):
+    """A bad record or a FileFault in the range that begins at `start`."""
+
+    path: str
+    start: int
+    offset: int | None
+    kind: str
+    reason: str
+    remedy: str = ""
+    text: str = ""
+
+    @classmethod
+    def of(cls, fault: FileFault, path: str, start: int) -> Problem:
+        """Describe the fault of a file."""
+        return cls(path, start, fault.offset, fault.kind, fault.reason, fault.remedy)
+
+
+class Stopped(Exception):
+    """A problem that stops input `name`. It reaches the driver from a task only as text."""
+
+    def __init__(self, name: str, problem: Problem) -> None:
+        super().__init__(name, problem)
+        self.name = name
+        self.problem = problem
+
+    def __str__(self) -> str:
+        coded = json.dumps(self.problem).encode().hex()
+        return f"{self.problem.path!r}: {self.problem.reason!r} <input {self.name}: {coded}>"
+
+    @staticmethod
+    def found_in(error: BaseException, name: str) -> Problem | None:
+        """Return the problem of input `name` that caused an error of Spark, if there is one."""
+        found = re.search(rf"<input {re.escape(name)}: (5b[0-9a-f]+5d)>$", str(error), re.MULTILINE)
+        return Problem(*json.loads(bytes.fromhex(found[1]))) if found else None
+
+
+def storable(text: str) -> str:
+    """Escape the bytes that are not UTF-8 and the NULs, which Arrow or databases refuse."""
+    escaped = re.sub("[\0\udc80-\udcff]", lambda found: f"\\x{ord(found[0]) % 256:02x}", text)
+    return escaped.encode("utf-8", "backslashreplace").decode()
+
+
+# ----------------------------------------------------------------------------
+# Partition folders
+
+
+def _folders(path: str) -> dict[str, tuple[str, pyarrow.StringArray]]:
+    """Return the name and value of each NAME=VALUE folder, by the key that matches columns."""
+    found = {}
+    for folder in storable(path).split("/")[:-1]:
+        name, equals, value = (
+            unquote(part, errors="backslashreplace") for part in folder.partition("=")
+        )
+        if name and equals:
+            texts = pyarrow.array([None if value == _NULL_FOLDER else value], pyarrow.string())
+            found[name_key(name)] = name, texts
+    return found
+
+
+def _converter(file_format: TypedFormat) -> Converter:
+    """Programs name the folders, so a file's notation of numbers and dates does not apply."""
+    zone = {key: value for key, value in file_format.options.items() if key == "timeZone"}
+    return Converter(Notation.from_options(zone), point_is_usual=True)
+
+
+def with_folder_columns(
+    file_format: TypedFormat, schema: pyarrow.Schema, path: str
+) -> pyarrow.Schema:
+    """Add the columns of a file's folders to those that were inferred from its content."""
+    present = set(map(name_key, schema.names))
+    for key, (name, texts) in _folders(path).items():
+        if key not in present:
+            schema = schema.append(pyarrow.field(name, _converter(file_format).infer(texts)))
+    return schema
+
+
+def _folder_values(file_format: TypedFormat, path: str) -> dict[str, pyarrow.Scalar]:
+    """Return the values that a file's folders give to columns of the schema."""
+    folders, found = _folders(path), {}
+    for field in file_format.schema if folders else ():
+        if name_key(field.name) not in folders or not can_convert(field.type):
+            continue
+        name, texts = folders[name_key(field.name)]
+        subject = f"the value {texts[0].as_py()!r} of its folder {name}="
+        remedy = f"rename the folder, or declare column {field.name} as string in schema="
+        try:
+            values, bad = _converter(file_format).convert(texts, field.type)
+        except AmbiguousValue as error:
+            raise WrongColumns(f"{subject} {error.reason}", remedy) from None
+        if bad or (values.null_count and not field.nullable):
+            raise WrongColumns(f"{subject} {bad.get(0, 'does not fit NOT NULL')}", remedy)
+        found[field.name] = values[0]
+    return found
+
+
+# ----------------------------------------------------------------------------
+# Rows
+
+
+@dataclass
+class Rows(Format):
+    """A typed format as one input reads it, in the driver or in tasks.
+
+    Attributes:
+        input_name: The input's name, by which it recognises the errors of its tasks.
+        inner: The format, with its schema and options.
+        metadata: The column name for each requested key of METADATA.
+        sets_aside: Whether bad records are returned. Otherwise the first one raises Stopped.
+        skipped: The paths and offsets of the bad records that the user has skipped.
+    """
+
+    input_name: str
+    inner: TypedFormat
+    metadata: Mapping[str, str]
+    sets_aside: bool
+    skipped: Sequence[tuple[str, int]] = ()
+
+    def __post_init__(self) -> None:
+        fields = [(field.name, field.type) for field in self.inner.schema]
+        fields += [(name, METADATA[key]) for key, name in self.metadata.items()]
+        self.schema = pyarrow.schema(fields + [(PROBLEM, pyarrow.string())] * self.sets_aside)
+
+    @property
+    def name(self) -> str:
+        """A name for these very settings, because a session registers each name only once."""
+        inner = self.inner.schema.serialize().to_pybytes(), self.inner.options, self.inner.evolve
+        settings = repr((self.input_name, inner, self.metadata, self.sets_aside, self.skipped))
+        return f"{self.inner.name}_{hashlib.sha256(settings.encode()).hexdigest()[:16]}"
+
+    def with_encoding(self, encoding: str | None) -> Rows:
+        """Return this format for a file in the given encoding."""
+        return replace(self, inner=self.inner.with_encoding(encoding))
+
+    def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
+        """Yield batches that hold either rows or problems, or raise Stopped."""
+        try:
+            given = _folder_values(self.inner, path)
+            fields = [f.with_nullable(f.nullable or f.name in given) for f in self.inner.schema]
+            inner = self.inner.replace(
+                schema=pyarrow.schema(fields),
+                optional=frozenset(given),
+                with_offsets="offset" in self.metadata,
+            )
+            for decoded in inner.records(read, start, end):
+                if bad := [one for one in decoded.bad if (path, one.offset) not in self.skipped]:
+                    yield self._problems(bad, path, start)
+                if len(decoded.rows):
+                    yield self._completed(decoded, path, given)
+        except FileFault as fault:
+            raise Stopped(self.input_name, Problem.of(fault, path, start)) from None
+
+    def _completed(
+        self, decoded: Decoded, path: str, given: Mapping[str, pyarrow.Scalar]
+    ) -> pyarrow.RecordBatch:
+        rows = decoded.rows
+        columns = [
+            column.fill_null(given[name]) if name in given else column
+            for name, column in zip(rows.schema.names, rows.columns, strict=True)
+        ]
+        columns += [
+            pyarrow.repeat(storable(path), len(rows)) if key == "path" else decoded.offsets
+            for key in self.metadata
+        ]
+        if self.sets_aside:
+            columns.append(pyarrow.nulls(len(rows), pyarrow.string()))
+        return pyarrow.record_batch(columns, schema=self.schema)
+
+    def _problems(self, bad: Sequence[Bad], path: str, start: int) -> pyarrow.RecordBatch:
+        found = [Problem(path, start, at, BAD_RECORD, why, text=text) for at, why, text in bad]
+        if not self.sets_aside:
+            text = found[0].text
+            shown = text[:_TEXT_SHOWN] + "…" * (len(text) > _TEXT_SHOWN)
+            raise Stopped(self.input_name, found[0]._replace(text=shown))
+        return pyarrow.RecordBatch.from_pylist(
+            [{PROBLEM: json.dumps(one)} for one in found], self.schema
+        )
