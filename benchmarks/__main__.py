@@ -31,6 +31,8 @@ NAMES = (
     "log",
     "log_hdfs",
     "throughput",
+    "csv_throughput",
+    "csv_small_windows",
     "jdbc_load",
     *_SERVERS,
     *_JOBS,
@@ -45,6 +47,7 @@ NAMES = (
 # Names that stand for several benchmarks.
 GROUPS = {
     "kafka": tuple(name for name in NAMES if name.startswith("kafka_")),
+    "csv": tuple(name for name in NAMES if name.startswith("csv_")),
     "servers": _SERVERS,
     "jobs": _JOBS,
 }
