@@ -14,7 +14,7 @@ from connectors.files import cleanup, filesystems, removers
 from connectors.files.errors import FileKept, NotRemoved
 from tests.connectors.files.hdfs_world import HdfsWorld
 from windowed import Pipeline, windows
-from windowed.commands import app
+from windowed.commands.app import app
 from windowed.testing import ListSink, ManualClock, MemoryState
 from windowlog.errors import BadArgument
 
@@ -185,7 +185,7 @@ def test_a_file_with_a_skipped_part_stays(job, part):
     if part == "a.txt@2":
         job.run(until=windows(1))
     job.run_until(job.sink, "hold")
-    job.command("skip", str(len(job.sink.rows) + 1), "lines", part)
+    job.command("skip", str(len(job.sink.rows) + 1), "lines", "--part", part, "--reason", "bad")
     with pytest.warns(FileKept, match="a.txt stays in the folder, because a part of it was skip"):
         assert len(job.run()) == 1
     assert "a.txt" in contents()
