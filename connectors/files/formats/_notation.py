@@ -6,13 +6,11 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
+from functools import partial
 from zoneinfo import ZoneInfo
 
 from connectors.files.formats._date_patterns import DatePattern
-
-VALUE_OPTIONS = (
-    "decimal", "dateFormat", "timestampFormat", "timestampNTZFormat", "timeZone", "nullValue",
-)  # fmt: skip
+from connectors.files.formats._typed import OptionParser
 
 
 class BadValue(Exception):
@@ -24,7 +22,7 @@ class AmbiguousValue(Exception):
 
     Attributes:
         reason: Completes the sentence "The text ...".
-        remedy: A sentence that names the option that decides.
+        remedy: A clause that names the option that decides.
         value: The text.
         row: Its first position in the column.
     """
@@ -34,7 +32,7 @@ class AmbiguousValue(Exception):
         self.reason, self.remedy, self.value, self.row = reason, remedy, value, row
 
     def __str__(self) -> str:
-        return f"{self.value!r} {self.reason}. {self.remedy}"
+        return f"{self.value!r} {self.reason}: {self.remedy}"
 
 
 @dataclass(frozen=True)
@@ -50,58 +48,57 @@ class Notation:
 
     @classmethod
     def from_options(cls, options: Mapping[str, object]) -> Notation:
-        """Read the VALUE_OPTIONS, in any case, and ignore other keys. Raises ValueError."""
-        given = {name.lower(): value for name, value in options.items()}
-        return cls(
-            _decimal_mark(given.get("decimal")),
-            _pattern("dateFormat", given.get("dateformat")),
-            _pattern("timestampFormat", given.get("timestampformat")),
-            _pattern("timestampNTZFormat", given.get("timestampntzformat")),
-            _time_zone(given.get("timezone")),
-            _null_values(given.get("nullvalue")),
-        )
+        """Read the options of OPTION_PARSERS, and ignore others. Raises ValueError."""
+        given = _OPTIONS.keys() & options.keys()
+        return cls(**{_OPTIONS[name][0]: _OPTIONS[name][1](options[name]) for name in given})
 
 
-def _unsupported(option: str, value: object, remedy: str) -> ValueError:
-    return ValueError(f"The option {option}={value!r} is not supported. {remedy}.")
-
-
-def _decimal_mark(value: object) -> str | None:
-    if value is None:
-        return None
+def _decimal_mark(value: object) -> str:
     if value not in (".", ","):
-        raise _unsupported("decimal", value, "Use '.' for 1,234.56 or ',' for 1.234,56")
+        raise ValueError("Pass '.' for 1,234.56 or ',' for 1.234,56")
     return str(value)
 
 
-def _pattern(option: str, value: object) -> DatePattern | None:
-    if value is None:
-        return None
+def _pattern(value: object) -> DatePattern:
     try:
         return DatePattern(str(value))
     except ValueError as error:
-        example = "dd/MM/yyyy" if option == "dateFormat" else "dd/MM/yyyy HH:mm:ss"
-        remedy = f"{error}. Use a pattern as in Spark, such as {example!r}"
-        raise _unsupported(option, value, remedy) from None
+        examples = "'dd/MM/yyyy' or 'dd/MM/yyyy HH:mm:ss'"
+        raise ValueError(f"{error}. Pass a pattern as in Spark, such as {examples}") from None
 
 
 def _time_zone(value: object) -> tzinfo | None:
-    if value is None:
-        return None
     name = str(value)
     try:
         if re.fullmatch(r"UTC|[+-]\d\d:\d\d", name):
             return datetime.strptime(name.replace("UTC", "Z"), "%z").tzinfo
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):
-        remedy = "Use a zone such as 'Europe/Berlin', 'UTC' or '+01:00'"
-        raise _unsupported("timeZone", value, remedy) from None
+        raise ValueError("Pass a zone such as 'Europe/Berlin', 'UTC' or '+01:00'") from None
 
 
 def _null_values(value: object) -> tuple[str, ...]:
-    if value is None:
-        return ()
     texts = tuple(value) if isinstance(value, list | tuple) else (value,)
     if not all(isinstance(text, str) for text in texts):
-        raise _unsupported("nullValue", value, "Use a string, or a list such as ['NULL', 'n/a']")
+        raise ValueError("Pass a string, or a list such as ['NULL', 'n/a']")
     return tuple(map(str, texts))
+
+
+def _checked(parse: OptionParser, value: object) -> object:
+    parse(value)
+    return value
+
+
+# Each option's field of Notation, and its parser.
+_OPTIONS: dict[str, tuple[str, OptionParser]] = {
+    "decimal": ("decimal", _decimal_mark),
+    "dateFormat": ("date_format", _pattern),
+    "timestampFormat": ("timestamp_format", _pattern),
+    "timestampNTZFormat": ("timestamp_ntz_format", _pattern),
+    "timeZone": ("time_zone", _time_zone),
+    "nullValue": ("null_values", _null_values),
+}
+# A format keeps the options as the user wrote them, so that they can be shown.
+OPTION_PARSERS: dict[str, OptionParser] = {
+    name: partial(_checked, parse) for name, (_, parse) in _OPTIONS.items()
+}

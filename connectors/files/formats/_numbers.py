@@ -34,8 +34,8 @@ _OTHER_MARK = {".": ",", ",": "."}
 _GROUPING = f"'\u2019{SPACES}"
 _NOT_FINITE = r"(?i:[+-]?(?:nan|inf|infinity))"
 _TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
-# Leading zeros and the plus of a telephone number would be lost in a number.
-_IDENTIFIER = r"0\d.*|\+[\d ]{7,}"
+# Codes such as 00123 and 12E4, and telephone numbers, would be altered in a numeric column.
+_IDENTIFIER = r"0\d.*|\+[\d ]{7,}|\d+E\d+"
 
 
 def _unsigned(mark: str) -> str:
@@ -78,7 +78,7 @@ class NumberParser(Parser):
     """Reads integers, decimals and floats. Only a float is ever rounded.
 
     Args:
-        type: The column's type.
+        target: The column's type.
         stated_mark: The option `decimal`.
         seen_marks: Returns the decimal marks that the file is seen to use.
         point_is_usual: Whether a point is a decimal mark if nothing shows otherwise.
@@ -86,12 +86,12 @@ class NumberParser(Parser):
 
     def __init__(
         self,
-        type: pa.DataType,
+        target: pa.DataType,
         stated_mark: str | None,
         seen_marks: Callable[[], set[str]],
         point_is_usual: bool,
     ) -> None:
-        self.type = type
+        self.type = target
         self._stated_mark = stated_mark
         self._seen_marks = seen_marks
         self._point_is_usual = point_is_usual
@@ -129,7 +129,7 @@ class NumberParser(Parser):
         shown = "other numbers of the file use both" if self._seen_marks() else "no number shows it"
         raise AmbiguousValue(
             f"can be {readings['.']} or {readings[',']}, depending on the decimal mark ({shown})",
-            'Set options={"decimal": "."} for the first, or {"decimal": ","} for the second.',
+            'pass options={"decimal": "."} for the first, or {"decimal": ","} for the second',
         )
 
     def _mark(self, *, has_comma: bool) -> str | None:
@@ -217,36 +217,36 @@ def _has_letters(texts: pa.Array) -> bool:
     return bool(pc.max(content).as_py() > ord("9"))
 
 
-def _safe_digits(type: pa.DataType) -> tuple[int, int]:
+def _safe_digits(target: pa.DataType) -> tuple[int, int]:
     """Return how many digits before and after the decimal mark always fit the type."""
-    if pa.types.is_decimal(type):
-        return type.precision - type.scale, type.scale
-    if pa.types.is_integer(type):
-        return len(str(2 ** (type.bit_width - 1))) - 1, 0
+    if pa.types.is_decimal(target):
+        return target.precision - target.scale, target.scale
+    if pa.types.is_integer(target):
+        return len(str(2 ** (target.bit_width - 1))) - 1, 0
     return MAX_DIGITS, MAX_DIGITS
 
 
-def _as_integer(number: Decimal, type: pa.DataType) -> int:
+def _as_integer(number: Decimal, target: pa.DataType) -> int:
     if number != number.to_integral_value():
         raise BadValue("is not a whole number")
-    limit = 2 ** (type.bit_width - 1)
+    limit = 2 ** (target.bit_width - 1)
     if not -limit <= number < limit:
         raise BadValue(f"is outside the column's range of {-limit} to {limit - 1}")
     return int(number)
 
 
-def _as_decimal(number: Decimal, type: pa.DataType) -> Decimal:
-    name = f"decimal({type.precision},{type.scale})"
-    if number.copy_abs() >= 10 ** (type.precision - type.scale):
+def _as_decimal(number: Decimal, target: pa.DataType) -> Decimal:
+    name = f"decimal({target.precision},{target.scale})"
+    if number.copy_abs() >= 10 ** (target.precision - target.scale):
         raise BadValue(f"is too large for {name}")
-    fitted = number.quantize(Decimal(f"1e-{type.scale}"), context=Context(prec=MAX_DIGITS + 1))
+    fitted = number.quantize(Decimal(f"1e-{target.scale}"), context=Context(prec=MAX_DIGITS + 1))
     if fitted != number:
         raise BadValue(f"has more decimal places than {name} keeps")
     return fitted
 
 
-def _as_float(number: Decimal, type: pa.DataType) -> float:
-    low, high = _FLOAT_LIMITS[type.bit_width]
+def _as_float(number: Decimal, target: pa.DataType) -> float:
+    low, high = _FLOAT_LIMITS[target.bit_width]
     if number.is_finite() and number and not low < abs(float(number)) < high:
-        raise BadValue(f"is outside the range of a {type}")
+        raise BadValue(f"is outside the range of a {target}")
     return float(number)

@@ -39,19 +39,19 @@ class TimeParser(Parser):
     """Reads dates and timestamps. The user's patterns come first, then the built-in forms.
 
     Args:
-        type: The column's type.
+        target: The column's type.
         notation: The user's patterns and time zone.
         seen_orders: Returns the orders of day and month that the file is seen to use.
     """
 
     def __init__(
-        self, type: pa.DataType, notation: Notation, seen_orders: Callable[[], set[str]]
+        self, target: pa.DataType, notation: Notation, seen_orders: Callable[[], set[str]]
     ) -> None:
-        self.type = type
+        self.type = target
         self._zone = notation.time_zone
         self._seen_orders = seen_orders
-        self._is_date = pa.types.is_date(type)
-        self._has_zone = not self._is_date and type.tz is not None
+        self._is_date = pa.types.is_date(target)
+        self._has_zone = not self._is_date and target.tz is not None
         self._option = "dateFormat" if self._is_date else "timestampFormat"
         patterns = [notation.timestamp_ntz_format, notation.timestamp_format]
         if self._has_zone:
@@ -100,8 +100,8 @@ class TimeParser(Parser):
             pattern = separator.join(["dd", "MM", "yy"]) + (" HH:mm[:ss]" if clock else "")
             raise AmbiguousValue(
                 "has a year of two digits, so the order of its parts is unknown",
-                f'Set a pattern, such as options={{"{self._option}": "{pattern}"}}. '
-                "yy stands for 2000 to 2099.",
+                f'pass a pattern, such as options={{"{self._option}": "{pattern}"}}, '
+                "in which yy stands for 2000 to 2099",
             )
         day_first = self._stated_order(separator)
         if day_first is None:
@@ -127,8 +127,8 @@ class TimeParser(Parser):
         names = calendar.month_name
         raise AmbiguousValue(
             f"can be {first} {names[second]} or {second} {names[first]} ({shown})",
-            'Set options={"dateFormat": "dd/MM/yyyy"} for the first, or '
-            '{"dateFormat": "MM/dd/yyyy"} for the second.'.replace("/", separator),
+            'pass options={"dateFormat": "dd/MM/yyyy"} for the first, or '
+            '{"dateFormat": "MM/dd/yyyy"} for the second'.replace("/", separator),
         )
 
     def _in_utc(self, found: datetime) -> datetime:
@@ -136,8 +136,8 @@ class TimeParser(Parser):
             if self._zone is None:
                 raise AmbiguousValue(
                     "has no time zone, which the type timestamp needs",
-                    'Set the zone of the file, such as options={"timeZone": "UTC"} or '
-                    '{"timeZone": "Europe/Berlin"}, or use the type timestamp_ntz.',
+                    'pass the zone of the file, such as options={"timeZone": "UTC"} or '
+                    '{"timeZone": "Europe/Berlin"}, or use the type timestamp_ntz',
                 )
             found = found.replace(tzinfo=self._zone)
             if found.utcoffset() != found.replace(fold=1).utcoffset():

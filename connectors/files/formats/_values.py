@@ -13,7 +13,7 @@ from functools import cache
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from connectors.files.formats._notation import VALUE_OPTIONS, AmbiguousValue, BadValue, Notation
+from connectors.files.formats._notation import OPTION_PARSERS, AmbiguousValue, BadValue, Notation
 from connectors.files.formats._numbers import DECIMAL, NumberParser, decimal_marks, looks_numeric
 from connectors.files.formats._parser import Parser, any_matches, matches, trimmed, without
 from connectors.files.formats._times import (
@@ -25,7 +25,7 @@ from connectors.files.formats._times import (
 )
 
 __all__ = [
-    "DECIMAL", "VALUE_OPTIONS", "AmbiguousValue", "Converter", "Notation", "can_convert",
+    "DECIMAL", "OPTION_PARSERS", "AmbiguousValue", "Converter", "Notation", "can_convert",
     "merge_types",
 ]  # fmt: skip
 
@@ -66,25 +66,25 @@ class Converter:
         self._point_is_usual = point_is_usual
         self._seen_in_file: dict[_Detector, set[str]] = {}
 
-    def convert(self, texts: pa.Array, type: pa.DataType) -> tuple[pa.Array, dict[int, str]]:
+    def convert(self, texts: pa.Array, target: pa.DataType) -> tuple[pa.Array, dict[int, str]]:
         """Return the values, with NULL in bad rows, and the reason for each bad row.
 
         A reason completes the sentence "The text ...". A blank text is NULL unless the type is
         string or binary. Raises AmbiguousValue.
         """
         texts = self._present(texts)
-        if _is_text(type):
-            return texts.cast(type), {}
+        if _is_text(target):
+            return texts.cast(target), {}
         if texts.null_count == len(texts):
-            return pa.nulls(len(texts), type), {}
-        if _is_number(type):
-            return self._number_parser(texts, type).convert(texts)
-        if _is_time(type):
+            return pa.nulls(len(texts), target), {}
+        if _is_number(target):
+            return self._number_parser(texts, target).convert(texts)
+        if _is_time(target):
             orders = self._evidence(texts, date_orders, _may_hold_times)
-            return TimeParser(type, self._notation, orders).convert(texts)
-        if pa.types.is_boolean(type):
+            return TimeParser(target, self._notation, orders).convert(texts)
+        if pa.types.is_boolean(target):
             return _BooleanParser().convert(texts)
-        raise TypeError(f"Text cannot be converted to {type}. Check can_convert() first.")
+        raise TypeError(f"Text cannot be converted to {target}. Check can_convert() first.")
 
     def infer(self, texts: pa.Array) -> pa.DataType:
         """Return the type that holds all of the texts, or the null type if all are blank."""
@@ -112,9 +112,9 @@ class Converter:
         words = pa.array([word.strip() for word in self._notation.null_values])
         return without(texts, pc.is_in(pc.utf8_trim_whitespace(texts), words))
 
-    def _number_parser(self, texts: pa.Array, type: pa.DataType) -> NumberParser:
+    def _number_parser(self, texts: pa.Array, target: pa.DataType) -> NumberParser:
         marks = self._evidence(texts, decimal_marks, _may_hold_numbers)
-        return NumberParser(type, self._notation.decimal, marks, self._point_is_usual)
+        return NumberParser(target, self._notation.decimal, marks, self._point_is_usual)
 
     def _evidence(
         self,
@@ -125,8 +125,10 @@ class Converter:
         """Return a function that looks in the column, and then in the file's columns that count."""
 
         def in_part(part: Part) -> set[str]:
-            columns = ((trimmed(self._present(column)), type) for column, type in part)
-            return {sign for each, type in columns if counts(each, type) for sign in detect(each)}
+            columns = ((trimmed(self._present(column)), target) for column, target in part)
+            return {
+                sign for each, target in columns if counts(each, target) for sign in detect(each)
+            }
 
         def in_file() -> set[str]:
             if detect not in self._seen_in_file:
@@ -149,9 +151,9 @@ class _BooleanParser(Parser):
         return texts.cast(self.type)
 
 
-def can_convert(type: pa.DataType) -> bool:
+def can_convert(target: pa.DataType) -> bool:
     """Return whether a text can be converted to this type."""
-    return _is_text(type) or _is_number(type) or _is_time(type) or type == pa.bool_()
+    return _is_text(target) or _is_number(target) or _is_time(target) or target == pa.bool_()
 
 
 def merge_types(first: pa.DataType, second: pa.DataType) -> pa.DataType:
@@ -166,22 +168,24 @@ def merge_types(first: pa.DataType, second: pa.DataType) -> pa.DataType:
     return pa.string()
 
 
-def _is_text(type: pa.DataType) -> bool:
-    return type in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary())
+def _is_text(target: pa.DataType) -> bool:
+    return target in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary())
 
 
-def _is_number(type: pa.DataType) -> bool:
-    exact = pa.types.is_signed_integer(type) or pa.types.is_decimal128(type)
-    return bool(exact) or type in (pa.float32(), pa.float64())
+def _is_number(target: pa.DataType) -> bool:
+    exact = pa.types.is_signed_integer(target) or pa.types.is_decimal128(target)
+    return bool(exact) or target in (pa.float32(), pa.float64())
 
 
-def _is_time(type: pa.DataType) -> bool:
-    return bool(pa.types.is_date32(type) or (pa.types.is_timestamp(type) and type.unit == "us"))
+def _is_time(target: pa.DataType) -> bool:
+    return bool(
+        pa.types.is_date32(target) or (pa.types.is_timestamp(target) and target.unit == "us")
+    )
 
 
-def _may_hold_numbers(texts: pa.Array, type: pa.DataType | None) -> bool:
-    return looks_numeric(texts) if type is None else _is_number(type)
+def _may_hold_numbers(texts: pa.Array, target: pa.DataType | None) -> bool:
+    return looks_numeric(texts) if target is None else _is_number(target)
 
 
-def _may_hold_times(texts: pa.Array, type: pa.DataType | None) -> bool:
-    return type is None or _is_time(type)
+def _may_hold_times(texts: pa.Array, target: pa.DataType | None) -> bool:
+    return target is None or _is_time(target)
