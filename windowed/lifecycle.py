@@ -412,7 +412,15 @@ def open_inputs(parts: Parts, spark: SparkSession | None, *, read_only: bool = F
     """Open every input with its memory and the plans it may not have folded."""
     for name, source in parts.inputs.items():
         memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))
-        source.open(InputContext(spark, name, memory, partial(parts.log.plans_after, name)))
+        source.open(
+            InputContext(
+                spark,
+                name,
+                memory,
+                partial(parts.log.plans_after, name),
+                skips_of=lambda at: parts.log.read(at).skips,
+            )
+        )
 
 
 @contextmanager
@@ -435,6 +443,7 @@ def _opened(loop: Loop) -> Iterator[Loop]:
             # No window is in flight, so being overtaken by another driver loses nothing.
             with parts.retry.applied(), suppress(Fenced):
                 loop.checkpoint()
+                loop.release()
                 loop.purge()
     except BaseException as error:
         logger.warning("%s: run %s ended with %s", parts.pipeline, loop.run_id, error_name(error))

@@ -231,6 +231,7 @@ class Loop:
             return None
         # The very first window is logged even when it is empty: it pins where every input starts.
         if self.parts.log.begun and all(plan.empty for plan in plans.values()):
+            self.release()
             return None
         with self.timing.step("log"):
             if not self.parts.log.begun:
@@ -325,6 +326,7 @@ class Loop:
         self._log(logging.INFO, "committed window %d in %.2f s", window.id, elapsed_s)
         if self.keeper is not None and self.keeper.is_due:
             self.checkpoint()
+        self.release()
         self._since_purge += 1
         if self._since_purge >= PURGE_EVERY:
             self.purge(DELETIONS_AT_ONCE)
@@ -433,6 +435,14 @@ class Loop:
         if self.keeper is not None:
             with self.timing.step("checkpoint"), fencing(self.parts, self._held, self.keeper):
                 self.keeper.save()
+
+    def release(self) -> None:
+        """Tell the inputs which windows no sink, state or restored backup will need again."""
+        states = [self.keeper.floor] if self.keeper is not None else []
+        window_id = min(*self._held.values(), *states, self.parts.log.newest - self.parts.keep)
+        with self.timing.step("committed"):
+            for source in self.parts.inputs.values():
+                source.release_windows(max(window_id, 0))
 
     def purge(self, at_once: int | None = None) -> None:
         """Step 10: move the low-water mark, and delete up to `at_once` plans (None: all)."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
@@ -174,12 +174,14 @@ class InputContext:
         plans_after: `plans_after(w)` yields (window id, plan) for each logged window after w,
             oldest first. A reset follows its window as an empty plan with the same id, whose `end`
             is the new position. Resets of w itself come first. Applying one twice changes nothing.
+        skips_of: `skips_of(w)` returns the skips of logged window w, for all inputs.
     """
 
     spark: SparkSession | None
     name: str
     memory: Memory
     plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
+    skips_of: Callable[[int], Sequence[Skip]] = field(default=lambda _: (), kw_only=True)
 
 
 class Input(_Interface):
@@ -283,6 +285,13 @@ class Input(_Interface):
         Called after each new window is committed, and while idle, so it must be cheap.
         """
         return None
+
+    def release_windows(self, window_id: int) -> None:
+        """Let the source drop the data of the windows up to this one, which no replay will read.
+
+        This lags behind `committed` if the pipeline has a state or `keep`. Only runs call it: after
+        each window, after each poll that finds nothing, and at a normal end.
+        """
 
     def explain(self, error: Exception) -> Exception | None:
         """Translate an error raised while a lazy frame was used. None if it is not this input's."""
