@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from typing import NoReturn
 
 from connectors.files.compression import Undecodable
-from connectors.files.errors import (
-    Unreadable,
-)
+from connectors.files.errors import Unreadable, reset_to
 from connectors.files.file_readers import tail_digest
 from connectors.files.filesystems import (
     Cut,
@@ -19,10 +17,10 @@ from connectors.files.filesystems import (
     OpenFile,
     head_of,
 )
-from connectors.files.index import FileRange
+from connectors.files.index import FileRange, printable
 from connectors.files.locator import Locator
 from connectors.files.rotation import earlier_names, name_of
-from windowlog.errors import SourceChanged, pipeline_command
+from windowlog.errors import Choice, SourceChanged, pipeline_command
 
 _NO_FILE = "no such file (deleted or replaced?)"
 
@@ -44,10 +42,37 @@ def _same_head(piece: FileRange, file: OpenFile) -> bool:
     return head is None or head_of(file.read, file.status.size, head.length) == head
 
 
-class Checker:
-    """Opens planned ranges and checks them. `name` and `window` appear in error messages."""
+def skip_command(name: str, window: str, parts: Sequence[str]) -> str:
+    """Return the command that leaves these parts of input `name` out of a window."""
+    words = [word for part in parts for word in ("--part", part)]
+    return pipeline_command("skip", window, name, *words, "--reason", "WHY")
 
-    def __init__(self, name: str, window: str, locator: Locator) -> None:
+
+def leaving_out(name: str, window: str, pieces: Sequence[FileRange]) -> list[Choice]:
+    """Say how to take a file's ranges out of a logged window, and to read them once corrected."""
+    path = printable(pieces[0].path)
+    # If the file stayed, the run would read its rest, and the reset would repeat those rows.
+    steps = (
+        "to read a corrected file after that: move it out of the folder, run the pipeline, move"
+        " the corrected file back, and continue where this window began"
+    )
+    return [
+        (f"leave {path} out of this window", skip_command(name, window, [p.id for p in pieces])),
+        (steps, reset_to(name, f"{path}@{pieces[0].start}")),
+    ]
+
+
+class Checker:
+    """Opens planned ranges and checks them. `name` and `window` appear in error messages.
+
+    `correctable` are the window's ranges if users are likely to correct its files. An error then
+    offers to skip all ranges of a file, so that the corrected one is not delivered partly twice.
+    """
+
+    def __init__(
+        self, name: str, window: str, locator: Locator, correctable: Sequence[FileRange] = ()
+    ) -> None:
+        self._correctable = correctable
         self._name = name
         self.window = window
         self._locator = locator
@@ -97,7 +122,10 @@ class Checker:
         return found
 
     def _refuse(self, piece: FileRange, found: str) -> NoReturn:
-        words = self.window, self._name, "--part", piece.id, "--reason", "WHY"
+        skip = skip_command(self._name, self.window, [piece.id])
+        choices = [(f"skip these {piece.length:,} bytes", skip)]
+        if of_file := [other for other in self._correctable if other.path == piece.path]:
+            choices = leaving_out(self._name, self.window, of_file)
         raise SourceChanged(
             input=self._name,
             part=f"part {piece.id}",
@@ -105,8 +133,5 @@ class Checker:
             expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
             found=found,
             remedy="",
-            choices=[
-                ("put the file back, or a copy of it under the same name", ""),
-                (f"skip these {piece.length:,} bytes", pipeline_command("skip", *words)),
-            ],
+            choices=[("put the file back, or a copy of it under the same name", ""), *choices],
         )

@@ -350,7 +350,7 @@ class FileInput(Input):
             logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
         plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
         request = Request(self._name, pieces, self._schema(plan), [])
-        self._reader.read_ahead(self._spark, request, self._checker())
+        self._reader.read_ahead(self._spark, request, self._checker(pieces))
         return plan
 
     def _warn_no_match(self) -> None:
@@ -366,7 +366,7 @@ class FileInput(Input):
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
         names = [skip.part for skip in skips if skip.input == self._name]
         request = Request(self._name, self._pieces(plan, skips), self._schema(plan), names)
-        return self._reader.read(self._spark, request, self._checker())
+        return self._reader.read(self._spark, request, self._checker(request.pieces))
 
     def _schema(self, plan: Plan) -> pyarrow.Schema | None:
         return self._settings.schema
@@ -396,8 +396,9 @@ class FileInput(Input):
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Check every range again. SourceChanged names the part and the command that skips it."""
-        checker = self._checker()
-        for piece in self._pieces(plan, skips):
+        pieces = self._pieces(plan, skips)
+        checker = self._checker(pieces)
+        for piece in pieces:
             with checker.open(piece):
                 pass
 
@@ -405,9 +406,10 @@ class FileInput(Input):
         skipped = {skip.part for skip in skips if skip.input == self._name}
         return [piece for piece in ranges_of(plan.parts) if piece.id not in skipped]
 
-    def _checker(self) -> Checker:
+    def _checker(self, pieces: Sequence[FileRange]) -> Checker:
         window_in_flight = (self._committed or 0) + 1
-        return Checker(self._name, str(window_in_flight), self._locator())
+        correctable = pieces if isinstance(self._settings.format, TypedFormat) else ()
+        return Checker(self._name, str(window_in_flight), self._locator(), correctable)
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Apply the plans to the index, unless `open` did, and save it every FOLD_EVERY windows."""

@@ -11,7 +11,7 @@ from itertools import groupby
 
 import pyarrow
 
-from connectors.files.checker import Checker
+from connectors.files.checker import Checker, leaving_out, skip_command
 from connectors.files.errors import reset_to
 from connectors.files.file_readers import tail_digest
 from connectors.files.filesystems import FileId, OpenFile
@@ -174,7 +174,7 @@ class Reporter:
         ]
         if self.window is not None:
             record = f"{printable(problem.path)}@record:{problem.offset}"
-            choices.append(("skip this record", self._skip([record])))
+            choices.append(("skip this record", skip_command(self.name, self.window, [record])))
         return choices
 
     def _schema_choices(self) -> list[Choice]:
@@ -186,22 +186,11 @@ class Reporter:
 
     def _file_choices(self, path: str) -> list[Choice]:
         shown, pieces = printable(path), [piece for piece in self.pieces if piece.path == path]
-        start = pieces[0].start if pieces else 0
-        if self.window is None:
-            mend = f"correct {shown}, move it out of the folder, or exclude it with pattern="
-            if start:
-                mend = (
-                    f"correct {shown} without changing its first {start:,} bytes, which were read"
-                )
-            return [(mend, ""), ("skip what is unread of it", reset_to(self.name, f"{shown}@end"))]
+        if self.window is not None:
+            return leaving_out(self.name, self.window, pieces)
+        if not pieces or (start := pieces[0].start) == 0:
+            return [(f"correct {shown}, move it out of the folder, or exclude it by pattern=", "")]
         return [
-            (f"leave {shown} out of this window", self._skip([piece.id for piece in pieces])),
-            (
-                "to read a corrected file: leave it out, run the pipeline, correct it, and go back",
-                reset_to(self.name, f"{shown}@{start}"),
-            ),
+            (f"correct {shown} without changing its first {start:,} bytes, which were read", ""),
+            ("skip the rest of its current content", reset_to(self.name, f"{shown}@end")),
         ]
-
-    def _skip(self, parts: Sequence[str]) -> str:
-        words = [word for part in parts for word in ("--part", part)]
-        return pipeline_command("skip", str(self.window), self.name, *words, "--reason", "WHY")
