@@ -15,7 +15,7 @@ from connectors.files.errors import FileKept, NotRemoved
 from tests.connectors.files.hdfs_world import HdfsWorld
 from windowed import Pipeline, windows
 from windowed.commands.app import app
-from windowed.testing import ListSink, ManualClock, MemoryState
+from windowed.testing import ListSink, ManualClock, StorageState
 from windowlog.errors import BadArgument
 
 
@@ -130,7 +130,7 @@ def test_files_stay_while_a_state_may_be_rebuilt_from_them(job):
         total = sum(state.frame["n"].to_pylist()) + len(lines)
         return pyarrow.table({"value": [total]}), state.replace(pyarrow.table({"n": [total]}))
 
-    store = MemoryState("n bigint")
+    store = StorageState("n bigint")
     job.options.update(transform=count, state=store, checkpoint_every=100)
     job.run_until(store, "save")
     assert job.run() == [2]
