@@ -1,0 +1,60 @@
+"""Recognises files that are not in the input's format, before a window is planned for them."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+from connectors.files.errors import reset_to
+from windowlog.errors import KitError
+
+# A text can begin with the same letters, so the bytes after them count too.
+_FORMATS = {
+    "parquet": re.compile(rb"PAR1[\x00-\x08\x15&]"),
+    "orc": re.compile(rb"ORC.{0,16}[\x00-\x08]", re.DOTALL),
+    "avro": re.compile(rb"Obj\x01"),
+}
+_OFFICE = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+_SPREADSHEET_SUFFIXES = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+_SPREADSHEET_MEMBERS = re.compile(rb"xl/(work|_rels|theme)|opendocument\.spreadsheet")
+
+
+class OtherFormat(KitError):
+    """Input {input}: {path} cannot be read with format={format!r}: {reason}. Nothing was
+    changed.
+    """
+
+    code = "FI18"
+
+
+class Spreadsheet(KitError):
+    """Input {input}: {path} is a spreadsheet, which FileInput cannot read. Nothing was changed.
+    Save each sheet as CSV, then move the spreadsheet out of the folder or exclude it with pattern=.
+    """
+
+    code = "FI19"
+
+
+def refuse_foreign(name: str, file_format: str, magic: bytes, path: str, first: bytes) -> None:
+    """Raise if the `first` bytes show another format. `magic` is how this format's files begin."""
+    skip = "skip the file's current content", reset_to(name, f"{path}@end")
+    if first.startswith(_OFFICE) and (
+        path.lower().endswith(_SPREADSHEET_SUFFIXES) or _SPREADSHEET_MEMBERS.search(first)
+    ):
+        command = f"soffice --headless --convert-to csv {shlex.quote('./' + path)}"
+        choices = [
+            ("in Excel, choose File > Save As > CSV UTF-8", ""),
+            ("convert the first sheet with LibreOffice, in the input's folder", command),
+            skip,
+        ]
+        raise Spreadsheet(choices=choices, input=name, path=path)
+    found = next((each for each, start in _FORMATS.items() if start.match(first)), file_format)
+    choices = [("exclude the file with pattern=, or move it out of the folder", ""), skip]
+    if found != file_format:
+        reason = f"its format is {found!r}"
+        choices.insert(0, (f"read such files with an input that has format={found!r}", ""))
+    elif not magic.startswith(first[: len(magic)]):
+        reason = f"it begins with {first[:20]!r} instead of {magic!r}"
+    else:
+        return
+    raise OtherFormat(choices=choices, input=name, path=path, format=file_format, reason=reason)
