@@ -70,8 +70,8 @@ def _proposal(
     lines = [
         *([f"the old schema is: {current}"] if current else []),
         *seek.notes,
-        f"input {name} uses it from window {facts.held_max + 1} on;"
-        f" the change is logged as empty window {facts.log.newest + 1}",
+        f"input {name} uses it from window {facts.held_max + 1} on",
+        f"the change is logged as empty window {facts.log.newest + 1}",
         "rows that were written stay as they are, and the sinks must accept the new columns",
     ]
     return Proposal(lines, lambda: record_move(opened, name, source.identity(), seek.end, None))

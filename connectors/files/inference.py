@@ -1,0 +1,236 @@
+"""Infers a schema from a sample of a folder's files, and finds the new columns of a window."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import NamedTuple
+
+import pyarrow
+from pyarrow import types
+
+from connectors.files.compression import Undecodable
+from connectors.files.filesystems import FileId, Gone, OpenFile, Seen
+from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, name_key
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.formats._values import merge_types
+from connectors.files.index import FileRange, printable
+from connectors.files.locator import Locator
+from connectors.files.planning import encoding_of
+from connectors.files.read_errors import AmbiguousFile, ColumnsMismatch, WrongFormat
+from connectors.files.reading import infer_file
+from windowlog.errors import KitError
+
+# The driver reads the sample before the first window, which should not take more than seconds.
+SAMPLE_FILES = 20
+SAMPLE_BYTES = 2**20
+# The sample is chosen from this many files, so that a huge listing is not sorted.
+_CONSIDERED_MAX = 10_000
+_PATHS_SHOWN = 3
+_FAULTS = (AmbiguousFile, ColumnsMismatch, WrongFormat)
+
+Fields = Iterable["pyarrow.Field"]
+_Merge = Callable[[pyarrow.DataType, pyarrow.DataType], pyarrow.DataType]
+
+
+class Inferred(NamedTuple):
+    """A schema, and a description of the sample that it came from."""
+
+    schema: pyarrow.Schema
+    sample: str
+
+
+@dataclass(frozen=True)
+class Sampler:
+    """Reads samples for the input `name`. `is_complete` tells if a file's last line is finished."""
+
+    name: str
+    format: TypedFormat
+    encoding: str | None
+    locator: Callable[[], Locator]
+    is_complete: Callable[[OpenFile], bool]
+
+    def infer(self, listed: Mapping[FileId, Seen], planned: Sequence[FileRange]) -> Inferred | None:
+        """Sample the planned files and the whole folder. Return None if no file has a value.
+
+        Files that cannot be read are left out, because their window reports them. If no other file
+        has a value, the error of a planned one is raised.
+        """
+        listed = dict(islice(listed.items(), _CONSIDERED_MAX))
+        due = {piece.file: piece.path for piece in planned}
+        files = dict(_spread(list(due.items()), SAMPLE_FILES // 2))
+        if listed:
+            # In case most files have only a header.
+            largest, seen = max(listed.items(), key=lambda item: item[1].size)
+            files[largest] = seen.path
+        rest = [(i, seen.path) for i, seen in listed.items() if seen.size and i not in files]
+        files.update(_spread(sorted(rest, key=lambda file: file[1]), SAMPLE_FILES - len(files)))
+        schemas, errors = self._heads(files)
+        if not schemas:
+            for file_id in filter(due.__contains__, errors):
+                raise errors[file_id]
+            return None
+        usual, _ = Counter(map(_keys, schemas.values())).most_common(1)[0]
+        return self._combined(schemas, usual)
+
+    def infer_newest(self, listed: Mapping[FileId, Seen]) -> Inferred | None:
+        """Sample the files that were modified last. The newest one decides on the columns."""
+        newest = heapq.nlargest(
+            SAMPLE_FILES, listed.items(), key=lambda item: (item[1].mtime_ns, item[1].path)
+        )
+        schemas, _ = self._heads({file_id: seen.path for file_id, seen in newest})
+        return self._combined(schemas, _keys(next(iter(schemas.values())))) if schemas else None
+
+    def extend(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> pyarrow.Schema:
+        """Add the columns that these ranges have and the schema lacks. No known type changes."""
+        if not self.format.sparse:
+            planned = list({piece.file: piece for piece in planned}.values())
+        found = (
+            one for one in self._ranges(planned) if self.format.sparse or _keys(one) & _keys(schema)
+        )
+        return with_columns(schema, _settled(self._united(found)))
+
+    def _heads(
+        self, files: Mapping[FileId, str]
+    ) -> tuple[dict[str, pyarrow.Schema], dict[FileId, KitError]]:
+        """Return the schemas of the files that have values, and the errors of those that fail."""
+        schemas, errors, locator = {}, {}, self.locator()
+        for file_id, path in files.items():
+            with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
+                try:
+                    if file is not None and (schema := self._head(file)) is not None:
+                        schemas[path] = schema
+                except _FAULTS as error:
+                    errors[file_id] = error
+        return schemas, errors
+
+    def _head(self, file: OpenFile) -> pyarrow.Schema | None:
+        encoding = encoding_of(self.format, file, self.encoding)
+        end = self._sample_end(file, encoding, file.status.size, complete=self.is_complete(file))
+        if not end:
+            return None
+        schema = infer_file(self.name, self.format, file, encoding, end)
+        return schema if any(not types.is_null(field.type) for field in schema) else None
+
+    def _sample_end(self, file: OpenFile, encoding: str | None, end: int, *, complete: bool) -> int:
+        whole = end if complete else 0
+        if self.format.read_whole or (complete and end <= SAMPLE_BYTES):
+            return whole
+        records = self.format.with_encoding(encoding)
+        if end > SAMPLE_BYTES and (cut := records.next_record_end(file.read, 0, SAMPLE_BYTES, end)):
+            return cut
+        return whole or records.last_record_end(file.read, 0, end) or 0
+
+    def _ranges(self, planned: Sequence[FileRange]) -> Iterator[pyarrow.Schema]:
+        locator = self.locator()
+        for piece in planned:
+            # Reading the window reports these errors, together with the way to skip the part.
+            with (
+                suppress(Gone, Undecodable, EOFError, *_FAULTS),
+                locator.open(piece.path, piece.file, piece.head) as file,
+            ):
+                if file is not None:
+                    yield self._range(file, piece)
+
+    def _range(self, file: OpenFile, piece: FileRange) -> pyarrow.Schema:
+        if self.format.sparse:
+            shifted = replace(file, read=lambda size, at: file.read(size, piece.start + at))
+            return infer_file(self.name, self.format, shifted, piece.encoding, piece.length)
+        end = self._sample_end(file, piece.encoding, piece.end, complete=True)
+        return infer_file(self.name, self.format, file, piece.encoding, end)
+
+    def _combined(self, schemas: dict[str, pyarrow.Schema], usual: frozenset[str]) -> Inferred:
+        """Merge the files. A stray file must not add columns that make all others fail."""
+        if not self.format.sparse:
+            schemas = {path: one for path, one in schemas.items() if _keys(one) & usual}
+        fields = self._united(schemas.values())
+        if not self.format.sparse and self.format.evolve not in ALLOWS_MISSING:
+            fields = [field for field in fields if name_key(field.name) in usual]
+        sample = ", ".join(map(printable, list(schemas)[:_PATHS_SHOWN]))
+        if len(schemas) > _PATHS_SHOWN:
+            sample += f" and {len(schemas) - _PATHS_SHOWN} more"
+        if not self.format.read_whole:
+            sample = f"the first {SAMPLE_BYTES // 2**20} MiB of {sample}"
+        if empty := [repr(field.name) for field in fields if types.is_null(field.type)]:
+            sample += f" (no value in {', '.join(empty)}, so string is assumed)"
+        return Inferred(pyarrow.schema(_settled(fields)), sample)
+
+    def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
+        merge = merge_types if self.format.is_text else _wider
+        return _merged_fields((field for schema in schemas for field in schema), merge)
+
+
+def with_columns(schema: pyarrow.Schema, more: Fields) -> pyarrow.Schema:
+    """Append the columns and nested fields that the schema lacks."""
+    return pyarrow.schema(_merged_fields([*schema, *more], lambda known, _: known))
+
+
+def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, str]]:
+    """Pick up to `count` files at even distances, including the first and the last."""
+    if len(files) <= count:
+        return files
+    return [files[step * (len(files) - 1) // (count - 1)] for step in range(count)]
+
+
+def _keys(schema: pyarrow.Schema) -> frozenset[str]:
+    return frozenset(map(name_key, schema.names))
+
+
+def _merged_fields(fields: Fields, merge: _Merge) -> list[pyarrow.Field]:
+    merged: dict[str, pyarrow.Field] = {}
+    for field in fields:
+        key = name_key(field.name)
+        known = merged.get(key)
+        if known is None or types.is_null(known.type):
+            merged[key] = field if known is None else field.with_name(known.name)
+        else:
+            merged[key] = known.with_type(_merged_type(known.type, field.type, merge))
+    return list(merged.values())
+
+
+def _merged_type(one: pyarrow.DataType, other: pyarrow.DataType, merge: _Merge) -> pyarrow.DataType:
+    if one == other or types.is_null(other):
+        return one
+    if types.is_null(one):
+        return other
+    if types.is_struct(one) and types.is_struct(other):
+        return pyarrow.struct(_merged_fields([*one, *other], merge))
+    if types.is_list(one) and types.is_list(other):
+        return pyarrow.list_(_merged_type(one.value_type, other.value_type, merge))
+    if types.is_map(one) and types.is_map(other):
+        return pyarrow.map_(one.key_type, _merged_type(one.item_type, other.item_type, merge))
+    return merge(one, other)
+
+
+def _wider(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+    """Merge two declared types. If they conflict, the first stays and the other file is refused."""
+    schemas = [pyarrow.schema([("", kind)]) for kind in (one, other)]
+    try:
+        wider = pyarrow.unify_schemas(schemas, promote_options="permissive").types[0]
+    except (pyarrow.ArrowTypeError, pyarrow.ArrowInvalid):
+        return one
+    return one if types.is_decimal256(wider) else wider
+
+
+def _settled(fields: Fields) -> list[pyarrow.Field]:
+    """Clean the names, and choose types where the sample had no value."""
+    return [
+        pyarrow.field(clean_name(field.name), _settled_type(field.type), metadata=field.metadata)
+        for field in fields
+    ]
+
+
+def _settled_type(kind: pyarrow.DataType) -> pyarrow.DataType:
+    if types.is_struct(kind):
+        # A struct needs at least one field.
+        anything = pyarrow.map_(pyarrow.string(), pyarrow.string())
+        return pyarrow.struct(_settled(kind)) if kind.num_fields else anything
+    if types.is_list(kind):
+        return pyarrow.list_(_settled_type(kind.value_type))
+    if types.is_map(kind):
+        return pyarrow.map_(kind.key_type, _settled_type(kind.item_type))
+    return pyarrow.string() if types.is_null(kind) else kind
