@@ -36,6 +36,7 @@ NAMES = (
     "jdbc_load",
     *_SERVERS,
     *_JOBS,
+    "file_plan",
     "file_sink",
     "file_windows",
     "state_windows",
