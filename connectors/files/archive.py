@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pyarrow.compute
-import pyarrow.ipc
 
+from connectors.files.file_table import decode_table, encode_table, table_of
 from connectors.files.filesystems import FileId, Seen
 
 _TEXT, _NUMBER = pyarrow.string(), pyarrow.int64()
@@ -57,8 +57,8 @@ class Archive:
             self.table = self.table.filter(pyarrow.compute.invert(removed))
         self.removed.clear()
         if entries:
-            columns = [list(column) for column in zip(*map(_to_row, entries), strict=True)]
-            self.table = pyarrow.concat_tables([self.table, pyarrow.table(columns, schema=_SCHEMA)])
+            added = table_of([_to_row(entry) for entry in entries], _SCHEMA)
+            self.table = pyarrow.concat_tables([self.table, added])
         if self.table["file"].num_chunks > _CHUNKS_MAX:
             self.table = self.table.combine_chunks()
 
@@ -77,18 +77,12 @@ class Archive:
 
     def encode(self) -> bytes:
         """Return the table as a compressed Arrow stream, or nothing if it is empty."""
-        if not self.rows:
-            return b""
-        out = pyarrow.BufferOutputStream()
-        options = pyarrow.ipc.IpcWriteOptions(compression="zstd")
-        with pyarrow.ipc.new_stream(out, _SCHEMA, options=options) as writer:
-            writer.write_table(self.table)
-        return bytes(out.getvalue())
+        return encode_table(self.table)
 
     @classmethod
     def decode(cls, data: bytes) -> Archive:
         """Undo `encode`."""
-        return cls(pyarrow.ipc.open_stream(data).read_all()) if data else cls()
+        return cls(decode_table(data, _SCHEMA))
 
     def _among(self, column: str, values: list[Any]) -> pyarrow.ChunkedArray:
         found = self.table[column]

@@ -11,14 +11,22 @@ import stat
 import struct
 import sys
 import threading
-from collections.abc import Callable, Mapping
+import time
+from collections import ChainMap
+from collections.abc import Callable, Iterable, KeysView, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice, repeat
 from typing import Any, NamedTuple, Protocol
 
+import pyarrow
+from pyarrow import compute
+
+from connectors.files import file_table
 from connectors.files.errors import FolderMissing, Unreadable
 from connectors.files.file_readers import Read
+from connectors.files.file_table import ID, LISTED, FileTable, numbers, rows_differ, table_of
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
@@ -43,6 +51,12 @@ _NO_STATX = (errno.ENOSYS, errno.EPERM)
 # struct statx: mask, mode, inode, size, birth (s, ns), mtime (s, ns), device (major, minor).
 _STATX = struct.Struct("=I24xHxxQQ8x8x16xqI4x16xqI4x8xII")
 _STATX_BYTES = 256
+_C_TYPES = {
+    "H": pyarrow.uint16(),
+    "I": pyarrow.uint32(),
+    "Q": pyarrow.uint64(),
+    "q": pyarrow.int64(),
+}
 
 
 class FileId(NamedTuple):
@@ -121,14 +135,51 @@ def _statx_status(descriptor: int, path: bytes, flags: int) -> Status | None:
     return Status(file_id, mode, size, mtime_s * 1_000_000_000 + mtime_ns)
 
 
+def _statx_table(root: bytes, paths: list[bytes]) -> pyarrow.Table | None:
+    """Return the status of many regular files, with no Python code run for each one.
+
+    The result is None if anything is unusual. The caller then asks for one file at a time.
+    """
+    if _statx is None:
+        return None
+    buffer = ctypes.create_string_buffer(_STATX_BYTES * len(paths))
+    slots = map(ctypes.byref, repeat(buffer), range(0, len(buffer), _STATX_BYTES))
+    folder = os.open(root, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        wanted = repeat(_BASIC_STATS_AND_BIRTH)
+        if any(map(_statx, repeat(folder), paths, repeat(0), wanted, slots)):
+            return None
+    finally:
+        os.close(folder)
+
+    def member(offset: int, code: Any) -> pyarrow.Array:
+        view = memoryview(buffer).cast("B")[offset:].cast(code)
+        return numbers(view[:: _STATX_BYTES // view.itemsize].tobytes(), _C_TYPES[code])
+
+    def time_ns(offset: int) -> pyarrow.Array:
+        whole = compute.multiply_checked(member(offset, "q"), 1_000_000_000)
+        return compute.add_checked(whole, member(offset + 8, "I"))
+
+    modes, majors, minors = (
+        member(*place).unique().to_pylist() for place in ((28, "H"), (136, "I"), (140, "I"))
+    )
+    if len(majors + minors) != 2 or not all(map(stat.S_ISREG, modes)):
+        return None
+    device = pyarrow.scalar(os.makedev(majors[0], minors[0]), pyarrow.uint64())
+    has_birth = compute.bit_wise_and(member(0, "I"), _HAS_BIRTH).cast(pyarrow.bool_())
+    try:
+        born_ns, mtime_ns = compute.if_else(has_birth, time_ns(80), 0), time_ns(112)
+    except pyarrow.ArrowInvalid:
+        return None
+    ids = pyarrow.repeat(device, len(paths)), member(32, "Q"), born_ns
+    return pyarrow.table([*ids, paths, member(40, "q"), mtime_ns], schema=LISTED)
+
+
 def _load_statx() -> Callable[..., int] | None:
     if not sys.platform.startswith("linux"):
         return None
-    function = getattr(ctypes.CDLL(None, use_errno=True), "statx", None)
-    if function is not None:
-        number, text, pointer = ctypes.c_int, ctypes.c_char_p, ctypes.c_void_p
-        function.argtypes = [number, text, number, ctypes.c_uint, pointer]
-    return function
+    # No `argtypes`: ints, bytes and references convert by default, and in half the time.
+    return getattr(ctypes.CDLL(None, use_errno=True), "statx", None)
 
 
 class _Buffer(threading.local):
@@ -136,7 +187,7 @@ class _Buffer(threading.local):
 
     def __init__(self) -> None:
         self.buffer = ctypes.create_string_buffer(_STATX_BYTES)
-        self.address = ctypes.addressof(self.buffer)
+        self.address = ctypes.byref(self.buffer)
 
 
 _statx = _load_statx()
@@ -212,8 +263,15 @@ _HIDDEN = ("_", ".")
 # `hdfs dfs -put` and `-get` rename a file when it is complete. An interrupted copy leaves a partial
 # file with this suffix, and the next attempt writes the same data to a new file.
 _COPYING = "._COPYING_"
+_HIDDEN_BYTES, _COPYING_BYTES = "".join(_HIDDEN).encode(), _COPYING.encode()
 # Retrying these does not help. Other disk errors may be transient.
 _PERMANENT = (errno.EACCES, errno.EPERM, errno.ENAMETOOLONG)
+# A listing that takes longer reports how far it is, and again after each such time.
+PROGRESS_EVERY_S = 2.0
+# A column holds the years 1678 to 2262. A file with another time is checked at each listing.
+_TIME_NS_MAX = 2**63 - 1
+
+Progress = Callable[[int], None]
 
 
 class Seen(NamedTuple):
@@ -229,27 +287,103 @@ class Tree:
     """A folder at one moment.
 
     Attributes:
-        files: The files that match the pattern.
+        files: The files that match the pattern. They are kept in columns if there are many.
         others: The remaining files. A file that was begun may have been rotated to such a name.
         links: The paths of the symbolic links to folders.
     """
 
-    files: dict[FileId, Seen]
+    files: dict[FileId, Seen] | FileTable[FileId, Seen]
     others: dict[FileId, Seen] = field(default_factory=dict)
     links: tuple[str, ...] = ()
 
-    def ids(self) -> set[FileId]:
+    def ids(self) -> KeysView[FileId]:
         """Return the ids of all listed files."""
-        return self.files.keys() | self.others.keys()
+        return ChainMap(self.others, self.files).keys()  # type: ignore[arg-type]
+
+    def around(self, ids: Iterable[FileId]) -> Tree:
+        """Return a part of the tree that has these files, even if their device number changed."""
+        if isinstance(self.files, FileTable):
+            return replace(self, files=self.files.with_inodes({i.inode for i in ids}))
+        return self
 
 
-def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
+class Listing:
+    """Collects the files of a walk. `progress` is told their number now and then.
+
+    Of a file's names it keeps the smallest, so that every walk chooses the same one. A symbolic
+    link counts only if the file has no real path that matches.
+    """
+
+    def __init__(self, progress: Progress | None) -> None:
+        self._rows: list[tuple[bool, Seen, FileId]] = []
+        self._tables: list[pyarrow.Table] = []
+        self._others: dict[FileId, Seen] = {}
+        self._count = 0
+        self._progress = progress
+        self._reported_s = time.monotonic()
+
+    def add(self, path: str, found: Status, *, selected: bool, linked: bool = False) -> None:
+        """Add a file. It is `selected` if the pattern matches its path."""
+        mtime_ns = max(-_TIME_NS_MAX, min(found.mtime_ns, _TIME_NS_MAX))
+        seen = Seen(path, found.size, mtime_ns)
+        if selected:
+            self._rows.append((linked, seen, found.id))
+            if len(self._rows) > file_table.FEW_FILES:
+                self._pack_rows()
+        else:
+            self._others[found.id] = seen
+        self.advance(1)
+
+    def add_table(self, table: pyarrow.Table) -> None:
+        """Add selected files under their real paths."""
+        self._tables.append(table.append_column("linked", pyarrow.repeat(False, len(table))))
+        self.advance(len(table))
+
+    def advance(self, files: int = 0) -> None:
+        """Count files, and report the total if that is due."""
+        self._count += files
+        if self._progress and time.monotonic() - self._reported_s >= PROGRESS_EVERY_S:
+            self._progress(self._count)
+            self._reported_s = time.monotonic()
+
+    def tree(self, links: Iterable[str] = ()) -> Tree:
+        """End the walk."""
+        files: dict[FileId, Seen] | FileTable[FileId, Seen]
+        if self._tables:
+            self._pack_rows()
+            order = [
+                (name, "ascending") for name in ("inode", "device", "born_ns", "linked", "path")
+            ]
+            table = pyarrow.concat_tables(self._tables).combine_chunks()
+            self._tables.clear()
+            table = table.sort_by(order).select(LISTED.names)
+            first = pyarrow.chunked_array([[True], *rows_differ(table[1:], table[:-1], ID).chunks])
+            files = FileTable(table.filter(first), FileId, _seen_of)
+        else:
+            files = {i: seen for _, seen, i in sorted(self._rows, reverse=True)}
+        others = {i: seen for i, seen in self._others.items() if i not in files}
+        return Tree(files, others, tuple(links))
+
+    def _pack_rows(self) -> None:
+        rows = [(*i, os.fsencode(seen.path), *seen[1:], linked) for linked, seen, i in self._rows]
+        self._tables.append(table_of(rows, LISTED.append(pyarrow.field("linked", "bool"))))
+        self._rows.clear()
+
+
+def _seen_of(path: bytes, size: int, mtime_ns: int) -> Seen:
+    return Seen(os.fsdecode(path), size, mtime_ns)
+
+
+def walk(
+    folder: str, pattern: re.Pattern[str], name: str, progress: Progress | None = None
+) -> Tree:
     """List the matching files below `folder`. `name` is the input's name, for messages.
 
     Raises FolderMissing or Unreadable. Files that are deleted during the walk are left out.
     """
     root = os.fsencode(folder)
-    walker = _Walker(root, pattern, name)
+    listing = Listing(progress)
+    walker = _Walker(root, pattern, name, listing)
     try:
         walker.enter(b"")
     except FileNotFoundError as error:
@@ -258,8 +392,8 @@ def walk(folder: str, pattern: re.Pattern[str], name: str) -> Tree:
         raise FolderMissing(input=name, path=folder, found="is not a folder") from error
     while walker.folders or walker.links:
         walker.step()
-    others = {i: seen for i, seen in walker.others.items() if i not in walker.files}
-    return Tree(walker.files, others, tuple(walker.followed))
+    walker.add_files()
+    return listing.tree(walker.followed)
 
 
 def is_hidden(name: str) -> bool:
@@ -290,16 +424,16 @@ def link_to(folder: str, pattern: re.Pattern[str], tree: Tree, path: str) -> str
 
 
 class _Walker:
-    def __init__(self, root: bytes, pattern: re.Pattern[str], name: str) -> None:
-        self.files: dict[FileId, Seen] = {}
-        self.others: dict[FileId, Seen] = {}
+    def __init__(self, root: bytes, pattern: re.Pattern[str], name: str, listing: Listing) -> None:
         self.followed: list[str] = []
         self.folders: list[bytes] = []
         self.links: list[bytes] = []
         self._root = root
         self._pattern = pattern
         self._name = name
-        self._linked: set[FileId] = set()
+        self._listing = listing
+        self._selects_all = pattern == compile_pattern(ALL_FILES)
+        self._files: list[bytes] = []
         self._walked: set[tuple[int, int]] = set()
 
     def step(self) -> None:
@@ -323,28 +457,54 @@ class _Walker:
                 return
             self._walked.add(key)
             with os.scandir(absolute) as entries:
-                for entry in entries:
-                    if not is_hidden(os.fsdecode(entry.name)):
-                        self._entry(entry, inside + entry.name)
+                while some := list(islice(entries, file_table.FEW_FILES + 1)):
+                    self._sort_out(some, inside)
+            self._listing.advance()
         except OSError as error:
             if error.errno not in _PERMANENT:
                 raise
             raise self._unreadable(absolute, error) from error
 
-    def _entry(self, entry: os.DirEntry[bytes], path: bytes) -> None:
-        if entry.is_file(follow_symlinks=False):
-            shown = os.fsdecode(path)
-            if self._pattern.fullmatch(shown) is not None:
-                with suppress(FileNotFoundError):
-                    self._file(shown, status_at(entry.path))
-            else:
-                with suppress(FileNotFoundError, PermissionError):
-                    found = status_at(entry.path)
-                    self.others[found.id] = Seen(shown, found.size, found.mtime_ns)
-        elif entry.is_symlink():
-            self.links.append(path)
-        elif entry.is_dir(follow_symlinks=False):
-            self.folders.append(path)
+    def _sort_out(self, entries: list[os.DirEntry[bytes]], inside: bytes) -> None:
+        for entry in entries:
+            name = entry.name
+            if name[0] in _HIDDEN_BYTES or name.endswith(_COPYING_BYTES):
+                continue
+            if entry.is_symlink():
+                self.links.append(inside + name)
+            elif entry.is_file():
+                self._files.append(inside + name)
+            elif entry.is_dir():
+                self.folders.append(inside + name)
+        if len(self._files) > file_table.FEW_FILES:
+            self.add_files()
+
+    def add_files(self) -> None:
+        """Get the status of the files that were found since the last call."""
+        paths, self._files = self._files, []
+        if not self._selects_all:
+            selected = [path for path in paths if self._pattern.fullmatch(os.fsdecode(path))]
+            for path in sorted(set(paths).difference(selected)):
+                self._add_file(path, selected=False)
+            paths = selected
+        if len(paths) > file_table.FEW_FILES // 2 and (table := _statx_table(self._root, paths)):
+            self._listing.add_table(table)
+        else:
+            for path in paths:
+                self._add_file(path, selected=True)
+
+    def _add_file(self, path: bytes, *, selected: bool) -> None:
+        try:
+            found = status_at(self._root + b"/" + path)
+        except (FileNotFoundError, NotADirectoryError):
+            pass  # deleted during the walk
+        except OSError as error:
+            if error.errno not in _PERMANENT:
+                raise
+            if selected:
+                raise self._unreadable(os.path.dirname(path), error) from error
+        else:
+            self._listing.add(os.fsdecode(path), found, selected=selected)
 
     def _follow(self, link: bytes) -> None:
         try:
@@ -360,19 +520,7 @@ class _Walker:
             self.followed.append(shown)
             self.folders.append(link)
         elif stat.S_ISREG(found.mode) and self._pattern.fullmatch(shown) is not None:
-            self._linked_file(shown, found)
-
-    def _linked_file(self, path: str, found: Status) -> None:
-        """List a file under a link's name only if it has no real path in the folder."""
-        if found.id in self._linked or found.id not in self.files:
-            self._linked.add(found.id)
-            self._file(path, found)
-
-    def _file(self, path: str, found: Status) -> None:
-        """Keep the smallest of a file's names, so that every walk chooses the same one."""
-        other = self.files.get(found.id)
-        if other is None or path < other.path:
-            self.files[found.id] = Seen(path, found.size, found.mtime_ns)
+            self._listing.add(shown, found, selected=True, linked=True)
 
     def _unreadable(self, path: bytes, error: OSError) -> Unreadable:
         shown = os.fsdecode(os.path.join(self._root, path))
@@ -427,7 +575,7 @@ class FileSystem(Protocol):
     location: str
     in_tasks: bool
 
-    def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
+    def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """The files whose path matches. Raises FolderMissing, Unreadable."""
 
     def url(self) -> str:
@@ -486,9 +634,9 @@ class LocalFileSystem(FileSystem):
     def __init__(self, location: str) -> None:
         self.location = location
 
-    def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
+    def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """Links are followed."""
-        return walk(self.location, pattern, name)
+        return walk(self.location, pattern, name, progress)
 
     def url(self) -> str:
         """Return the absolute path."""

@@ -23,8 +23,9 @@ from connectors.files.filesystems import (
     FileId,
     FileSystem,
     Gone,
+    Listing,
     OpenFile,
-    Seen,
+    Progress,
     Status,
     Tree,
     is_hidden,
@@ -76,10 +77,9 @@ class HdfsFileSystem(FileSystem):
         self._name_nodes = name_nodes
         self._web = _RangeClient(name_nodes)
 
-    def walk(self, pattern: re.Pattern[str], name: str) -> Tree:
+    def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """List each folder with one request. Links are ignored."""
-        files: dict[FileId, Seen] = {}
-        others: dict[FileId, Seen] = {}
+        listing = Listing(progress)
         folders = [""]
         while folders:
             folder = folders.pop()
@@ -89,16 +89,10 @@ class HdfsFileSystem(FileSystem):
                 path = f"{folder}{each['pathSuffix']}"
                 if each["type"] == "DIRECTORY":
                     folders.append(f"{path}/")
-                elif each["type"] == "FILE" and pattern.fullmatch(path) is not None:
-                    found = _status(each)
-                    other = files.get(found.id)
-                    # It may be moved during the walk, and be seen twice.
-                    if other is None or path < other.path:
-                        files[found.id] = Seen(path, found.size, found.mtime_ns)
                 elif each["type"] == "FILE":
-                    found = _status(each)
-                    others[found.id] = Seen(path, found.size, found.mtime_ns)
-        return Tree(files, {i: seen for i, seen in others.items() if i not in files})
+                    listing.add(path, _status(each), selected=bool(pattern.fullmatch(path)))
+            listing.advance()
+        return listing.tree()
 
     def _list(self, folder: str, name: str) -> list[Any]:
         where = f"{self.location}/{folder}".rstrip("/")

@@ -5,13 +5,27 @@ from __future__ import annotations
 import builtins
 import hashlib
 import json
+import os
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any
 
+import pyarrow
+from pyarrow import compute
+
+from connectors.files import file_table
 from connectors.files.archive import Archive
 from connectors.files.errors import IndexLost, reset_to
+from connectors.files.file_table import (
+    LISTED,
+    FileTable,
+    decode_table,
+    encode_table,
+    numbers,
+    table_of,
+)
 from connectors.files.filesystems import FileId, Head, Seen, Tree
 from windowlog.errors import NewerFormat, RecordTorn
 from windowlog.values import Json, Part, Plan
@@ -126,7 +140,8 @@ def _escaped(character: str) -> str:
 # is kept. Nothing is forgotten: the entries of deleted files move to the archive.
 
 # Format 2 added `done_at`, `copy`, `empty`, and the archive, which follows the compressed JSON.
-FORMAT = 2
+# Format 3 added the packed entries between the two. An index without any is saved as format 2.
+FORMAT = 3
 # An entry is archived once its file was missing at this many saves in a row.
 MISSED_FOLDS_MAX = 3
 # Shorter content, such as a header or a status line, often occurs in unrelated files.
@@ -164,6 +179,124 @@ class Entry:
         return (seen.size, seen.mtime_ns) == (self.done_at or (self.offset, self.mtime_ns))
 
 
+_PACKED = pyarrow.schema(
+    [
+        *LISTED,
+        ("head", pyarrow.binary()),
+        ("head_length", pyarrow.int16()),
+        ("tail", pyarrow.binary()),  # null if it equals the head, as in every small file
+        ("offset", pyarrow.int64()),  # these two are null unless the entry has `done_at`
+        ("planned_mtime_ns", pyarrow.int64()),
+    ]
+)
+
+
+def _packed_row(file_id: FileId, entry: Entry, seen: Seen) -> tuple[Any, ...]:
+    length, head = entry.head or (None, "")
+    tail = None if entry.tail == head else bytes.fromhex(entry.tail)
+    planned = (entry.offset, entry.mtime_ns) if entry.done_at else (None, None)
+    return *file_id, os.fsencode(seen.path), *seen[1:], bytes.fromhex(head), length, tail, *planned
+
+
+def _packed_entry(*row: Any) -> Entry:
+    path, size, mtime_ns, digest, length, tail, offset, planned_mtime_ns = row
+    head = None if length is None else Head(length, digest.hex())
+    digests = (digest if tail is None else tail).hex(), head
+    if offset is None:
+        return Entry(os.fsdecode(path), size, size, mtime_ns, *digests)
+    return Entry(os.fsdecode(path), offset, offset, planned_mtime_ns, *digests, 0, (size, mtime_ns))
+
+
+class Entries(MutableMapping[FileId, Entry]):
+    """The entries that are not archived.
+
+    In a large folder, those of finished files are *packed* into columns. The others are *active*.
+    Matching sees only those, so `WorkingSet` first activates each entry that it may need.
+    """
+
+    def __init__(self, active: dict[FileId, Entry] | None = None, packed: bytes = b"") -> None:
+        self.active = active or {}
+        self._set_packed(decode_table(packed, _PACKED))
+
+    def _set_packed(self, table: pyarrow.Table) -> None:
+        self._packed = FileTable(table, FileId, _packed_entry)
+        self._valid = bytearray(b"\1") * len(table)
+
+    def _row_of(self, file_id: FileId) -> int | None:
+        row = self._packed.row_of(file_id) if self._valid else None
+        return row if row is not None and self._valid[row] else None
+
+    def __len__(self) -> int:
+        return len(self.active) + self._valid.count(1)
+
+    def __iter__(self) -> Iterator[FileId]:
+        return chain(self.active, self.packed())
+
+    def __contains__(self, file_id: Any) -> bool:
+        return file_id in self.active or self._row_of(file_id) is not None
+
+    def __getitem__(self, file_id: FileId) -> Entry:
+        if file_id in self.active or self._row_of(file_id) is None:
+            return self.active[file_id]
+        return self._packed[file_id]
+
+    def __setitem__(self, file_id: FileId, entry: Entry) -> None:
+        self.activate([file_id])
+        self.active[file_id] = entry
+
+    def __delitem__(self, file_id: FileId) -> None:
+        self.activate([file_id])
+        del self.active[file_id]
+
+    def clear(self) -> None:
+        """Remove all entries."""
+        self.active.clear()
+        self._set_packed(_PACKED.empty_table())
+
+    def packed(self) -> FileTable[FileId, Entry]:
+        """Return the packed entries."""
+        if 0 in self._valid:
+            valid = numbers(self._valid, pyarrow.uint8()).cast(pyarrow.bool_())
+            self._set_packed(self._packed.table.filter(valid))
+        return self._packed
+
+    def packed_with_tails(self, tails: Iterable[str]) -> list[Entry]:
+        """Return a packed entry for each of these digests that one has as its `tail`."""
+        if not (packed := self.packed()):
+            return []
+        digests = pyarrow.array([bytes.fromhex(tail) for tail in tails], pyarrow.binary())
+        column = compute.coalesce(packed.table["tail"], packed.table["head"])
+        found = compute.is_in(column, digests)
+        first = compute.index_in(digests, column.filter(found)).drop_null()
+        return list(packed.unpack(packed.table.filter(found).take(first)).values())
+
+    def active_inodes(self) -> pyarrow.Array:
+        """Return the inode numbers of the active entries."""
+        return pyarrow.array([i.inode for i in self.active], pyarrow.uint64())
+
+    def activate(self, ids: Iterable[FileId]) -> None:
+        """Unpack the entries of those of these files that have a packed one."""
+        if rows := [row for i in ids if (row := self._row_of(i)) is not None]:
+            self.active.update(self._packed.unpack(self._packed.table.take(rows)))
+            for row in rows:
+                self._valid[row] = 0
+
+    def pack(self, tree: Tree) -> None:
+        """If many entries are active, pack those whose files are finished and still listed."""
+        if len(self.active) <= file_table.FEW_FILES or not isinstance(tree.files, FileTable):
+            return
+        rows = {}
+        for file_id, seen in tree.around(self.active).files.items():
+            entry = self.active.get(file_id)
+            if entry and entry.is_done(seen) and entry.offset == entry.size and not entry.copy:
+                rows[file_id] = _packed_row(file_id, entry, seen)
+        if rows:
+            tables = [self.packed().table, table_of(list(rows.values()), _PACKED)]
+            self._set_packed(pyarrow.concat_tables(tables).combine_chunks().sort_by("inode"))
+            for file_id in rows:
+                del self.active[file_id]
+
+
 @dataclass
 class Index:
     """The entries of all files that were ever begun.
@@ -176,7 +309,7 @@ class Index:
         empty: Maps paths that were listed empty to the time after which their rotations are new.
     """
 
-    entries: dict[FileId, Entry] = field(default_factory=dict)
+    entries: Entries = field(default_factory=Entries)
     files: int = 0
     bytes: int = 0
     gap: str | None = None
@@ -185,6 +318,7 @@ class Index:
     empty: dict[str, int] = field(default_factory=dict)
     _copies: dict[FileId, dict[FileId, Entry]] = field(default_factory=dict)
     _not_archived: set[FileId] = field(default_factory=set)
+    _known: tuple[Tree, dict[FileId, FileId]] | None = field(default=None, compare=False)
 
     def end(self, more_files: int = 0, more_bytes: int = 0) -> dict[str, Json]:
         """Return the position after this many more files and bytes."""
@@ -263,7 +397,7 @@ class Index:
     def recall_ids(self, listed: dict[FileId, Seen]) -> None:
         """Bring back the archived entries of files that are in the folder again."""
         if self.archive.rows:
-            unknown = listed.keys() - self.entries.keys()
+            unknown = listed.keys() - self.entries.active.keys()
             if fresh := [i for i in unknown - self._not_archived if i.born_ns]:
                 self._recall(self.archive.take_ids(fresh))
             self._not_archived = unknown
@@ -292,29 +426,36 @@ class Index:
 
     def entry(self, file_id: FileId, tree: Tree) -> Entry | None:
         """What is known of a file of the tree."""
-        return self.entries.get(file_id) or self.entries.get(self.known(tree).get(file_id, file_id))
+        if file_id in self.entries:
+            return self.entries[file_id]
+        if self._known is None or self._known[0] is not tree:  # a reset asks for every file
+            self._known = tree, self.known(tree)
+        return self.entries.get(self._known[1].get(file_id, file_id))
 
     def known(self, tree: Tree) -> dict[FileId, FileId]:
         """Map listed ids to indexed ones where a reboot or a mount changed the device number."""
-        listed = tree.ids()
-        strange = listed - self.entries.keys()
+        active = self.entries.active
+        listed = set(tree.around(active).ids())
+        strange = [i for i in listed - active.keys() if i not in self.entries]
         if not strange:
             return {}
-        lost = {(i.inode, i.born_ns): i for i in self.entries.keys() - listed if i.born_ns}
+        lost = {(i.inode, i.born_ns): i for i in active.keys() - listed if i.born_ns}
         pairs = ((i, lost.get((i.inode, i.born_ns))) for i in strange) if lost else ()
         return {new: old for new, old in pairs if old is not None}
 
     def gone(self, tree: Tree) -> set[FileId]:
-        """Return the indexed files that are not listed under any device number."""
-        missing = self.entries.keys() - tree.ids()
+        """Return the active entries' files that are not listed under any device number."""
+        missing = self.entries.active.keys() - tree.around(self.entries.active).ids()
         return missing - set(self.known(tree).values()) if missing else set()
 
     def tidy(self, tree: Tree) -> None:
         """Before a save, take over new paths and device numbers, and archive deleted files."""
+        self.entries.pack(tree)
+        tree = tree.around(self.entries.active)
         for new, old in self.known(tree).items():
             self.move(old, new)
         archived = []
-        for file_id, entry in list(self.entries.items()):
+        for file_id, entry in list(self.entries.active.items()):
             if seen := tree.files.get(file_id) or tree.others.get(file_id):
                 if entry.missed or entry.path != seen.path:
                     self.entries[file_id] = replace(entry, path=seen.path, missed=0)
@@ -328,17 +469,19 @@ class Index:
         self.archive.add(entries_to_json(archived))
 
     def encode(self) -> builtins.bytes:
-        """Return the index as compressed JSON, followed by the archive."""
+        """Return the index as compressed JSON, followed by the packed entries and the archive."""
+        packed = encode_table(self.entries.packed().table)
         self.archive.add([])
         body = {
-            "format": FORMAT,
+            "format": FORMAT if packed else 2,
+            "packed": len(packed),
             "files": self.files,
             "bytes": self.bytes,
-            "entries": entries_to_json(self.entries.items()),
+            "entries": entries_to_json(self.entries.active.items()),
             "empty": self.empty,
         }
         text = json.dumps(body, separators=(",", ":")).encode("ascii")
-        return zlib.compress(text, 1) + self.archive.encode()
+        return zlib.compress(text, 1) + packed + self.archive.encode()
 
     @classmethod
     def decode(cls, data: builtins.bytes, name: str) -> Index:
@@ -348,9 +491,12 @@ class Index:
             body = json.loads(stream.decompress(data))
             if not stream.eof:
                 raise zlib.error("truncated stream")
-            if body["format"] in (1, FORMAT):
-                entries = _entries_from_json(body["entries"])
-                archive = Archive.decode(stream.unused_data)
+            if body["format"] in (1, 2, FORMAT):
+                rest, length = stream.unused_data, body.get("packed", 0)
+                if len(rest) < length:
+                    raise zlib.error("truncated stream")
+                entries = Entries(_entries_from_json(body["entries"]), rest[:length])
+                archive = Archive.decode(rest[length:])
                 empty = body.get("empty", {})
                 return cls(entries, body["files"], body["bytes"], archive=archive, empty=empty)
         except (zlib.error, ValueError, KeyError, TypeError, OSError) as error:

@@ -9,6 +9,7 @@ from functools import cached_property
 
 from connectors.files.compression import Decompressed, Undecodable, codec_of
 from connectors.files.file_readers import TAIL_BYTES
+from connectors.files.file_table import FileTable
 from connectors.files.filesystems import FileId, FileSystem, Head, OpenFile, Status, Tree, head_of
 
 # Each takes up to 4 KiB. This covers the files of the largest window.
@@ -98,12 +99,16 @@ class Locator:
         """The path that a file has now, by a fresh walk."""
         now = self.now()
         seen = now.files.get(file_id) or now.others.get(file_id)
+        if seen is None and file_id.born_ns and isinstance(now.files, FileTable):
+            alike = now.files.with_inodes([file_id.inode])
+            seen = next((alike[i] for i in alike if i.could_be(file_id)), None)
         return seen.path if seen is not None else self._on_any_device.get(file_id[1:])
 
     @cached_property
     def _on_any_device(self) -> dict[tuple[int, int], str]:
-        listed = self.now().files | self.now().others
-        return {i[1:]: seen.path for i, seen in listed.items() if i.born_ns}
+        """The files that are not kept in columns, by inode and birth time."""
+        now = self.now().around(())
+        return {i[1:]: seen.path for i, seen in (now.files | now.others).items() if i.born_ns}
 
     def _try(self, path: str, file_id: FileId, head: Head | None) -> OpenFile | None:
         file = self._folder.open(path, self._name)

@@ -40,9 +40,11 @@ from connectors.files.rotation import (
     is_renumbered,
     is_rotation,
     name_of,
+    original_paths,
     uncompressed,
     unrotated,
 )
+from connectors.files.working_set import WorkingSet
 
 _T = TypeVar("_T")
 _NS = 10**9
@@ -69,8 +71,8 @@ class Replacement:
 
 
 @dataclass
-class Matches:
-    """A listing after matching.
+class _Batch:
+    """A working set after matching.
 
     Attributes:
         tree: Its `files` are those to read, and its `others` all the rest.
@@ -85,35 +87,70 @@ class Matches:
     contents: dict[tuple[FileId, Seen], Content] = field(default_factory=dict)
 
 
-class Matcher:
-    """Matches one listing with the index, and moves entries to their successors."""
+class Matches:
+    """A listing after matching. It has the attributes of the newest `_Batch`."""
 
     def __init__(
-        self,
-        index: Index,
-        tree: Tree,
-        locator: Locator,
-        notices: Notices,
-        is_quiet: Callable[[OpenFile], bool],
+        self, matcher: Matcher, previous: Matches | None, selects: Callable[[str], object]
     ) -> None:
-        self._index = index
-        self._entries = index.entries
+        self._matcher = matcher
+        self._selects = selects
+        self.working_set = WorkingSet(matcher.index, matcher.listing)
+        self.contents: dict[tuple[FileId, Seen], Content] = previous.contents if previous else {}
+        self.match_more()
+
+    def match_more(self, *, everything: bool = False) -> None:
+        """Match the next batch of new files, together with those that are not finished yet."""
+        tree = self.working_set.next_batch(everything=everything)
+        batch = _BatchMatcher(self._matcher, tree, self.contents).match(self._selects)
+        self.tree, self.questions = batch.tree, batch.questions
+        self.waiting, self.contents = batch.waiting, batch.contents
+
+
+@dataclass(frozen=True)
+class Matcher:
+    """Matches one listing with the index, and moves entries to their successors.
+
+    Attributes:
+        tables: The files are tables. Equal bytes prove less there than in logs with timestamps.
+        removes: The input deletes or moves finished files, so their names are free for new ones.
+    """
+
+    index: Index
+    listing: Tree
+    locator: Locator
+    notices: Notices
+    is_quiet: Callable[[OpenFile], bool]
+    tables: bool = False
+    removes: bool = False
+
+    def match(self, previous: Matches | None, selects: Callable[[str], object]) -> Matches:
+        """Return the files to read. `selects` tells whether the pattern matches a path."""
+        return Matches(self, previous, selects)
+
+
+class _BatchMatcher:
+    def __init__(
+        self, matcher: Matcher, tree: Tree, cached: dict[tuple[FileId, Seen], Content]
+    ) -> None:
+        self._index = matcher.index
+        self._entries = matcher.index.entries.active
         self._tree = tree
         self._listed = tree.files | tree.others
-        self._locator = locator
-        self._notices = notices
-        self._is_quiet = is_quiet
-        self._result = Matches(tree)
-        self._cached: dict[tuple[FileId, Seen], Content] = {}
+        self._locator = matcher.locator
+        self._notices = matcher.notices
+        self._is_quiet = matcher.is_quiet
+        self._tables = matcher.tables
+        self._removes = matcher.removes
+        self._result = _Batch(tree)
+        self._cached = cached
         self._unknown: set[FileId] = set()
         self._overwritten: set[FileId] = set()
         self._lost: dict[object, list[FileId]] = defaultdict(list)
         self._prefixed: dict[FileId, str] = {}
         self._withheld: set[FileId] = set()
 
-    def match(self, previous: Matches | None, selects: Callable[[str], object]) -> Matches:
-        """Return the files to read. `selects` tells whether the pattern matches a path."""
-        self._cached = previous.contents if previous is not None else {}
+    def match(self, selects: Callable[[str], object]) -> _Batch:
         self._index.drop_expected_copies()
         self._index.recall_ids(self._listed)
         for new, old in self._index.known(self._tree).items():
@@ -208,6 +245,8 @@ class Matcher:
                 if not self._is_likely(entry, new, restored):
                     continue
                 self._tell_skipped(new, entry.path, entry.offset)
+            elif self._tables and _may_be_delivered(entry, self._listed[new]):
+                self._tell_skipped(new, entry.path, entry.offset)
             seen, content = self._listed[new], self._content(new)
             done = content is not None and content.size == entry.offset
             stamp = (seen.size, seen.mtime_ns) if done else None
@@ -221,14 +260,14 @@ class Matcher:
         for old in (self._entries.keys() - self._listed.keys()) | self._overwritten:
             entry = self._entries[old]
             if entry.offset:
-                keys = _content_keys(entry.head, entry.mtime_ns)
+                keys = self._content_keys(entry.head, entry.mtime_ns)
                 for key in (("path", uncompressed(entry.path)), name_of(entry.path), *keys):
                     lost[key].append(old)
         for new in self._unknown if lost else ():
             seen = self._listed[new]
             keys = [("path", uncompressed(seen.path)), *earlier_names(seen.path)]
             if new in self._tree.files and (content := self._content(new)):
-                keys += _content_keys(content.head, seen.mtime_ns)
+                keys += self._content_keys(content.head, seen.mtime_ns)
             olds = {old for key in keys for old in lost.get(key, ())}
             # A restored file need not be compared with all others that share its banner.
             exact = [old for old in olds if _is_restored(self._entries[old], seen)]
@@ -236,8 +275,28 @@ class Matcher:
                 entry = self._entries[old]
                 # An editor's backup does not explain a rewritten file. Only rotation does.
                 explains = old not in self._overwritten or is_rotation(entry.path, seen.path)
-                if explains and self._continues(new, entry):
+                if self._was_removed(old) and not exact:
+                    continue
+                apart = self._are_apart(entry.path, seen.path)
+                if explains and not apart and self._continues(new, entry):
                     yield old, new
+
+    def _content_keys(self, head: Head | None, mtime_ns: int) -> list[object]:
+        if head is None:
+            return []
+        # All tables with a long header have the same head.
+        distinct = head.length >= DISTINCT_BYTES and not self._tables
+        return [head] if distinct else [(head, mtime_ns)]
+
+    def _are_apart(self, original: str, path: str) -> bool:
+        """Tell whether these are tables in different folders, such as those of two days."""
+        if not self._tables or original.rpartition("/")[0] == path.rpartition("/")[0]:
+            return False
+        return not (_is_suffixed(original, path) and is_rotation(original, path))  # `olddir`
+
+    def _was_removed(self, old: FileId) -> bool:
+        entry = self._entries[old]
+        return self._removes and old not in self._listed and entry.offset >= entry.size
 
     def _continues(self, new: FileId, entry: Entry) -> bool:
         if not entry.copy:
@@ -329,11 +388,7 @@ class Matcher:
                 alike[entry.head, entry.mtime_ns].append(file_id)
         for new in sorted(self._unknown, key=lambda i: self._listed[i].path):
             seen = self._listed[new]
-            folder = posixpath.dirname(seen.path)
-            names = sorted({name_of(seen.path), *earlier_names(seen.path)})
-            # logrotate's `olddir` is usually a subfolder.
-            folders = [f and f"{f}/" for f in {folder, posixpath.dirname(folder)}]
-            olds = [by_path[f + n] for f in folders for n in names if f + n in by_path]
+            olds = [by_path[path] for path in original_paths(seen.path) if path in by_path]
             packed = (by_path.get(seen.path + suffix) for suffix in SUFFIXES)  # gunzip --keep
             olds += [i for i in packed if i in self._entries and not self._entries[i].copy]
             if alike and new in wanted and (content := self._content(new)):
@@ -344,6 +399,8 @@ class Matcher:
 
     def _is_copy(self, new: FileId, old: FileId) -> bool:
         seen, original, entry = self._listed[new], self._listed[old], self._entries.get(old)
+        if self._are_apart(original.path, seen.path):
+            return False
         if new not in self._tree.files and seen.mtime_ns < old.born_ns - _NS:
             return False  # an old archive outside the pattern: not worth decompressing
         suffixed = (
@@ -381,13 +438,16 @@ class Matcher:
 
     def _find_doubts(self, wanted: set[FileId]) -> None:
         """Look at the files that would now be read from their beginning."""
-        if not self._entries or not self._unknown & wanted:
+        if not self._index.entries or not self._unknown & wanted:
             return
         lost: dict[str, list[FileId]] = defaultdict(list)
         for old in self._entries.keys() - self._listed.keys():
-            if self._entries[old].offset and not self._entries[old].copy:
-                lost[self._entries[old].path].append(old)
-        read = {(e.offset, e.tail): e.path for e in self._entries.values()}
+            entry = self._entries[old]
+            if entry.offset and not entry.copy and not self._was_removed(old):
+                lost[entry.path].append(old)
+        tails = [found.tail for i in self._unknown & wanted if (found := self._content(i))]
+        twins = [*self._index.entries.packed_with_tails(tails), *self._entries.values()]
+        read = {(e.offset, e.tail): e.path for e in twins}
         for new in self._unknown & wanted:
             path, content = self._listed[new].path, self._content(new)
             if content is None or not content.size:
@@ -477,10 +537,13 @@ def _entry_for(seen: Seen, content: Content) -> Entry:
     return Entry(seen.path, size, size, seen.mtime_ns, tail, head, done_at=stamp)
 
 
-def _content_keys(head: Head | None, mtime_ns: int) -> list[object]:
-    if head is None:
-        return []
-    return [head] if head.length >= DISTINCT_BYTES else [(head, mtime_ns)]
+def _may_be_delivered(entry: Entry, seen: Seen) -> bool:
+    """Tell whether a table is named like a delivery, and not like a restored or rotated file."""
+    return (
+        not _is_restored(entry, seen)
+        and not _is_suffixed(entry.path, seen.path)
+        and not is_renumbered(entry.path, seen.path)
+    )
 
 
 def _follows(file: OpenFile, entry: Entry) -> bool:

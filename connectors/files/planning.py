@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -186,7 +186,7 @@ class Tails:
             return False
         return now_s - known[1] >= self._quiet_s
 
-    def keep(self, ids: set[FileId]) -> None:
+    def keep(self, ids: Container[FileId]) -> None:
         """Forget all files but these."""
         self._since = {i: since for i, since in self._since.items() if i in ids}
 
@@ -241,6 +241,21 @@ class Planner:
 
     def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
         """Return the next ranges. Only a single record or whole file exceeds `max_bytes`."""
+        working_set = self.matches.working_set
+        while working_set.has_more:
+            everything = False
+            try:
+                if len(self.candidates()) >= max_files and (
+                    pieces := self._plan(max_bytes, max_files)
+                ):
+                    return pieces
+            except (FileReplaced, FileRewritten, FileTruncated, UnreadVanished):
+                everything = True  # a rotated copy among the later files may explain it
+            self.matches.match_more(everything=everything)
+            self._pending = None
+        return self._plan(max_bytes, max_files)
+
+    def _plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
         self._refuse_replaced()
         self._refuse_lost()
         pieces: list[FileRange] = []
@@ -269,7 +284,8 @@ class Planner:
 
     def unread_bytes(self) -> int:
         """Count the listed bytes beyond the index. A compressed file counts as it is on disk."""
-        return sum(max(0, one.seen.size - one.start) for one in self.candidates())
+        matched = sum(max(0, one.seen.size - one.start) for one in self.candidates())
+        return matched + self.matches.working_set.backlog_bytes()
 
     def candidates(self) -> list[Candidate]:
         """Return the files that are new, or whose size or mtime changed since they were planned."""
@@ -280,8 +296,9 @@ class Planner:
         return found
 
     def _changed(self, files: Iterable[tuple[FileId, Seen]]) -> Iterator[Candidate]:
+        entries = self.index.entries
         for file_id, seen in files:
-            entry = self.index.entries.get(file_id)
+            entry = entries.active.get(file_id) or entries.get(file_id)
             if entry is None:
                 if seen.size:
                     yield Candidate(file_id, seen, None, None)

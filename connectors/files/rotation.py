@@ -49,6 +49,14 @@ def earlier_paths(path: str) -> set[str]:
     return {posixpath.join(each, name) for name in earlier_names(path) for each in folders}
 
 
+def original_paths(path: str) -> list[str]:
+    """Return the paths of which this one may name a copy. logrotate's `olddir` is a subfolder."""
+    folder = path.rpartition("/")[0]
+    folders = [f and f"{f}/" for f in dict.fromkeys([folder, folder.rpartition("/")[0]])]
+    names = sorted({name_of(path), *earlier_names(path)})
+    return [f + name for f in folders for name in names if f + name != path]
+
+
 def is_renumbered(old: str, new: str) -> bool:
     """Tell whether the names are like `app.log.1` and `app.log.2`."""
     first, second = _NUMBERED.fullmatch(name_of(old)), _NUMBERED.fullmatch(name_of(new))

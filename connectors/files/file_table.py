@@ -1,0 +1,163 @@
+"""A mapping from file ids to values that is stored in Arrow columns.
+
+As Python objects, a listed file takes 400 bytes and its index entry 700, and every pass over a
+million of them takes seconds. Columns are a sixth of that size and are compared without Python.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
+
+import pyarrow
+import pyarrow.ipc
+from pyarrow import compute
+
+# Up to this many files, dictionaries are faster than columns.
+FEW_FILES = 2000
+
+ID = ("device", "inode", "born_ns")
+LISTED = pyarrow.schema(
+    {
+        "device": pyarrow.uint64(),
+        "inode": pyarrow.uint64(),
+        "born_ns": pyarrow.int64(),
+        "path": pyarrow.large_binary(),
+        "size": pyarrow.int64(),
+        "mtime_ns": pyarrow.int64(),
+    }
+)
+# So many rows at a time become Python objects.
+_BATCH_ROWS = 10_000
+
+_K = TypeVar("_K", bound=tuple[int, int, int])
+_V = TypeVar("_V")
+
+
+class FileTable(Mapping[_K, _V]):
+    """A read-only view of a table that begins with the columns of LISTED and is sorted by inode.
+
+    `key` is called with the id columns of a row, and `value` with the other ones.
+    """
+
+    def __init__(
+        self, table: pyarrow.Table, key: Callable[..., _K], value: Callable[..., _V]
+    ) -> None:
+        self.table = table.combine_chunks()
+        self._key = key
+        self._value = value
+        self._values = self.table.columns[len(ID) :]
+        self._devices, self._inodes, self._births = (_view(self.table[name]) for name in ID)
+
+    def __len__(self) -> int:
+        return len(self._inodes)
+
+    def __iter__(self) -> Iterator[_K]:
+        return map(self._key, self._devices, self._inodes, self._births)
+
+    def __contains__(self, key: Any) -> bool:
+        return self.row_of(key) is not None
+
+    def __getitem__(self, key: _K) -> _V:
+        if (row := self.row_of(key)) is None:
+            raise KeyError(key)
+        return self._value(*[column[row].as_py() for column in self._values])
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, FileTable):
+            return bool(self.table.equals(other.table))
+        return isinstance(other, Mapping) and len(self) == len(other) and super().__eq__(other)
+
+    def __or__(self, other: Mapping[_K, _V]) -> dict[_K, _V]:
+        return {**self.unpack(self.table), **other}
+
+    def row_of(self, key: _K) -> int | None:
+        """Return the number of a file's row, if it has one."""
+        for row in self._rows_with(key[1]):
+            if self._births[row] == key[2] and self._devices[row] == key[0]:
+                return row
+        return None
+
+    def with_inodes(self, inodes: Iterable[int]) -> dict[_K, _V]:
+        """Return the files that have one of these inode numbers, on any device."""
+        rows = [row for inode in inodes for row in self._rows_with(inode)]
+        return self.unpack(self.table.take(rows)) if rows else {}
+
+    def where(self, column: str, values: Iterable[object]) -> dict[_K, _V]:
+        """Return the files that have one of these values in a column."""
+        wanted = pyarrow.array(list(values), self.table[column].type)
+        if not len(wanted):
+            return {}
+        return self.unpack(self.table.filter(compute.is_in(self.table[column], wanted)))
+
+    def unpack(self, rows: pyarrow.Table) -> dict[_K, _V]:
+        """Turn some of the table's rows into Python objects."""
+        found: dict[_K, _V] = {}
+        for batch in rows.to_batches(_BATCH_ROWS):
+            columns = [column.to_pylist() for column in batch.columns]
+            keys = map(self._key, *columns[: len(ID)])
+            found.update(zip(keys, map(self._value, *columns[len(ID) :]), strict=True))
+        return found
+
+    def _rows_with(self, inode: int) -> range:
+        return range(bisect_left(self._inodes, inode), bisect_right(self._inodes, inode))
+
+
+def _view(column: pyarrow.ChunkedArray) -> Sequence[int]:
+    """Let `bisect` search a column of one chunk without a copy."""
+    if not len(column):
+        return ()
+    array = column.chunk(0)
+    data = memoryview(array.buffers()[1])[8 * array.offset : 8 * (array.offset + len(array))]
+    return data.cast("q") if array.type == pyarrow.int64() else data.cast("Q")
+
+
+def table_of(rows: Sequence[tuple[Any, ...]], schema: pyarrow.Schema) -> pyarrow.Table:
+    """Build a table from tuples."""
+    columns = [list(column) for column in zip(*rows, strict=True)]
+    return pyarrow.table(columns, schema=schema) if rows else schema.empty_table()
+
+
+def numbers(data: bytes | bytearray, kind: pyarrow.DataType) -> pyarrow.Array:
+    """Read bytes as an array of integers."""
+    return pyarrow.Array.from_buffers(
+        kind, len(data) // kind.byte_width, [None, pyarrow.py_buffer(data)]
+    )
+
+
+def rows_differ(
+    left: pyarrow.Table, right: pyarrow.Table, columns: Iterable[str]
+) -> pyarrow.ChunkedArray:
+    """Compare two tables row by row. A null differs from everything."""
+    first, *others = (compute.not_equal(left[name], right[name]) for name in columns)
+    for other in others:
+        first = compute.or_(first, other)
+    return first.fill_null(True)
+
+
+def unmatched(left: pyarrow.Table, right: pyarrow.Table) -> pyarrow.Table:
+    """Return the rows of `left` for which `right` has no file with that id, path, size and time.
+
+    Where several rows of `right` have one inode number, a row may be returned needlessly.
+    """
+    if not right.num_rows:
+        return left
+    rows = compute.index_in(left["inode"], right["inode"])
+    return left.filter(rows_differ(left, right.select(LISTED.names).take(rows), LISTED.names))
+
+
+def encode_table(table: pyarrow.Table) -> bytes:
+    """Return a table as a compressed Arrow stream, or nothing if it is empty."""
+    if not table.num_rows:
+        return b""
+    out = pyarrow.BufferOutputStream()
+    options = pyarrow.ipc.IpcWriteOptions(compression="zstd")
+    with pyarrow.ipc.new_stream(out, table.schema, options=options) as writer:
+        writer.write_table(table)
+    return bytes(out.getvalue())
+
+
+def decode_table(data: bytes, schema: pyarrow.Schema) -> pyarrow.Table:
+    """Undo `encode_table`."""
+    return pyarrow.ipc.open_stream(data).read_all() if data else schema.empty_table()

@@ -1,0 +1,96 @@
+"""Chooses the files of a large folder that matching and planning have to look at.
+
+Most files were read and have not changed, or they are new and far from their turn. Both kinds stay
+in columns. The working set is the rest: the files of active index entries, the oldest new files,
+the files of which those may be copies, and all files outside the pattern.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+
+from pyarrow import compute
+
+from connectors.files.compression import SUFFIXES
+from connectors.files.file_table import FileTable, unmatched
+from connectors.files.filesystems import NEVER_AGAIN, FileId, Seen, Tree
+from connectors.files.index import Index
+from connectors.files.rotation import original_paths
+
+# The first plan of a listing is quick with few new files. Each later batch searches all columns
+# again, so those are larger.
+FIRST_BATCH_FILES = 1000
+BATCH_FILES = 10_000
+
+
+class WorkingSet:
+    """Hands out one listing in batches. A small listing is a single batch."""
+
+    def __init__(self, index: Index, listing: Tree) -> None:
+        self._index = index
+        self._listing = listing
+        self._files: dict[FileId, Seen] = {}
+        self._batch_files = FIRST_BATCH_FILES
+        self._backlog = None
+        entries, files = index.entries, listing.files
+        if not isinstance(files, FileTable):
+            entries.activate(entries.packed())
+            return
+        packed = entries.packed()
+        changed = unmatched(files.table, packed.table)
+        if len(files) - len(changed) != len(packed):
+            entries.activate(packed.unpack(unmatched(packed.table, files.table)))
+        known = compute.is_in(changed["inode"], entries.active_inodes())
+        new = changed.filter(compute.invert(known))
+        # The same order as that of `planning.Candidate`.
+        born = compute.if_else(compute.greater(new["born_ns"], NEVER_AGAIN), new["born_ns"], None)
+        since = compute.min_element_wise(born, new["mtime_ns"])
+        order = [("since", "ascending"), ("path", "ascending")]
+        self._backlog = new.take(compute.sort_indices(new.append_column("since", since), order))
+
+    @property
+    def has_more(self) -> bool:
+        """Whether some new files were not handed out yet."""
+        return bool(self._backlog)
+
+    def backlog_bytes(self) -> int:
+        """Return the size on disk of the new files that were not handed out yet."""
+        return int(compute.sum(self._backlog["size"]).as_py()) if self._backlog else 0
+
+    def next_batch(self, *, everything: bool = False) -> Tree:
+        """Drop the files that are finished, add more new ones, and return the working set."""
+        listed, entries = self._listing.files, self._index.entries
+        if self._backlog is None or not isinstance(listed, FileTable):
+            return self._listing
+        entries.pack(self._listing)
+        count = len(self._backlog) if everything else self._batch_files
+        files = self._files | listed.unpack(self._backlog[:count])
+        self._backlog, self._batch_files = self._backlog[count:], BATCH_FILES
+        files = {i: seen for i, seen in files.items() if i not in entries}
+        files |= listed.with_inodes({i.inode for i in entries.active})
+        # Whatever has the path of a missing file may be its restored copy.
+        paths = {entry.path for i, entry in entries.active.items() if i not in files}
+        files |= listed.where("path", map(os.fsencode, paths | self._index.empty.keys()))
+        files |= self._possible_originals(listed, files)
+        entries.activate(files)
+        self._files = files
+        return replace(self._listing, files=files)
+
+    def _possible_originals(
+        self, listed: FileTable[FileId, Seen], files: dict[FileId, Seen]
+    ) -> dict[FileId, Seen]:
+        entries = self._index.entries
+        # A copy that has changed is judged again, like an unknown file.
+        unknown = [
+            seen
+            for i, seen in (files | self._listing.others).items()
+            if i not in entries.active or entries.active[i].copy
+        ]
+        paths = {path for seen in unknown for path in original_paths(seen.path)}
+        paths |= {seen.path + suffix for seen in unknown for suffix in SUFFIXES}
+        # Whole seconds prove nothing, and all files of an unpacked archive may share them.
+        times = {seen.mtime_ns for seen in unknown if seen.mtime_ns % 10**9}
+        as_old = entries.packed().where("mtime_ns", times)
+        named = listed.where("path", map(os.fsencode, paths))
+        return named | listed.with_inodes(i.inode for i in as_old)
