@@ -75,7 +75,7 @@ class HdfsFileSystem(FileSystem):
         self.in_tasks = not name_nodes.kerberos
         self._root = inside(location)
         self._name_nodes = name_nodes
-        self._web = _RangeClient(name_nodes)
+        self.web = _RangeClient(name_nodes)
 
     def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """List each folder with one request. Links are ignored."""
@@ -98,7 +98,7 @@ class HdfsFileSystem(FileSystem):
         where = f"{self.location}/{folder}".rstrip("/")
         try:
             with self._translating_errors(where, "listing it", name):
-                answer = self._web.ask("LISTSTATUS", f"{self._root}/{folder}".rstrip("/"))
+                answer = self.web.ask("LISTSTATUS", f"{self._root}/{folder}".rstrip("/"))
             found: list[Any] = answer["FileStatuses"]["FileStatus"]
         except Gone:
             if folder:
@@ -140,7 +140,7 @@ class HdfsFileSystem(FileSystem):
         """Ask the name node for the status."""
         try:
             with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
-                found = self._web.status(f"{self._root}/{path}")
+                found = self.web.status(f"{self._root}/{path}")
         except Gone:
             return None
         return None if found is None else _status(found)
@@ -157,11 +157,11 @@ class HdfsFileSystem(FileSystem):
 
     def _fetch(self, address: str, path: str, name: str, offset: int, length: int) -> bytes:
         with self._translating_errors(f"{self.location}/{path}", "reading it", name):
-            return self._web.read(address, offset, length)
+            return self.web.read(address, offset, length)
 
     def _is_written(self, address: str, path: str, name: str, size: int) -> bool:
         with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
-            found = self._web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
+            found = self.web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
         # A writer may have ended since the size was asked for: then the last line is longer.
         return bool(found["isUnderConstruction"]) or found["fileLength"] != size
 
@@ -171,7 +171,7 @@ class HdfsFileSystem(FileSystem):
 
     def close(self) -> None:
         """The next call makes new connections."""
-        self._web.close()
+        self.web.close()
 
     @contextmanager
     def _translating_errors(self, where: str, doing: str, name: str) -> Iterator[None]:

@@ -12,6 +12,7 @@ from connectors.files.errors import IndexLost
 from connectors.files.filesystems import FileId, Head, Seen, Tree
 from connectors.files.index import (
     MISSED_FOLDS_MAX,
+    Entries,
     Entry,
     FileRange,
     Index,
@@ -206,7 +207,7 @@ def test_a_file_that_is_gone_is_archived_after_three_folds() -> None:
 
 def test_a_file_that_comes_back_is_missed_anew() -> None:
     """Three folds in a row."""
-    index = Index(entries={ONE: Entry("a.txt", 90, 90, 7, "t")})
+    index = Index(Entries({ONE: Entry("a.txt", 90, 90, 7, "t")}))
     for present in (False, False, True, False, False):
         index.tidy(_tree(ONE) if present else _tree())
         assert set(index.entries) == {ONE}
@@ -215,7 +216,7 @@ def test_a_file_that_comes_back_is_missed_anew() -> None:
 
 
 def test_a_file_with_unread_bytes_is_never_archived() -> None:
-    index = Index(entries={ONE: Entry("a.txt", 89, 90, 7, "t")})
+    index = Index(Entries({ONE: Entry("a.txt", 89, 90, 7, "t")}))
     for _ in range(10):
         index.tidy(_tree())
     assert set(index.entries) == {ONE}
@@ -223,7 +224,7 @@ def test_a_file_with_unread_bytes_is_never_archived() -> None:
 
 def test_a_fold_takes_over_new_device_numbers() -> None:
     """So that they are looked up once."""
-    index = Index(entries={ONE: Entry("a.txt", 90, 90, 7, "t", missed=2)})
+    index = Index(Entries({ONE: Entry("a.txt", 90, 90, 7, "t", missed=2)}))
     new = FileId(1, ONE.inode, ONE.born_ns)._replace(device=5)
     index.tidy(Tree({new: Seen("a.txt", 90, 7)}))
     assert index.entries == {new: Entry("a.txt", 90, 90, 7, "t", missed=0)}
