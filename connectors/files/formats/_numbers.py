@@ -126,7 +126,7 @@ class NumberParser(Parser):
             return meanings.pop()
         if mark := self._mark(has_comma="," in text):
             return readings[mark]
-        shown = "other numbers of the file use both" if self._seen_marks() else "no number shows it"
+        shown = "the file may use both" if self._seen_marks() else "no number shows it"
         raise AmbiguousValue(
             f"can be {readings['.']} or {readings[',']}, depending on the decimal mark ({shown})",
             'pass options={"decimal": "."} for the first, or {"decimal": ","} for the second',
@@ -134,11 +134,14 @@ class NumberParser(Parser):
 
     def _mark(self, *, has_comma: bool) -> str | None:
         """Return the decimal mark by which to read 1.234 or 1,234, if it is known."""
-        if seen := self._seen_marks():
-            return min(seen) if len(seen) == 1 else None
-        # Some programs quote decimal commas in a comma-separated file, but not in whole numbers.
-        usual = self._point_is_usual and (not has_comma or pa.types.is_integer(self.type))
-        return "." if usual else None
+        marks = self._seen_marks()
+        if self._point_is_usual:
+            if pa.types.is_integer(self.type):
+                marks = marks or {"."}
+            elif not has_comma:
+                # One mistyped 1,8 must not turn prices such as 1.799 into thousands.
+                marks = marks | {"."}
+        return min(marks) if len(marks) == 1 else None
 
     def cast_clean(self, texts: pa.Array) -> pa.Array | None:
         """Cast texts that have only digits, a sign and a decimal point."""
@@ -163,12 +166,7 @@ class NumberParser(Parser):
 
     def shortcuts(self, texts: pa.Array) -> Iterator[Shortcut]:
         """Yield the numbers that are too short to overflow, for each possible decimal mark."""
-        if self._stated_mark:
-            marks = self._stated_mark
-        elif any_matches(texts, _signed(_TWO_MEANINGS)):
-            marks = self._mark(has_comma=any_matches(texts, ".*,.*")) or ""
-        else:
-            marks = ",." if any_matches(texts[:GLANCE_ROWS], r".*,\d+") else ".,"
+        marks = self._stated_mark or self._safe_marks(texts)
         whole_digits, scale = _safe_digits(self.type)
         for mark in marks:
             wholes = [rf"\d{{1,{whole_digits}}}" if whole_digits else "0"]
@@ -178,6 +176,15 @@ class NumberParser(Parser):
             yield f"-?(?:{'|'.join(wholes)})(?:[{mark}]{fraction})?", partial(self._cast, mark)
         if "." in marks and pa.types.is_float64(self.type):
             yield r"-?\d(?:\.\d{1,30})?[eE][+-]?\d\d?", partial(self._cast, ".")
+
+    def _safe_marks(self, texts: pa.Array) -> str:
+        """Return the decimal marks that misread none of the texts, the likelier one first."""
+        doubtful = texts.filter(matches(texts, _signed(_TWO_MEANINGS)))
+        if not len(doubtful):
+            return ",." if any_matches(texts[:GLANCE_ROWS], r".*,\d+") else ".,"
+        kinds = pc.match_substring(doubtful, ",").unique().to_pylist()
+        # The empty string comes first, so one undecided kind rules out both marks.
+        return min(self._mark(has_comma=kind) or "" for kind in kinds)
 
     def _cast(self, mark: str, texts: pa.Array) -> pa.Array:
         texts = pc.replace_substring(texts, _OTHER_MARK[mark], "")
@@ -192,7 +199,7 @@ class NumberParser(Parser):
         if not any_matches(texts, ".*[a-zA-Z].*"):
             mark = self._stated_mark
             if not mark and any_matches(texts, ".*[.,].*"):
-                mark = self._mark(has_comma=False)
+                mark = self._mark(has_comma=True)
             if not any_matches(texts, f".*[{mark or '.,'}].*"):
                 whole = NumberParser(pa.int64(), mark, set, point_is_usual=False)
                 return pa.string() if whole.convert(texts)[1] else pa.int64()

@@ -149,7 +149,7 @@ def test_a_text_with_two_meanings_names_its_row_and_the_option(texts, target, re
 def test_other_values_of_the_column_or_the_file_decide(text, evidence, target, value):
     assert convert([text] * 100 + [evidence], target, context=pytest.fail)[0][0] == value
     parts = [[], [(pa.array([evidence]), target)]]
-    assert convert([text], target, context=lambda: parts, point_is_usual=True) == ([value], {})
+    assert convert([text], target, context=lambda: parts) == ([value], {})
     with pytest.raises(AmbiguousValue):
         convert([text], target, context=lambda: [[(pa.array([evidence]), TEXT)]])
 
@@ -157,8 +157,9 @@ def test_other_values_of_the_column_or_the_file_decide(text, evidence, target, v
 def test_a_usual_point_decides_except_for_a_possible_decimal_comma():
     assert convert(["1.234"], DOUBLE, point_is_usual=True) == ([1.234], {})
     assert convert(["1,234"], INT, point_is_usual=True) == ([1234], {})
-    with pytest.raises(AmbiguousValue):
-        convert(["1,234"], DOUBLE, point_is_usual=True)
+    for texts in (["1,234"], ["1.799", "1,8"], ["1.799", "1,8", "1,799"]):
+        with pytest.raises(AmbiguousValue):
+            convert(texts, DOUBLE, point_is_usual=True)
 
 
 INFERENCES = {
