@@ -15,7 +15,8 @@ from pyarrow import types
 
 from connectors.files.compression import Undecodable
 from connectors.files.filesystems import FileId, Gone, OpenFile, Seen
-from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, name_key
+from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, merged_fields, name_key
+from connectors.files.formats._rows import with_folder_columns
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.formats._values import merge_types
 from connectors.files.index import FileRange, printable
@@ -34,7 +35,6 @@ _PATHS_SHOWN = 3
 _FAULTS = (AmbiguousFile, ColumnsMismatch, WrongFormat)
 
 Fields = Iterable["pyarrow.Field"]
-_Merge = Callable[[pyarrow.DataType, pyarrow.DataType], pyarrow.DataType]
 
 
 class Inferred(NamedTuple):
@@ -114,7 +114,9 @@ class Sampler:
         if not end:
             return None
         schema = infer_file(self.name, self.format, file, encoding, end)
-        return schema if any(not types.is_null(field.type) for field in schema) else None
+        with_values = _keys(field for field in schema if not types.is_null(field.type))
+        of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), file.path))
+        return schema if with_values - of_folders else None
 
     def _sample_end(self, file: OpenFile, encoding: str | None, end: int, *, complete: bool) -> int:
         whole = end if complete else 0
@@ -161,12 +163,12 @@ class Sampler:
 
     def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
         merge = merge_types if self.format.is_text else _wider
-        return _merged_fields((field for schema in schemas for field in schema), merge)
+        return merged_fields((field for schema in schemas for field in schema), merge)
 
 
 def with_columns(schema: pyarrow.Schema, more: Fields) -> pyarrow.Schema:
     """Append the columns and nested fields that the schema lacks."""
-    return pyarrow.schema(_merged_fields([*schema, *more], lambda known, _: known))
+    return pyarrow.schema(merged_fields([*schema, *more], lambda known, _: known))
 
 
 def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, str]]:
@@ -176,34 +178,8 @@ def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, s
     return [files[step * (len(files) - 1) // (count - 1)] for step in range(count)]
 
 
-def _keys(schema: pyarrow.Schema) -> frozenset[str]:
-    return frozenset(map(name_key, schema.names))
-
-
-def _merged_fields(fields: Fields, merge: _Merge) -> list[pyarrow.Field]:
-    merged: dict[str, pyarrow.Field] = {}
-    for field in fields:
-        key = name_key(field.name)
-        known = merged.get(key)
-        if known is None or types.is_null(known.type):
-            merged[key] = field if known is None else field.with_name(known.name)
-        else:
-            merged[key] = known.with_type(_merged_type(known.type, field.type, merge))
-    return list(merged.values())
-
-
-def _merged_type(one: pyarrow.DataType, other: pyarrow.DataType, merge: _Merge) -> pyarrow.DataType:
-    if one == other or types.is_null(other):
-        return one
-    if types.is_null(one):
-        return other
-    if types.is_struct(one) and types.is_struct(other):
-        return pyarrow.struct(_merged_fields([*one, *other], merge))
-    if types.is_list(one) and types.is_list(other):
-        return pyarrow.list_(_merged_type(one.value_type, other.value_type, merge))
-    if types.is_map(one) and types.is_map(other):
-        return pyarrow.map_(one.key_type, _merged_type(one.item_type, other.item_type, merge))
-    return merge(one, other)
+def _keys(fields: Fields) -> frozenset[str]:
+    return frozenset(name_key(field.name) for field in fields)
 
 
 def _wider(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:

@@ -9,8 +9,6 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-import pyarrow
-
 from connectors.files.arguments import (
     LAST_LINES,
     MAX_BYTES_PER_WINDOW_MAX,
@@ -48,7 +46,8 @@ from connectors.files.filesystems import (
 )
 from connectors.files.formats import find_format
 from connectors.files.formats._typed import TypedFormat
-from connectors.files.index import FileRange, Index, ranges_of, to_part
+from connectors.files.index import FileRange, Index, printable, ranges_of, to_part
+from connectors.files.inference import Sampler
 from connectors.files.locator import Decompressor, Locator
 from connectors.files.matching import Matcher, Matches
 from connectors.files.planning import Planner, Tails
@@ -56,6 +55,7 @@ from connectors.files.problems import record_named
 from connectors.files.reading import Reader, Request
 from connectors.files.removers import remover_for
 from connectors.files.resets import Seeker
+from connectors.files.schemas import Schemas, logged_schema
 from connectors.schema import arrow_schema
 from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
@@ -209,6 +209,8 @@ class FileInput(Input):
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
         self._warned_no_match = False
+        self._schemas: Schemas | None = None
+        self._without_records: set[str] = set()
         self._cleanup: Cleanup | None = None
 
     @property
@@ -249,6 +251,7 @@ class FileInput(Input):
         if self._remover is not None:
             tails = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
             self._cleanup = Cleanup(self._remover, context, tails)
+        self._schemas = self._schemas_for(context)
         newest = context.memory.newest()
         if newest is not None:
             self._applied = self._folded = newest[0]
@@ -258,6 +261,24 @@ class FileInput(Input):
             self._applied = max(self._applied, window_id)
         location, known = self._settings.folder.location, len(self._index.entries)
         logger.info("Input %s: opened %s with %d file(s) in its index", self._name, location, known)
+
+    def _schemas_for(self, context: InputContext) -> Schemas | None:
+        settings = self._settings
+        if not isinstance(settings.format, TypedFormat):
+            return None
+        return Schemas(
+            settings.schema,
+            Sampler(
+                context.name,
+                settings.format,
+                settings.encoding,
+                self._locator,
+                is_complete=lambda file: self._tails.take and self._is_quiet(file),
+            ),
+            listed=lambda: (self._tree or self._walk()).files,
+            plans_after=context.plans_after,
+            check=lambda schema: check_metadata(settings.metadata, schema),
+        )
 
     def bounds(self) -> Bounds:
         """List the files with their sizes, without reading any."""
@@ -326,7 +347,8 @@ class FileInput(Input):
 
     def waiting(self, bounds: Bounds) -> list[str]:
         """Return the files that have data to read once they are quiet."""
-        return self._planner(bounds).waiting() + (self._cleanup.waiting if self._cleanup else [])
+        paths = [p for p in self._planner(bounds).waiting() if p not in self._without_records]
+        return paths + (self._cleanup.waiting if self._cleanup else [])
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""
@@ -349,9 +371,30 @@ class FileInput(Input):
             files = len({piece.file for piece in pieces})
             logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
         plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
-        request = Request(self._name, pieces, self._schema(plan), [])
-        self._reader.read_ahead(self._spark, request, self._checker(pieces))
+        if self._schemas is None:
+            return plan
+        plan = replace(plan, end=self._schemas.position(after, plan.end, pieces))
+        if self.knows_columns(plan):
+            self._without_records = set()
+            request = Request(self._name, pieces, self._schemas.of(plan, pieces), [])
+            self._reader.read_ahead(self._spark, request, self._checker(pieces))
+        else:
+            self._without_records = {printable(piece.path) for piece in pieces}
         return plan
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False while the schema is to be inferred and no file has a record."""
+        infers = self._schemas is not None and self._settings.schema is None
+        return not infers or logged_schema(plan.end) is not None
+
+    def schema_at(self, position: Json) -> str | None:
+        """Return the schema that was inferred or extended, as DDL."""
+        return logged_schema(position)
+
+    def change_schema(self, to: str | None, after: Json, held: Json) -> Seek | None:
+        """Return the same position with the schema `to`, or with that of the newest files."""
+        self._index.expect(after, self._name)
+        return self._schemas.change(to, self._index.end(), held) if self._schemas else None
 
     def _warn_no_match(self) -> None:
         """Warn once in a run, because a mistyped pattern looks just like an idle folder."""
@@ -365,11 +408,10 @@ class FileInput(Input):
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
         names = [skip.part for skip in skips if skip.input == self._name]
-        request = Request(self._name, self._pieces(plan, skips), self._schema(plan), names)
+        pieces = self._pieces(plan, skips)
+        schema = self._schemas.of(plan, pieces) if self._schemas else self._settings.schema
+        request = Request(self._name, pieces, schema, names)
         return self._reader.read(self._spark, request, self._checker(request.pieces))
-
-    def _schema(self, plan: Plan) -> pyarrow.Schema | None:
-        return self._settings.schema
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the plan's rows, and its bad records with path, line, offset, reason and text."""
@@ -463,7 +505,7 @@ class FileInput(Input):
         matches = matcher.match(None, settings.pattern.fullmatch)
         # A reset can also name a file that counts as a copy.
         tree = replace(listed, files=listed.files | matches.tree.files)
-        return Seeker(
+        seek = Seeker(
             settings.format,
             self._index,
             tree,
@@ -471,6 +513,9 @@ class FileInput(Input):
             matches.questions,
             settings.encoding,
         ).seek(to)
+        if self._schemas is None:
+            return seek
+        return self._schemas.after_reset(seek, after, infer=to == "beginning")
 
     def recognised(self) -> tuple[int, int]:
         """Return how many indexed files are present, themselves or as copies, and their total."""

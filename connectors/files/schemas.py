@@ -70,7 +70,7 @@ class Schemas:
     def _adds(self) -> bool:
         return bool(self.sampler.format.evolve == "add_columns")
 
-    def position(self, after: Json, end: dict[str, Json], pieces: Sequence[FileRange]) -> Json:
+    def position(self, after: Json, end: Any, pieces: Sequence[FileRange]) -> Any:
         """Return the `end` of a new plan with its schema, if the log needs one and it is known."""
         if self.given is not None and not self._adds:
             return end

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 import pyarrow
+from pyarrow import types
 
 from connectors.files.formats._typed import WrongColumns
 
@@ -18,6 +19,8 @@ ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
 _NAME_CHARACTERS_SHOWN = 60
+
+_Merge = Callable[[pyarrow.DataType, pyarrow.DataType], pyarrow.DataType]
 
 
 def clean_name(name: str) -> str:
@@ -92,6 +95,34 @@ def check_difference(
             ", and ".join(reasons),
             f"change the schema, or pass evolve={needed!r} to {' and '.join(effects)}",
         )
+
+
+def merged_fields(fields: Iterable[pyarrow.Field], merge: _Merge) -> list[pyarrow.Field]:
+    """Merge the fields that have the same name. The first gives the spelling and the place."""
+    merged: dict[str, pyarrow.Field] = {}
+    for field in fields:
+        key = name_key(field.name)
+        known = merged.get(key)
+        if known is None or types.is_null(known.type):
+            merged[key] = field if known is None else field.with_name(known.name)
+        else:
+            merged[key] = known.with_type(merged_type(known.type, field.type, merge))
+    return list(merged.values())
+
+
+def merged_type(one: pyarrow.DataType, other: pyarrow.DataType, merge: _Merge) -> pyarrow.DataType:
+    """Merge two types at every level. `merge` decides where they conflict."""
+    if one == other or types.is_null(other):
+        return one
+    if types.is_null(one):
+        return other
+    if types.is_struct(one) and types.is_struct(other):
+        return pyarrow.struct(merged_fields([*one, *other], merge))
+    if types.is_list(one) and types.is_list(other):
+        return pyarrow.list_(merged_type(one.value_type, other.value_type, merge))
+    if types.is_map(one) and types.is_map(other):
+        return pyarrow.map_(one.key_type, merged_type(one.item_type, other.item_type, merge))
+    return merge(one, other)
 
 
 def _listed(names: Sequence[str], within: str = "") -> str:

@@ -11,6 +11,7 @@ import pyarrow.parquet
 import pytest
 
 from connectors.files import FileInput
+from connectors.files.reading import Reader
 from connectors.files.schemas import NoSchema
 from windowed import Pipeline
 from windowed.commands import _common
@@ -70,6 +71,12 @@ def job(tmp_path, monkeypatch, capsys):
     return job
 
 
+@pytest.fixture
+def fails_after_logging(monkeypatch):
+    """Let a fault show only once its window is in the log, as when executors read it."""
+    monkeypatch.setattr(Reader, "read_ahead", lambda *_: None)
+
+
 def test_the_schema_is_shown_once_and_outlives_its_sample(job, capsys):
     job.write("a.csv", "id, Full Name ,note\nA1,Ann,\n")
     job.run()
@@ -92,6 +99,7 @@ def test_the_sample_reaches_beyond_the_first_window(job, capsys):
     assert "and 17 more" in capsys.readouterr().err
 
 
+@pytest.mark.usefixtures("fails_after_logging")
 def test_a_stray_file_is_blamed_and_leaves_no_column_behind(job):
     job.write("a.csv", "id,city\n1,Rome\n")
     job.write("b.csv", "id,n\n1,2\n")
@@ -122,13 +130,14 @@ def test_declared_types_are_widened(job):
 
 @pytest.mark.parametrize("header", ["", "id,n\n", "id,n"])
 def test_nothing_is_logged_before_there_is_a_record(job, capsys, header):
-    job.write("a.csv", header)
+    Path("in/day=3").mkdir()
+    job.write("day=3/a.csv", header)
     assert job.pipeline().run(None, progress=False).windows_run == 0
     assert "no file has a record" in capsys.readouterr().err
     with pytest.raises(NoSchema):
         job.pipeline().preview(None)
-    job.write("a.csv", "id,n\n1,2\n")
-    assert job.run() == [{"id": 1, "n": 2}]
+    job.write("day=3/a.csv", "id,n\n1,2\n")
+    assert job.run() == [{"id": 1, "n": 2, "day": 3}]
 
 
 def test_other_inputs_wait_without_keeping_a_drained_run_alive(job):
@@ -150,6 +159,7 @@ def test_a_preview_fixes_nothing(job):
     assert "no inferred schema" in job.command("schema", "orders")
 
 
+@pytest.mark.usefixtures("fails_after_logging")
 def test_the_driver_that_logs_first_fixes_the_schema_for_the_replay(job):
     job.write("a.csv", "id,n\nA,2\n")
     with job.pipeline().open(None) as first, job.pipeline().open(None) as second:
@@ -161,6 +171,7 @@ def test_the_driver_that_logs_first_fixes_the_schema_for_the_replay(job):
 
 
 @pytest.mark.parametrize("words", [["--to", "id bigint, n string"], ["--infer"]])
+@pytest.mark.usefixtures("fails_after_logging")
 def test_the_command_gets_a_failed_window_through_and_leaves_held_ones(job, words):
     job.keep = 10
     job.write("a.csv", "id,n\n1,2\n")
@@ -226,6 +237,7 @@ def test_only_a_reset_to_the_beginning_infers_again(job, to, kind):
         ({"evolve": "any"}, {"id": 2, "n": None}),
     ],
 )
+@pytest.mark.usefixtures("fails_after_logging")
 def test_other_arguments_get_a_failed_window_through(job, arguments, row):
     job.write("a.csv", "id,n\n1,2\n")
     job.run()
