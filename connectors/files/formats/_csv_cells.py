@@ -1,0 +1,165 @@
+"""Splits a block of CSV records into columns of text.
+
+Arrow's parser takes the blocks on which it agrees with `Syntax`. The others are split in Python,
+which is slower but can say what is wrong with each record.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+from itertools import accumulate
+
+import pyarrow.compute
+import pyarrow.csv
+
+from connectors.files.formats._csv_layout import Layout, is_empty
+from connectors.files.formats._csv_syntax import Record, Syntax
+from connectors.files.formats._typed import Bad
+
+_INVALID = re.compile("[\ud800-\udfff]")
+
+
+class Cells:
+    """The fields of a block.
+
+    Attributes:
+        columns: A string array for each name of the layout. An empty field is null.
+        bad: The records that could not be split into these columns.
+        end: The offset after the block.
+    """
+
+    def __init__(self, layout: Layout, offset: int, data: bytes) -> None:
+        self._layout = layout
+        self._offset = offset
+        self._data = data
+        self._offsets: list[int] | None = None
+        self.end = offset + len(data)
+        self.bad: list[Bad] = []
+        self.columns: list[pyarrow.Array] = _split_in_arrow(layout, data) or self._split()
+
+    def __len__(self) -> int:
+        return len(self.columns[0])
+
+    def offsets(self) -> list[int]:
+        """Return the offset of each row. Arrow does not report them, so they cost a second pass."""
+        if self._offsets is None:
+            syntax, lines = self._layout.syntax, self._data.splitlines(keepends=True)
+            if syntax.encoding.unit_bytes == 1 and len(lines) == len(self):
+                self._offsets = list(accumulate(map(len, lines[:-1]), initial=self._offset))
+            else:
+                records = syntax.records(self._offset, self._data)
+                self._offsets = [record.start for record in records if record.text]
+        return self._offsets
+
+    def fields(self, row: int) -> list[str]:
+        """Return the values of a row."""
+        return [column[row].as_py() or "" for column in self.columns]
+
+    def text(self, row: int) -> str:
+        """Return a row as the file has it."""
+        start, *following = (at - self._offset for at in self.offsets()[row : row + 2])
+        data = self._data[start : following[0] if following else None]
+        return next(self._layout.syntax.records(0, data)).text
+
+    def remove(self, rows: Container[int]) -> pyarrow.Array:
+        """Remove these rows, and return the numbers that the others had."""
+        offsets = self.offsets()
+        kept = [row for row in range(len(self)) if row not in rows]
+        indices = pyarrow.array(kept, pyarrow.int32())
+        self._offsets = [offsets[row] for row in kept]
+        self.columns = [column.take(indices) for column in self.columns]
+        return indices
+
+    def _split(self) -> list[pyarrow.Array]:
+        layout, syntax, count = self._layout, self._layout.syntax, len(self._layout.names)
+        values: list[str] = []
+        self._offsets = []
+        for record in syntax.records(self._offset, self._data):
+            fields = [record.text] if record.malformed else syntax.fields(record.text)
+            if len(fields) != count and is_empty(fields):
+                continue
+            if reason := _fault(layout, record, fields):
+                self.bad.append(Bad(record.start, reason, printable(record.text)))
+                continue
+            if layout.spaced and record.text.count(syntax.sep + " ") >= count - 1:
+                fields[1:] = [field.removeprefix(" ") for field in fields[1:]]
+            values += fields[:count]
+            self._offsets.append(record.start)
+        return [
+            pyarrow.array([value or None for value in values[at::count]], pyarrow.string())
+            for at in range(count)
+        ]
+
+
+def printable(text: str) -> str:
+    """Replace what was invalid in the file's encoding with U+FFFD."""
+    return _INVALID.sub("\ufffd", text)
+
+
+def _fault(layout: Layout, record: Record, fields: list[str]) -> str | None:
+    syntax, count = layout.syntax, len(layout.names)
+    if not record.text.isascii() and _INVALID.search(record.text):
+        return (
+            f"The record is not valid {syntax.encoding.name}. If the file has another encoding,"
+            " pass it, such as encoding='cp1252' for Excel in Western Europe and the Americas"
+        )
+    if record.malformed:
+        advice = "If quotes have no special meaning in this file, pass options={'quote': ''}"
+        if not syntax.escape and "\\" + syntax.quote in record.text:
+            advice = r"If a backslash escapes quotes, as in Spark, pass options={'escape': '\\'}"
+        return f"A quoted field is not closed, or text follows its closing quote. {advice}"
+    if len(fields) == count or (count < len(fields) <= layout.width and is_empty(fields[count:])):
+        return None
+    found = f"{len(fields)} field{'s' if len(fields) > 1 else ''}"
+    return f"The record has {found} instead of {count}, with the separator {syntax.sep!r}"
+
+
+def _split_in_arrow(layout: Layout, data: bytes) -> list[pyarrow.Array] | None:
+    """Return the columns, or None if the block needs a closer look."""
+    syntax, count = layout.syntax, len(layout.names)
+    if layout.spaced or syntax.encoding.may_hide_utf_8(data):
+        return None
+    names = [str(at) for at in range(layout.width)]
+    try:
+        if syntax.encoding.name != "utf-8":
+            data = data.decode(syntax.encoding.name).encode()
+        if not _is_regular(syntax, data):
+            return None
+        table = pyarrow.csv.read_csv(
+            pyarrow.BufferReader(data),
+            pyarrow.csv.ReadOptions(
+                column_names=names, use_threads=False, block_size=len(data) + 1
+            ),
+            pyarrow.csv.ParseOptions(delimiter=syntax.sep, quote_char=syntax.quote or False),
+            pyarrow.csv.ConvertOptions(
+                column_types=dict.fromkeys(names, pyarrow.string()),
+                null_values=[""],
+                strings_can_be_null=True,
+                check_utf8=not data.isascii(),
+            ),
+        )
+    except (pyarrow.ArrowInvalid, UnicodeError):
+        return None
+    if any(column.null_count < len(column) for column in table.columns[count:]):
+        return None
+    columns = table.columns[:count]
+    return [each.chunk(0) if each.num_chunks == 1 else each.combine_chunks() for each in columns]
+
+
+def _is_regular(syntax: Syntax, data: bytes) -> bool:
+    """Rule out what Arrow accepts but reads in another way, above all a stray quote."""
+    sep, quote = syntax.sep.encode(), syntax.quote.encode()
+    special = (syntax.escape, syntax.comment, "\0")
+    if len(sep) > 1 or data.startswith("\ufeff".encode()):
+        return False
+    if any(each and each.encode() in data for each in special):
+        return False
+    if not quote or quote not in data:
+        return True
+    s, q = rf"\x{sep.hex()}\r\n", rf"\x{quote.hex()}"
+    inside = f"[^{q}]" if syntax.multiline else rf"[^{q}\r\n]"
+    field = f"(?:(?:{q}{inside}*{q})+| *(?:[^{s}{q} ][^{s}]*)?)"
+    block = pyarrow.scalar(data, pyarrow.binary())
+    found = pyarrow.compute.match_substring_regex(block, rf"\A{field}(?:[{s}]{field})*\z")
+    return bool(found.as_py())

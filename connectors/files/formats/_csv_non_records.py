@@ -1,0 +1,142 @@
+"""Finds the rows of a CSV file that are not records: empty rows, repeated headers and sums."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pyarrow.compute
+
+from connectors.files.formats._columns import name_key
+from connectors.files.formats._csv_cells import Cells
+from connectors.files.formats._csv_layout import Layout, is_empty
+from connectors.files.formats._typed import Ambiguous, WrongColumns
+
+# Python's and Arrow's regular expressions both use this pattern, ignoring case.
+_LABEL = (
+    "(?:(?:grand |sub-?)?totals?|sum|summe|gesamt(?:summe|ergebnis|betrag)?|insgesamt|ergebnis"
+    "|zwischensumme|total général|total general|totale|totaal|totalt|somme|summa|suma|razem"
+    "|celkem|toplam|итого|всего|合計|合计|总计) ?:?"
+)
+_AMOUNT = "[-+\u2212($€£ ]*[0-9][0-9.,'\u2019 \u00a0\u202f]*[-)$€£% ]*"
+_DATE = re.compile(r"\d+\.\d\d?\.\d+")
+# Many real records look like a sum without a label, and each check reads the file again.
+_UNLABELLED_BYTES_MAX = 2 * 2**20
+_REMEDY = (
+    "pass options={'sumRow': True} to leave out such rows, or options={'sumRow': False} to read"
+    " them as records"
+)
+
+
+@dataclass(frozen=True)
+class NonRecords:
+    """Decides which rows of one file to leave out.
+
+    Attributes:
+        layout: The file's layout.
+        sum_row: The option `sumRow`, or None if it was not given.
+        typed: The positions of the columns that cannot hold a word such as "Total".
+        cells_before: Splits the file again, up to an offset.
+    """
+
+    layout: Layout
+    sum_row: bool | None
+    typed: Collection[int]
+    cells_before: Callable[[int], Iterable[Cells]]
+
+    def find(self, cells: Cells, *, is_last: bool) -> set[int]:
+        """Return the rows to leave out of a block, or raise a FileFault."""
+        suspects = {row: cells.fields(row) for row in self._suspects(cells.columns)}
+        found = {row for row, fields in suspects.items() if is_empty(fields)}
+        last = next((row for row in reversed(range(len(cells))) if row not in found), None)
+        if is_last and last is not None:
+            suspects[last] = cells.fields(last)
+        for row in sorted(suspects.keys() - found):
+            fields = suspects[row]
+            if self._is_header(cells, row, fields) or self._is_sum(cells, row, fields, row == last):
+                found.add(row)
+        return found
+
+    def _suspects(self, columns: Sequence[pyarrow.Array]) -> list[int]:
+        """Narrow the search in Arrow, by the first value of each row."""
+        compute = pyarrow.compute
+        first = compute.coalesce(*columns, "") if columns[0].null_count else columns[0]
+        if compute.all(compute.ascii_is_decimal(first)).as_py():
+            return []
+        names = self.layout.names
+        literal = "|".join("".join(rf"\x{{{ord(each):x}}}" for each in name) for name in names)
+        pattern = rf"(?i)^[\s\pZ\x1a\x{{feff}}]*(?:{_LABEL}|{literal})?\s*$"
+        return list(compute.indices_nonzero(compute.match_substring_regex(first, pattern)).tolist())
+
+    def _is_header(self, cells: Cells, row: int, fields: list[str]) -> bool:
+        """Files that were joined end to end repeat their header."""
+        keys, expected = list(map(name_key, fields)), list(map(name_key, self.layout.names))
+        if len(keys) == 1 or sorted(keys) != sorted(expected):
+            return False
+        if keys != expected:
+            reason = "this line is a header that has the columns in another order"
+            raise WrongColumns(reason, "save each table as its own file", cells.offsets()[row])
+        return True
+
+    def _is_sum(self, cells: Cells, row: int, fields: list[str], is_last: bool) -> bool:
+        """A customer can be called Total, so a row is only left out on evidence or on request."""
+        label, numbers = _sum_fields(fields)
+        if not numbers or self.sum_row is False:
+            return False
+        if label is not None and (self.sum_row or label in self.typed):
+            return True
+        offset = cells.offsets()[row]
+        checked = is_last and (label is not None or offset <= _UNLABELLED_BYTES_MAX)
+        adds_up = checked and _adds_up(numbers, self._columns_before(offset))
+        if adds_up and (label is not None or self.sum_row):
+            return True
+        if adds_up or label is not None:
+            reason = f"{cells.text(row)!r} can be a record or a row of sums"
+            raise Ambiguous(reason, _REMEDY, offset)
+        return False
+
+    def _columns_before(self, offset: int) -> Iterator[Sequence[pyarrow.Array]]:
+        return (cells.columns for cells in self.cells_before(offset))
+
+
+def _sum_fields(fields: Sequence[str]) -> tuple[int | None, dict[int, str]]:
+    """Return the position of a row's label, and its numbers by position.
+
+    There are no numbers unless the row has the shape of a sum row: a label or an empty field, and
+    after it only numbers and empty fields.
+    """
+    filled = {at: field.strip() for at, field in enumerate(fields) if field.strip()}
+    label = min(filled, default=None)
+    if label is not None and re.fullmatch(_LABEL, filled[label], re.IGNORECASE):
+        del filled[label]
+    else:
+        label = None
+    numbers = all(re.fullmatch(_AMOUNT, each) and not _DATE.match(each) for each in filled.values())
+    return label, filled if numbers and 0 not in filled else {}
+
+
+def _adds_up(numbers: dict[int, str], above: Iterable[Sequence[pyarrow.Array]]) -> bool:
+    """Tell whether, with either decimal mark, the numbers are the sums of two or more rows."""
+    totals = {mark: dict.fromkeys(numbers, Decimal(0)) for mark in ".,"}
+    rows = 0
+    for columns in above:
+        rows += max(len(columns[at]) - columns[at].null_count for at in numbers)
+        for at in numbers:
+            texts, counts = pyarrow.compute.value_counts(columns[at].drop_null()).flatten()
+            for text, count in zip(texts.to_pylist(), counts.to_pylist(), strict=True):
+                for mark, sums in totals.items():
+                    sums[at] += _number(text, mark) * count
+    return rows > 1 and any(
+        any(sums.values()) and all(sums[at] == _number(numbers[at], mark) for at in numbers)
+        for mark, sums in totals.items()
+    )
+
+
+def _number(text: str, mark: str) -> Decimal:
+    """Read a number leniently. Text counts as zero, as it does in a spreadsheet's sum."""
+    if text.count(mark) > 1 or not re.fullmatch(_AMOUNT, text):
+        return Decimal(0)
+    value = Decimal(re.sub(f"[^0-9{mark}]", "", text).replace(mark, "."))
+    return -value if re.search("[-\u2212(]", text) else value

@@ -1,0 +1,319 @@
+"""The format `csv`: typed columns from separated text, as programs and spreadsheets save it.
+
+A range is read in these steps: `_csv_layout` finds the separator and the header, `_csv_syntax`
+cuts the range into blocks, `_csv_cells` splits them into columns of text, `_csv_non_records` finds
+the rows to leave out, and `_values` converts the others.
+"""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import Any, ClassVar
+
+import pyarrow.compute
+
+from connectors.files.file_readers import Read
+from connectors.files.formats._columns import match_columns
+from connectors.files.formats._csv_cells import Cells, printable
+from connectors.files.formats._csv_layout import Layout, find_layout, first_value, is_empty
+from connectors.files.formats._csv_non_records import NonRecords
+from connectors.files.formats._csv_syntax import Encoding
+from connectors.files.formats._typed import (
+    Ambiguous,
+    Bad,
+    Decoded,
+    NotThisFormat,
+    OptionParser,
+    TypedFormat,
+    WrongColumns,
+    flag,
+    text,
+)
+from connectors.files.formats._values import (
+    OPTION_PARSERS,
+    AmbiguousValue,
+    Converter,
+    Notation,
+    can_convert,
+    merge_types,
+)
+
+# Planning looks for the header in this much of a file, wherever the window ends.
+_HEAD_BYTES = 64 * 2**10
+_VALUE_CHARACTERS_SHOWN = 100
+_CONTINUED = (
+    "This is the rest of a record whose beginning was already read or skipped. If the writer"
+    " paused in the middle of it, check the record before this one and increase quiet_s"
+)
+
+
+def _separator(value: Any) -> str:
+    sep = text(value).replace("\\t", "\t")
+    if not sep or "\n" in sep or "\r" in sep:
+        raise ValueError("Pass the text between two fields, such as ';' or '\\t'")
+    return sep
+
+
+def _character(value: Any) -> str:
+    # Spark's users also switch these options off with a NUL character.
+    character = text(value).replace("\0", "")
+    if len(character) > 1 or character not in string.punctuation:
+        raise ValueError("Pass one ASCII punctuation character, or '' for none")
+    return character
+
+
+def _count(value: Any) -> int:
+    if not str(value).isdecimal():
+        raise ValueError("Pass the number of lines above the header")
+    return int(value)
+
+
+class Csv(TypedFormat):
+    """Separated text. Each file can have its own separator, title and order of columns."""
+
+    is_text = True
+    option_aliases: ClassVar[Mapping[str, str]] = {"delimiter": "sep"}
+    option_parsers: ClassVar[Mapping[str, OptionParser]] = {
+        "sep": _separator,
+        "header": flag,
+        "quote": _character,
+        "escape": _character,
+        "comment": _character,
+        "multiLine": flag,
+        "ignoreLeadingWhiteSpace": flag,
+        "ignoreTrailingWhiteSpace": flag,
+        "skipRows": _count,
+        "sumRow": flag,
+        **OPTION_PARSERS,
+    }
+
+    def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
+        """Refuse a character that would have two meanings."""
+        for name, default in (("quote", '"'), ("escape", ""), ("comment", "")):
+            if (mark := options.get(name, default)) and mark in options.get("sep", ""):
+                raise ValueError(f"The options sep and {name} cannot both use {mark!r}")
+        return super().with_options(options)
+
+    def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
+        """Yield the rows and the bad records of each block of the range."""
+        layout = self._checked_layout(read, end)
+        if layout.names:
+            yield from _Range(self, layout, read, start, end).records()
+
+    def infer(self, read: Read, end: int) -> pyarrow.Schema:
+        """Return the header's names, with the types that fit all values below them."""
+        layout = self._checked_layout(read, end)
+        return _Range(self, layout, read, 0, end).infer() if layout.names else pyarrow.schema([])
+
+    def last_record_end(self, read: Read, start: int, end: int) -> int | None:
+        """Scan forwards, because only what precedes a line end tells whether it is in quotes."""
+        if (layout := self._planning_layout(read, end)) is None or layout.data_start > end:
+            return None
+        found = max(start, layout.data_start)
+        for offset, data in layout.syntax.blocks(read, found, end, with_tail=False):
+            found = offset + len(data)
+        return found if found > start else None
+
+    def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:
+        """Scan forwards from `start`. The title and the header count as one record."""
+        if (layout := self._planning_layout(read, end)) is None or layout.data_start > end:
+            return None
+        if layout.data_start > after:
+            return layout.data_start
+        syntax = layout.syntax
+        for offset, data in syntax.blocks(
+            read, max(start, layout.data_start), end, with_tail=False
+        ):
+            if offset + len(data) > after:
+                return next(each.end for each in syntax.records(offset, data) if each.end > after)
+        return None
+
+    def count_records(self, read: Read, start: int, end: int) -> int:
+        """Count the rows below the header that are not empty."""
+        layout = self._layout(read, end)
+        syntax = layout.syntax
+        blocks = syntax.blocks(read, max(start, layout.data_start), end, with_tail=True)
+        records = (record for block in blocks for record in syntax.records(*block))
+        return sum(not is_empty(record.text.split(syntax.sep)) for record in records)
+
+    def _layout(self, read: Read, end: int) -> Layout:
+        columns = [name for name in self.schema.names if name not in self.optional]
+        return find_layout(read, end, Encoding(self.encoding), self.options, columns)
+
+    def _planning_layout(self, read: Read, end: int) -> Layout | None:
+        """Return None while a growing file has no more than a title or a part of its header."""
+        head_bytes = len(read(_HEAD_BYTES, 0))
+        layout = self._layout(
+            read, max(end, head_bytes) if head_bytes == _HEAD_BYTES else head_bytes
+        )
+        may_be_title = len(layout.names) == 1 and not layout.known and head_bytes < _HEAD_BYTES
+        if not layout.names or may_be_title:
+            return None
+        has_header = layout.data_start > layout.header_start
+        ended = not has_header or layout.syntax.encoding.ends_line(read, layout.data_start)
+        return layout if ended else None
+
+    def _checked_layout(self, read: Read, end: int) -> Layout:
+        layout = self._layout(read, end)
+        header, at = layout.syntax.sep.join(layout.names), layout.header_start
+        if printable(header) != header:
+            reason = f"its header is not valid {layout.syntax.encoding.name}"
+            raise NotThisFormat(reason, "pass its encoding, such as encoding='cp1252'", at)
+        if layout.known or "header" in self.options:
+            return layout
+        if header.lstrip().startswith(('{"', "[{")) or header.strip() in ("{", "["):
+            raise NotThisFormat("it looks like JSON", "read it with format='json'", at)
+        if value := first_value(layout.names):
+            raise Ambiguous(
+                f"this line can be the header or a record, as {value!r} is an unusual column name",
+                "pass options={'header': False} if the files have no header, or"
+                " options={'header': True, 'skipRows': N} if it follows N lines",
+                at,
+            )
+        return layout
+
+
+class _Range:
+    """Reads bytes [start, end) of one file."""
+
+    def __init__(self, csv: Csv, layout: Layout, read: Read, start: int, end: int) -> None:
+        self._csv = csv
+        self._layout = layout
+        self._read = read
+        self._start = max(start, layout.data_start)
+        self._end = end
+        # Spark's names for columns without one, such as the index that pandas writes.
+        self._names = [name or f"_c{at}" for at, name in enumerate(layout.names)]
+        self._types: dict[int, pyarrow.DataType | None] = dict.fromkeys(range(len(self._names)))
+        notation = Notation.from_options(csv.options)
+        is_plain = layout.syntax.sep == "," or len(self._names) == 1
+        self._converter = Converter(notation, self._evidence, point_is_usual=is_plain)
+
+    def records(self) -> Iterator[Decoded]:
+        schema = self._csv.schema
+        positions = self._positions(filled=())
+        self._types = {
+            at: f.type for at, f in zip(positions, schema, strict=True) if at is not None
+        }
+        for at, kind in self._types.items():
+            if not can_convert(kind):
+                reason = f"CSV cannot hold the type {kind} of the column {self._names[at]!r}"
+                raise WrongColumns(reason, "declare it as string, and parse it in the transform")
+        if rest := self._skip_rest_of_record():
+            nothing = pyarrow.RecordBatch.from_pylist([], schema)
+            yield Decoded(nothing, pyarrow.array([], pyarrow.int64()), [rest])
+        textual = (pyarrow.string(), pyarrow.binary())
+        typed = [at for at, kind in self._types.items() if kind not in textual]
+        for cells in self._record_cells(self._csv.options.get("sumRow"), typed):
+            if self._names != self._layout.names:
+                self._positions([at for at, c in enumerate(cells.columns) if c.null_count < len(c)])
+            yield self._convert(cells, positions)
+
+    def infer(self) -> pyarrow.Schema:
+        types = [pyarrow.null()] * len(self._names)
+        # What may be a row of sums must not turn a column of numbers into text.
+        for cells in self._record_cells(self._csv.options.get("sumRow", True), ()):
+            found = map(self._converter.infer, cells.columns)
+            types = list(map(merge_types, types, found))
+        columns = zip(self._names, self._layout.names, types, strict=True)
+        return pyarrow.schema(
+            [
+                (name, kind)
+                for name, given, kind in columns
+                if name == given or kind != pyarrow.null()
+            ]
+        )
+
+    def _positions(self, filled: Collection[int]) -> list[int | None]:
+        """Match the columns by name. One with neither a name nor values does not count."""
+        csv = self._csv
+        present = [
+            at
+            for at, name in enumerate(self._names)
+            if name == self._layout.names[at] or at in filled or name in csv.schema.names
+        ]
+        names = [self._names[at] for at in present]
+        try:
+            found = match_columns(names, csv.schema, csv.evolve, csv.optional)
+        except WrongColumns as fault:
+            raise WrongColumns(fault.reason, fault.remedy, self._layout.header_start) from None
+        return [None if at is None else present[at] for at in found]
+
+    def _skip_rest_of_record(self) -> Bad | None:
+        """Report a file that went on after its unterminated last record had been read."""
+        syntax, start = self._layout.syntax, self._start
+        if start == self._layout.data_start or syntax.encoding.ends_line(self._read, start):
+            return None
+        for block in islice(syntax.blocks(self._read, start, self._end, with_tail=True), 1):
+            if (rest := next(syntax.records(*block))).text:
+                self._start = rest.end
+                return Bad(start, _CONTINUED, printable(rest.text))
+        return None
+
+    def _cells(self, start: int, end: int) -> Iterator[Cells]:
+        for block in self._layout.syntax.blocks(self._read, start, end, with_tail=True):
+            yield Cells(self._layout, *block)
+
+    def _cells_before(self, end: int) -> Iterator[Cells]:
+        return self._cells(self._layout.data_start, end)
+
+    def _record_cells(self, sum_row: bool | None, typed: Collection[int]) -> Iterator[Cells]:
+        non_records = NonRecords(self._layout, sum_row, typed, self._cells_before)
+        for cells in self._cells(self._start, self._end):
+            if rows := non_records.find(cells, is_last=cells.end == self._end):
+                cells.remove(rows)
+            yield cells
+
+    def _evidence(self) -> Iterator[list[tuple[pyarrow.Array, pyarrow.DataType | None]]]:
+        """Yield the file's head and then the range, for the decimal mark and the order of dates."""
+        head = islice(self._cells_before(self._start), 1)
+        for cells in chain(head, self._cells(self._start, self._end)):
+            yield [(cells.columns[at], kind) for at, kind in self._types.items()]
+
+    def _convert(self, cells: Cells, positions: Sequence[int | None]) -> Decoded:
+        schema, columns = self._csv.schema, []
+        reasons: dict[int, str] = {}
+        for field, at in zip(schema, positions, strict=True):
+            if at is None:
+                columns.append(pyarrow.nulls(len(cells), field.type))
+            else:
+                values, faults = self._convert_column(cells, at, field)
+                columns.append(values)
+                reasons = faults | reasons
+        rows = pyarrow.RecordBatch.from_arrays(columns, schema=schema)
+        bad = [
+            Bad(cells.offsets()[row], reason, cells.text(row)) for row, reason in reasons.items()
+        ]
+        if bad:
+            rows = rows.take(cells.remove(reasons))
+        offsets = (
+            pyarrow.array(cells.offsets(), pyarrow.int64()) if self._csv.with_offsets else None
+        )
+        return Decoded(rows, offsets, sorted(cells.bad + bad))
+
+    def _convert_column(
+        self, cells: Cells, at: int, field: pyarrow.Field
+    ) -> tuple[pyarrow.Array, dict[int, str]]:
+        texts = cells.columns[at]
+        if self._csv.options.get("ignoreLeadingWhiteSpace"):
+            texts = pyarrow.compute.utf8_ltrim_whitespace(texts)
+        if self._csv.options.get("ignoreTrailingWhiteSpace"):
+            texts = pyarrow.compute.utf8_rtrim_whitespace(texts)
+        try:
+            values, faults = self._converter.convert(texts, field.type)
+        except AmbiguousValue as error:
+            reason = f"{error.value!r} in the column {field.name!r} {error.reason}"
+            raise Ambiguous(reason, error.remedy, cells.offsets()[error.row]) from None
+        reasons = {
+            row: f"Column {field.name}: {texts[row].as_py()[:_VALUE_CHARACTERS_SHOWN]!r} {fault}"
+            for row, fault in faults.items()
+        }
+        if not field.nullable and values.null_count:
+            for row in pyarrow.compute.indices_nonzero(values.is_null()).to_pylist():
+                reasons.setdefault(row, f"Column {field.name} is NOT NULL, but has no value")
+        return values, reasons
+
+
+FORMAT = Csv()
