@@ -1,0 +1,296 @@
+"""Turns parsed JSON into typed columns, and infers their types.
+
+Values are taken apart level by level, so that each leaf of the schema is converted as one array.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial, reduce
+from itertools import accumulate, chain
+from typing import Any, NamedTuple
+
+import pyarrow.compute
+from pyarrow import types
+
+from connectors.files.formats._columns import check_difference, merged_type, name_key
+from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
+from connectors.files.formats._values import AmbiguousValue, Converter, Notation, merge_types
+from connectors.json_values import (
+    JsonOptions,
+    NotFinite,
+    OtherNumber,
+    Unfit,
+    WholeNumber,
+    json_text,
+    other_type,
+    scalar_of,
+)
+
+# An object with more keys has data as its keys, and is inferred as JSON text.
+_FIELDS_MAX = 1000
+_CHARACTERS_SHOWN = 60
+_NUMBERS = (WholeNumber, OtherNumber, NotFinite)
+_NULL = type(None)
+_TEXT = pyarrow.string()
+
+
+class Column(NamedTuple):
+    """The values at one path of the records, and the offset of the record that each is from."""
+
+    name: str
+    values: Sequence[Any]
+    offsets: Sequence[int]
+
+
+class Columns:
+    """Converts the records of one range.
+
+    Attributes:
+        strings: Converts quoted values, which may be written in a local notation.
+        numbers: Converts unquoted numbers, which always have a decimal point.
+    """
+
+    def __init__(self, file_format: TypedFormat, context: Callable[[], Iterable[Column]]) -> None:
+        """`context` yields the records that may decide an ambiguous value."""
+        self._format = file_format
+        self._bad: dict[int, str] = {}
+        record = pyarrow.struct(file_format.schema)
+        self.strings = Converter(
+            Notation.from_options(file_format.options),
+            context=lambda: (_strings_in(part.values, record) for part in context()),
+            point_is_usual=True,
+        )
+        self.numbers = Converter(Notation.from_options({"decimal": "."}))
+
+    def convert(self, records: Column) -> tuple[pyarrow.RecordBatch, dict[int, str]]:
+        """Return a row for each object, and the reason for each bad one by its offset."""
+        self._bad = {}
+        schema = self._format.schema
+        arrays = self._fields(records, schema)
+        wanted = {name_key(name) for name in schema.names}
+        known = {key for key in _keys(records.values) if name_key(key) in wanted}
+        for record, offset in zip(records.values, records.offsets, strict=True):
+            if record and known.isdisjoint(record):
+                self._bad[offset] = "The record has none of the schema's columns"
+        return pyarrow.record_batch(arrays, schema=schema), self._bad
+
+    def _reject(self, column: Column, row: int, why: str) -> None:
+        reason = f"Column {column.name}: {_shown(column.values[row])} {why}"
+        self._bad.setdefault(column.offsets[row], reason)
+
+    def _array(self, column: Column, kind: pyarrow.DataType) -> pyarrow.Array:
+        if not types.is_nested(kind):
+            return self._scalars(column, kind)
+        shape, wanted = (list, "an array") if types.is_list(kind) else (dict, "an object")
+        absent = [type(value) is not shape for value in column.values]
+        for row, value in enumerate(column.values):
+            if absent[row] and value not in (None, ""):
+                self._reject(column, row, other_type(value, wanted).args[0])
+        mask = pyarrow.array(absent, pyarrow.bool_())
+        values = [value if type(value) is shape else shape() for value in column.values]
+        column = column._replace(values=values)
+        if types.is_struct(kind):
+            arrays = self._fields(column, kind)
+            return pyarrow.StructArray.from_arrays(arrays, fields=list(kind), mask=mask)
+        return self._collections(column, kind, mask)
+
+    def _collections(
+        self, column: Column, kind: pyarrow.DataType, mask: pyarrow.BooleanArray
+    ) -> pyarrow.Array:
+        name, values, offsets = column
+        ends = pyarrow.array(accumulate(map(len, values), initial=0), pyarrow.int32())
+        owners = [offset for offset, value in zip(offsets, values, strict=True) for _ in value]
+        inner = Column(f"{name}[]", list(chain.from_iterable(values)), owners)
+        if types.is_list(kind):
+            elements = self._array(inner, kind.value_type)
+            return pyarrow.ListArray.from_arrays(ends, elements, kind, mask=mask)
+        keys = self._array(inner, kind.key_type)
+        if keys.null_count:
+            # Arrow cannot hold a null key, not even in a row that is about to be dropped.
+            for row in _null_rows(keys):
+                self._reject(inner, row, "is not a valid key")
+            kept = [{} if at in self._bad else one for at, one in zip(offsets, values, strict=True)]
+            return self._collections(column._replace(values=kept), kind, mask)
+        items = self._array(inner._replace(values=_items(values)), kind.item_type)
+        return pyarrow.MapArray.from_arrays(ends, keys, items, kind, mask=mask)
+
+    def _fields(self, objects: Column, fields: Iterable[pyarrow.Field]) -> list[pyarrow.Array]:
+        within = objects.name and f"{objects.name}."
+        spellings = _spellings(objects.values)
+        wanted = [(field, spellings.pop(name_key(field.name), [])) for field in fields]
+        self._check_extra(objects, [keys[0] for keys in spellings.values()], within)
+        arrays = []
+        for field, keys in wanted:
+            values = _members(objects.values, keys)
+            column = Column(within + field.name, values, objects.offsets)
+            for row, one in enumerate(objects.values if len(keys) > 1 else ()):
+                if len(both := [key for key in keys if key in one]) > 1:
+                    reason = f"Column {column.name} is given twice, as {sorted(both)}"
+                    self._bad.setdefault(objects.offsets[row], reason)
+            if is_json(field):
+                arrays.append(_texts([None if one is None else json_text(one) for one in values]))
+            else:
+                arrays.append(self._array(column, field.type))
+            if not field.nullable and field.name not in self._format.optional:
+                reason = f"Column {column.name} has no value, but is NOT NULL"
+                for row in _null_rows(arrays[-1]):
+                    self._bad.setdefault(objects.offsets[row], reason)
+        return arrays
+
+    def _check_extra(self, objects: Column, extra: list[str], within: str) -> None:
+        try:
+            check_difference(extra, [], self._format.evolve, within)
+        except WrongColumns as fault:
+            row = next(row for row, one in enumerate(objects.values) if extra[0] in one)
+            raise WrongColumns(fault.reason, fault.remedy, objects.offsets[row]) from None
+
+    def _scalars(self, column: Column, kind: pyarrow.DataType) -> pyarrow.Array:
+        """Convert the values of each JSON type separately. Most columns have only one."""
+        shapes = set(map(type, column.values)) - {_NULL}
+        if len(shapes) <= 1:
+            return self._uniform(column, next(iter(shapes), str), kind)
+        parts = (
+            self._uniform(column._replace(values=_only(column.values, shape)), shape, kind)
+            for shape in sorted(shapes, key=lambda shape: shape.__name__)
+        )
+        return pyarrow.compute.coalesce(*parts)
+
+    def _uniform(self, column: Column, shape: type, kind: pyarrow.DataType) -> pyarrow.Array:
+        if types.is_binary(kind) or (types.is_string(kind) and shape is not str):
+            return self._one_by_one(column, scalar_of(str(kind), JsonOptions()), kind)
+        if shape in _NUMBERS and types.is_temporal(kind):
+            return self._times(column, kind)
+        if shape is bool and types.is_boolean(kind):
+            return pyarrow.array(column.values, kind)
+        if not issubclass(shape, str):
+            column = column._replace(values=self._uniform(column, shape, _TEXT).to_pylist())
+        return self._parsed(column, self.strings if shape is str else self.numbers, kind)
+
+    def _times(self, numbers: Column, kind: pyarrow.DataType) -> pyarrow.Array:
+        """Read numbers as times since 1970 if their unit is given, or else like 20261224."""
+        unit = self._format.options.get("epochUnit")
+        if unit is None:
+            hint = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"
+            return self._parsed(numbers, self.strings, kind, hint)
+        moment = scalar_of("timestamp_ntz", JsonOptions(epoch_unit=unit))
+        if types.is_timestamp(kind):
+            return self._one_by_one(numbers, moment, kind)
+        day = scalar_of("date", JsonOptions())
+        return self._one_by_one(numbers, lambda value: day(moment(value).isoformat()), kind)
+
+    def _parsed(
+        self, column: Column, converter: Converter, kind: pyarrow.DataType, hint: str = ""
+    ) -> pyarrow.Array:
+        try:
+            array, bad = converter.convert(_texts(column.values), kind)
+        except AmbiguousValue as fault:
+            reason = f"{_shown(fault.value)} in column {column.name} {fault.reason}"
+            raise Ambiguous(reason, fault.remedy, column.offsets[fault.row]) from None
+        for row, why in sorted(bad.items()):
+            self._reject(column, row, why + hint)
+        return array
+
+    def _one_by_one(
+        self, column: Column, convert: Callable[[Any], Any], kind: pyarrow.DataType
+    ) -> pyarrow.Array:
+        found: list[Any] = [None] * len(column.values)
+        for row, value in enumerate(column.values):
+            try:
+                found[row] = None if value is None else convert(value)
+            except Unfit as why:
+                self._reject(column, row, why.args[0])
+        return pyarrow.array(found, kind)
+
+    def infer_fields(self, objects: Sequence[dict[str, Any]]) -> pyarrow.StructType:
+        """Return a field for each key, in the order of their first appearance."""
+        spellings = _spellings(objects).values()
+        return pyarrow.struct({keys[0]: self._infer(_members(objects, keys)) for keys in spellings})
+
+    def _infer(self, values: Sequence[Any]) -> pyarrow.DataType:
+        shapes = dict.fromkeys(map(type, values))
+        found = (self._infer_uniform(_all(values, shape), shape) for shape in shapes)
+        kind = reduce(partial(merged_type, merge=merge_types), found, pyarrow.null())
+        # Digits that are always quoted are ids or codes, and the next one may begin with a zero.
+        return _TEXT if types.is_integer(kind) and WholeNumber not in shapes else kind
+
+    def _infer_uniform(self, values: Sequence[Any], shape: type) -> pyarrow.DataType:
+        if shape is list:
+            return pyarrow.list_(self._infer(list(chain.from_iterable(values))))
+        if shape is dict:
+            if len(_keys(values)) > _FIELDS_MAX:
+                return _TEXT
+            return self.infer_fields(values) if any(values) else pyarrow.null()
+        if shape is bool:
+            return pyarrow.bool_()
+        if shape is NotFinite:
+            return pyarrow.float64()
+        return (self.strings if shape is str else self.numbers).infer(_texts(values))
+
+
+def is_json(field: pyarrow.Field) -> bool:
+    """Tell whether the schema asks for a value's JSON text."""
+    return bool(field.metadata == {b"type": b"json"})
+
+
+def _strings_in(
+    values: Sequence[Any], kind: pyarrow.DataType
+) -> Iterator[tuple[pyarrow.StringArray, pyarrow.DataType]]:
+    """Yield the quoted values at each leaf of a type."""
+    if types.is_struct(kind):
+        objects = _all(values, dict)
+        spellings = _spellings(objects)
+        for field in kind:
+            keys = spellings.get(name_key(field.name), [])
+            yield from _strings_in(_members(objects, keys), field.type)
+    elif types.is_map(kind):
+        yield from _strings_in(_items(_all(values, dict)), kind.item_type)
+    elif types.is_list(kind):
+        yield from _strings_in(list(chain.from_iterable(_all(values, list))), kind.value_type)
+    else:
+        yield _texts(_all(values, str)), kind
+
+
+def _keys(objects: Iterable[dict[str, Any]]) -> dict[str, None]:
+    return dict.fromkeys(chain.from_iterable(objects))
+
+
+def _spellings(objects: Iterable[dict[str, Any]]) -> dict[str, list[str]]:
+    """Group the keys that name the same column."""
+    found: dict[str, list[str]] = {}
+    for key in _keys(objects):
+        found.setdefault(name_key(key), []).append(key)
+    return found
+
+
+def _members(objects: Sequence[dict[str, Any]], keys: Sequence[str]) -> list[Any]:
+    """Return each object's value under any of the keys."""
+    values: list[Any] = [None] * len(objects)
+    for key in sorted(keys):
+        values = [one.get(key, value) for one, value in zip(objects, values, strict=True)]
+    return values
+
+
+def _items(objects: Iterable[dict[str, Any]]) -> list[Any]:
+    return [item for one in objects for item in one.values()]
+
+
+def _all(values: Iterable[Any], shape: type) -> list[Any]:
+    return [value for value in values if type(value) is shape]
+
+
+def _only(values: Iterable[Any], shape: type) -> list[Any]:
+    return [value if type(value) is shape else None for value in values]
+
+
+def _texts(values: Sequence[str | None]) -> pyarrow.StringArray:
+    return pyarrow.array(values, _TEXT)
+
+
+def _null_rows(array: pyarrow.Array) -> list[int]:
+    return list(pyarrow.compute.indices_nonzero(array.is_null()).to_pylist())
+
+
+def _shown(value: Any) -> str:
+    text = value if type(value) is str else json_text(value)
+    return repr(text[:_CHARACTERS_SHOWN] + ("…" if len(text) > _CHARACTERS_SHOWN else ""))

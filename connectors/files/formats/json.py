@@ -1,0 +1,240 @@
+"""The format `json`: one row for each object in JSON Lines or in whole documents.
+
+Python's parser defines the result. Arrow's faster one reads the blocks on which the two agree.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from itertools import compress, islice
+from typing import Any, ClassVar
+
+import pyarrow.compute
+import pyarrow.json
+from pyarrow import types
+
+from connectors.files.file_readers import Read
+from connectors.files.formats._columns import merged_type
+from connectors.files.formats._json_columns import Column, Columns, is_json
+from connectors.files.formats._json_records import (
+    BLANKS,
+    HEAD_BYTES,
+    Block,
+    Source,
+    document_blocks,
+    is_closed,
+    line_blocks,
+    starts_with_array,
+    starts_with_documents,
+)
+from connectors.files.formats._typed import (
+    Bad,
+    Decoded,
+    NotThisFormat,
+    OptionParser,
+    TypedFormat,
+    flag,
+)
+from connectors.files.formats._values import OPTION_PARSERS, AmbiguousValue, merge_types
+from connectors.files.formats.lines import Lines
+from connectors.json_values import EPOCH_UNITS, JsonParser, Unfit, other_type
+
+_SURROGATES = re.compile(r"[\ud800-\udfff]")
+
+
+def _epoch_unit(value: Any) -> str:
+    if str(value) not in EPOCH_UNITS:
+        raise ValueError(f"Pass one of {', '.join(map(repr, EPOCH_UNITS))}")
+    return str(value)
+
+
+class Json(TypedFormat):
+    """JSON objects. Without the option `multiLine`, each file's beginning shows its layout."""
+
+    is_text = True
+    sparse = True
+    option_parsers: ClassVar[Mapping[str, OptionParser]] = {
+        **OPTION_PARSERS,
+        "multiLine": flag,
+        "epochUnit": _epoch_unit,
+    }
+
+    def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
+        """Read all files whole if they are declared to be documents."""
+        return self.replace(options=options, read_whole=options.get("multiLine", False))
+
+    def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
+        """Yield the rows and the bad records of each block."""
+
+        def context() -> Iterator[Column]:
+            if start:
+                yield from islice(self._objects(read, 0, end), 1)
+            yield from self._objects(read, start, end)
+
+        columns = Columns(self, context)
+        for block in self._blocks(read, start, end):
+            rows = _clean_rows(block.texts, self.schema, columns)
+            if rows is None:
+                yield _decoded(block, columns)
+            else:
+                yield Decoded(rows, pyarrow.array(block.offsets, pyarrow.int64()))
+
+    def infer(self, read: Read, end: int) -> pyarrow.Schema:
+        """Return a column for each key of the valid records."""
+        columns = Columns(self, tuple)
+        found = pyarrow.struct([])
+        for objects in self._objects(read, 0, end):
+            found = merged_type(found, columns.infer_fields(objects.values), merge_types)
+        return pyarrow.schema(found)
+
+    def last_record_end(self, read: Read, start: int, end: int) -> int | None:
+        """Return the last line end. Documents are not cut, and must be complete."""
+        if self._has_documents(self._head(read)):
+            return self._documents_end(read, start, end)
+        return Lines().with_encoding(self.encoding).last_record_end(read, start, end)
+
+    def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:
+        """Return the next line end. Documents are not cut, and must be complete."""
+        if self._has_documents(self._head(read)):
+            return self._documents_end(read, start, end) if after < end else None
+        return Lines().with_encoding(self.encoding).next_record_end(read, start, after, end)
+
+    def count_records(self, read: Read, start: int, end: int) -> int | None:
+        """Count the good and the bad records."""
+        with suppress(NotThisFormat, EOFError):
+            return sum(len(block.texts) for block in self._blocks(read, start, end))
+        return None
+
+    def _head(self, read: Read, end: int = HEAD_BYTES) -> str:
+        data = read(min(end, HEAD_BYTES), 0)
+        return data.decode(self.encoding or "utf-8", "ignore").lstrip(BLANKS)
+
+    def _has_documents(self, head: str) -> bool:
+        declared: bool | None = self.options.get("multiLine")
+        if starts_with_array(head):
+            return True
+        return starts_with_documents(head) if declared is None else declared
+
+    def _documents_end(self, read: Read, start: int, end: int) -> int | None:
+        with suppress(NotThisFormat, EOFError):
+            at_end = start < end and not read(1, end)
+            if at_end and is_closed(Source(read, start, end, self.encoding)):
+                return end
+        return None
+
+    def _blocks(self, read: Read, start: int, end: int) -> Iterator[Block]:
+        head = self._head(read, end)
+        foreign = head and "{" not in head and not starts_with_array(head)
+        if foreign and self.options.get("multiLine") is not False:
+            raise NotThisFormat(
+                f"it begins with {head[:40]!r}, and no JSON object follows",
+                "correct format=, or pass options={'multiLine': False} to get bad records instead",
+            )
+        source = Source(read, start, end, self.encoding)
+        return document_blocks(source) if self._has_documents(head) else line_blocks(source)
+
+    def _objects(self, read: Read, start: int, end: int) -> Iterator[Column]:
+        return (_parsed(block)[0] for block in self._blocks(read, start, end))
+
+
+FORMAT = Json()
+
+
+def _parsed(block: Block) -> tuple[Column, dict[int, str]]:
+    """Return the objects, and the reason for each other record by its offset."""
+    parse = JsonParser()
+    objects, offsets, reasons = [], [], {}
+    for offset, text in zip(*block, strict=True):
+        try:
+            value = parse(text.removesuffix(",").encode())
+            if type(value) is not dict:
+                raise other_type(value, "an object")
+        except Unfit as why:
+            reasons[offset] = f"The record{why}"
+        except UnicodeEncodeError:
+            reasons[offset] = "The record has invalid bytes; pass its encoding=, such as 'cp1252'"
+        else:
+            objects.append(value)
+            offsets.append(offset)
+    return Column("", objects, offsets), reasons
+
+
+def _decoded(block: Block, columns: Columns) -> Decoded:
+    objects, reasons = _parsed(block)
+    rows, unfit = columns.convert(objects)
+    reasons |= unfit
+    good = [offset not in unfit for offset in objects.offsets]
+    bad = [
+        Bad(offset, reasons[offset], _SURROGATES.sub("\ufffd", text))
+        for offset, text in zip(*block, strict=True)
+        if offset in reasons
+    ]
+    offsets = pyarrow.array(compress(objects.offsets, good), pyarrow.int64())
+    return Decoded(rows.filter(good) if unfit else rows, offsets, bad)
+
+
+# ----------------------------------------------------------------------------
+# The fast path, for flat records without any fault
+
+# Arrow can round or wrap decimals, so they are read as doubles. That is exact up to 15 digits.
+_LONG_NUMBER = r'"\s*:\s*-?(?:[0-9.]{16}|[0-9.]+[eE])'
+# Arrow turns a number that is too small for its type into zero.
+_TINY_NUMBER = r'"\s*:\s*-?(?:0\.0{30}|[0-9.]+[eE]-0*[1-9][0-9])'
+
+
+def _clean_rows(
+    texts: list[str], schema: pyarrow.Schema, columns: Columns
+) -> pyarrow.RecordBatch | None:
+    """Return the rows, or None if the block needs Python's parser."""
+    if any(types.is_nested(f.type) or types.is_binary(f.type) or is_json(f) for f in schema):
+        return None
+    try:
+        table = _read_with_arrow(texts, schema)
+        if table is None:
+            return None
+        arrays = [_clean_column(table[f.name].combine_chunks(), f, columns) for f in schema]
+    except (pyarrow.ArrowInvalid, UnicodeEncodeError, AmbiguousValue):
+        return None
+    if any(array is None for array in arrays):
+        return None
+    return pyarrow.record_batch(arrays, schema=schema)
+
+
+def _read_with_arrow(texts: list[str], schema: pyarrow.Schema) -> pyarrow.Table | None:
+    # Arrow ignores line ends. With these brackets and the count below, each text is one object.
+    if not all(text[0] == "{" and text[-1] == "}" for text in texts):
+        return None
+    data = "\n".join(texts).encode()
+    for is_affected, trap in ((types.is_decimal, _LONG_NUMBER), (types.is_floating, _TINY_NUMBER)):
+        affected = any(map(is_affected, schema.types))
+        if affected and pyarrow.compute.match_substring_regex(data, trap).as_py():
+            return None
+    plain = pyarrow.schema({field.name: _plain_type(field.type) for field in schema})
+    table = pyarrow.json.read_json(
+        pyarrow.BufferReader(data),
+        pyarrow.json.ReadOptions(use_threads=False, block_size=len(data) + 1),
+        pyarrow.json.ParseOptions(explicit_schema=plain, unexpected_field_behavior="error"),
+    )
+    table.validate(full=True)  # An escaped lone surrogate becomes invalid UTF-8.
+    return table if table.num_rows == len(texts) else None
+
+
+def _plain_type(kind: pyarrow.DataType) -> pyarrow.DataType:
+    if types.is_decimal(kind):
+        return pyarrow.float64()
+    return pyarrow.string() if types.is_temporal(kind) else kind
+
+
+def _clean_column(
+    array: pyarrow.Array, field: pyarrow.Field, columns: Columns
+) -> pyarrow.Array | None:
+    bad: object = None
+    if types.is_string(array.type):
+        array, bad = columns.strings.convert(array, field.type)
+    elif types.is_decimal(field.type):
+        array, bad = columns.numbers.convert(array.cast(pyarrow.string()), field.type)
+    elif types.is_floating(field.type):
+        bad = pyarrow.compute.is_finite(array).false_count
+    return None if bad or (array.null_count and not field.nullable) else array
