@@ -89,9 +89,8 @@ class Sampler:
         """Add the columns that these ranges have and the schema lacks. No known type changes."""
         if not self.format.sparse:
             planned = list({piece.file: piece for piece in planned}.values())
-        found = (
-            one for one in self._ranges(planned) if self.format.sparse or _keys(one) & _keys(schema)
-        )
+        schemas = replace(self, format=self.format.replace(schema=schema))._ranges(planned)
+        found = (one for one in schemas if self.format.sparse or _keys(one) & _keys(schema))
         return with_columns(schema, _settled(self._united(found)))
 
     def _heads(

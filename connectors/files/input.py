@@ -44,7 +44,7 @@ from connectors.files.filesystems import (
     compile_pattern,
     link_to,
 )
-from connectors.files.formats import find_format
+from connectors.files.formats import Format, find_format
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import FileRange, Index, printable, ranges_of, to_part
 from connectors.files.inference import Sampler
@@ -209,6 +209,7 @@ class FileInput(Input):
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
         self._warned_no_match = False
+        self._format = self._settings.format
         self._schemas: Schemas | None = None
         self._without_records: set[str] = set()
         self._cleanup: Cleanup | None = None
@@ -280,6 +281,9 @@ class FileInput(Input):
             check=lambda schema: check_metadata(settings.metadata, schema),
         )
 
+    def _format_at(self, position: Json) -> Format:
+        return self._schemas.format_at(position) if self._schemas else self._settings.format
+
     def bounds(self) -> Bounds:
         """List the files with their sizes, without reading any."""
         self._tree = self._walk()
@@ -328,7 +332,7 @@ class FileInput(Input):
             matches = self._planning[1].matches
         planner = Planner(
             self._name,
-            self._settings.format,
+            self._format,
             self._index,
             matches,
             self._locator(),
@@ -353,6 +357,7 @@ class FileInput(Input):
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""
         self._index.expect(after, self._name)
+        self._format = self._format_at(after)
         limits = self._settings.max_bytes_per_window, self._settings.max_files_per_window
         planner = self._planner(bounds)
         if planner.matches.waiting:
@@ -506,7 +511,7 @@ class FileInput(Input):
         # A reset can also name a file that counts as a copy.
         tree = replace(listed, files=listed.files | matches.tree.files)
         seek = Seeker(
-            settings.format,
+            self._format_at(after),
             self._index,
             tree,
             self._locator(),

@@ -19,6 +19,7 @@ from typing import Any
 import pyarrow
 
 from connectors.files.filesystems import FileId, Seen
+from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import FileRange
 from connectors.files.inference import Inferred, Sampler, with_columns
 from connectors.schema import arrow_schema, to_ddl
@@ -69,6 +70,12 @@ class Schemas:
     @property
     def _adds(self) -> bool:
         return bool(self.sampler.format.evolve == "add_columns")
+
+    def format_at(self, position: Json) -> TypedFormat:
+        """Return the format with the columns known so far, which help it to find a header."""
+        ddl = logged_schema(position)
+        known = self.given or (_parsed(ddl) if ddl else pyarrow.schema([]))
+        return self.sampler.format.replace(schema=known)
 
     def position(self, after: Json, end: Any, pieces: Sequence[FileRange]) -> Any:
         """Return the `end` of a new plan with its schema, if the log needs one and it is known."""

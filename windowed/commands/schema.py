@@ -47,7 +47,11 @@ def schema(
         if changes:
             carry_out(_proposal(opened, name, current, to or None, words), words, apply=apply)
         elif current is None:
-            typer.echo(f"Input {name} has no inferred schema.")
+            sample = command_line(opened.parts, "schema", name, "--infer")
+            typer.echo(
+                f"The log has no inferred schema for input {name}. To set one, pass --to with its"
+                f" DDL. To see the columns of the files, run:\n  {sample}"
+            )
         else:
             edit = command_line(opened.parts, "schema", name, "--to", current)
             typer.echo(f"{current}\n\nTo change it, pass --infer, or edit and run:\n  {edit}")
