@@ -119,7 +119,7 @@ class Columns:
         within = objects.name and f"{objects.name}."
         spellings = _spellings(objects.values)
         wanted = [(field, spellings.pop(name_key(field.name), [])) for field in fields]
-        self._check_extra(objects, [keys[0] for keys in spellings.values()], within)
+        self._check_extra(objects, list(chain.from_iterable(spellings.values())), within)
         arrays = []
         for field, keys in wanted:
             values = _members(objects.values, keys)
@@ -143,7 +143,13 @@ class Columns:
             check_difference(extra, [], self._format.evolve, within)
         except WrongColumns as fault:
             row = next(row for row, one in enumerate(objects.values) if extra[0] in one)
-            raise WrongColumns(fault.reason, fault.remedy, objects.offsets[row]) from None
+            record, remedy = objects.values[row], fault.remedy
+            if not within and record.keys() <= set(extra) and _all(record.values(), list):
+                remedy = (
+                    "if the records are inside one of these keys, declare it as"
+                    " array<struct<…>> in the schema and explode it in the transform"
+                )
+            raise WrongColumns(fault.reason, remedy, objects.offsets[row]) from None
 
     def _scalars(self, column: Column, kind: pyarrow.DataType) -> pyarrow.Array:
         """Convert the values of each JSON type separately. Most columns have only one."""

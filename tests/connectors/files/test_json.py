@@ -201,6 +201,13 @@ def test_an_extra_key_is_refused_by_its_path_unless_it_is_ignored():
     assert decode(content, "v struct<a int>", evolve="ignore_extra")[0][1] == {"v": {"a": 1}}
 
 
+def test_records_inside_an_envelope_are_read_as_an_array():
+    content = json.dumps({"data": ROWS})
+    with pytest.raises(WrongColumns, match="explode"):
+        decode(content)
+    assert decode(content, f"data array<struct<{DDL}>>")[0] == [{"data": ROWS}]
+
+
 def test_an_ambiguous_date_is_decided_by_the_head_or_an_option():
     late, expected = lines_of("null", '["01/02/2026"]'), {"v": [date(2026, 2, 1)]}
     with pytest.raises(Ambiguous, match=r"01/02/2026.*dateFormat") as caught:
