@@ -106,6 +106,27 @@ def test_deliveries_may_reuse_the_name_and_the_inode(job, birth_times, monkeypat
     assert contents() == {}
 
 
+def test_a_service_takes_one_csv_delivery_after_another(job):
+    os.unlink("in/a.txt")
+    job.input["format"] = "csv"
+    with job.pipeline().open(None) as run:
+        for number in range(10, 15):
+            deliver("orders.csv", f"id,value\n7,{number}\n")
+            window = run.next()
+            run.hold(window, window.frames["lines"])
+            assert contents() == {}
+    assert job.run() == [10, 11, 12, 13, 14]
+
+
+def test_a_moved_file_is_read_again_after_a_reset(job):
+    job.input["on_committed"] = "move:done"
+    job.run()
+    os.rename("done/a.txt", "in/a.txt")
+    job.command("reset", "lines", "--to", "a.txt@beginning")
+    assert job.run() == list("1122")
+    assert contents() == {}
+
+
 def test_a_file_stays_until_every_sink_has_it(job):
     late = job.options["sinks"]["second"] = ListSink()
     job.run_until(late, "hold")
