@@ -34,6 +34,8 @@ _OTHER_MARK = {".": ",", ",": "."}
 _GROUPING = f"'\u2019{SPACES}"
 _NOT_FINITE = r"(?i:[+-]?(?:nan|inf|infinity))"
 _TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
+# Spreadsheets save numbers of twelve or more digits like this: 4.00638E+12.
+_SHORTENED = r"\d[.,]\d{1,5}E\+(?:1[1-9]|[2-9]\d)"
 # Codes such as 00123 and 12E4, and telephone numbers, would be altered in a numeric column.
 _IDENTIFIER = r"0\d.*|\+[\d ]{7,}|\d+E\d+"
 
@@ -103,7 +105,7 @@ class NumberParser(Parser):
             return _as_float(number, self.type)
         if not number.is_finite():
             raise BadValue("needs a column of type double")
-        if re.fullmatch(r"\d[.,]\d{1,5}E\+[1-9]\d", text):
+        if re.fullmatch(_SHORTENED, text):
             raise BadValue(
                 "is a long number of which a spreadsheet kept only the first digits (format the "
                 "column as text and save the file again, or read it as a double)"
@@ -117,6 +119,8 @@ class NumberParser(Parser):
         if not readings:
             if re.fullmatch(_NOT_FINITE, text, re.ASCII):
                 return Decimal(text)
+            if re.search("[$€£¥%]", text):
+                raise BadValue("has a unit, which a number cannot keep (read it as a string)")
             raise BadValue("is not a number")
         if self._stated_mark:
             if self._stated_mark not in readings:
@@ -203,10 +207,10 @@ class NumberParser(Parser):
             if not any_matches(texts, f".*[{mark or '.,'}].*"):
                 whole = NumberParser(pa.int64(), mark, set, point_is_usual=False)
                 return pa.string() if whole.convert(texts)[1] else pa.int64()
-            # Both meanings of 1.234 fit, and reading will ask which one is right.
-            either = NumberParser(DECIMAL, None, lambda: {"."}, point_is_usual=False)
-            if not either.convert(texts)[1]:
-                return DECIMAL
+        # Both meanings of 1.234 fit, and reading will ask which one is right.
+        either = NumberParser(DECIMAL, None, lambda: {"."}, point_is_usual=False)
+        if not either.convert(texts)[1]:
+            return DECIMAL
         digits = pc.utf8_trim(pc.replace_substring_regex(texts, r"[eE].*|\D", ""), "0")
         exact = pc.max(pc.binary_length(digits)).as_py() <= _DOUBLE_DIGITS
         # NumPy prints doubles with 19 digits and an exponent.

@@ -85,6 +85,8 @@ class TimeParser(Parser):
             hint = f"the option {self._option} describes other forms"
             if self._patterns:
                 hint = f"the pattern is {self._patterns[0].text!r}"
+            elif re.fullmatch(r"(\d{5}|\d{10}|\d{13})([.,]\d+)?", text):
+                hint = "read a count of days or seconds as a number, and convert it afterwards"
             raise BadValue(f"is not a valid {what} ({hint})") from None
 
     def _by_pattern(self, text: str) -> str | None:

@@ -104,6 +104,7 @@ FORMS = {
     "1,234.56": Form(numbers(",", ".")),
     "1 234,56": Form(numbers("\u00a0", ",")),
     "1'234.56": Form(numbers("'", ".")),
+    "exponents": Form({"amount": "{:e}".format}),
     "blanks around values": Form(dict.fromkeys(NAMES[2:], " {} ".format)),
     "24.12.2026": Form({"day": "{:%d.%m.%Y}".format}),
     "12/24/2026": Form({"day": "{:%m/%d/%Y}".format}),
