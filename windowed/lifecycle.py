@@ -11,7 +11,7 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -408,7 +408,13 @@ def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:
         parts.sinks[sink.name].adopt(None, row)
 
 
-def open_inputs(parts: Parts, spark: SparkSession | None, *, read_only: bool = False) -> None:
+def open_inputs(
+    parts: Parts,
+    spark: SparkSession | None,
+    *,
+    read_only: bool = False,
+    waiting: Callable[[Sequence[str]], None] = lambda _: None,
+) -> None:
     """Open every input with its memory and the plans it may not have folded."""
     for name, source in parts.inputs.items():
         memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))
@@ -419,6 +425,7 @@ def open_inputs(parts: Parts, spark: SparkSession | None, *, read_only: bool = F
                 memory,
                 partial(parts.log.plans_after, name),
                 skips_of=lambda at: parts.log.read(at).skips,
+                waiting=waiting,
             )
         )
 

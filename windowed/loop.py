@@ -184,7 +184,7 @@ class Loop:
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
-            lifecycle.open_inputs(self.parts, self.spark)
+            lifecycle.open_inputs(self.parts, self.spark, waiting=self.listener.waiting)
             self.start_at(facts.positions())
             self.open_state(facts)
         # Only now, because a refused start must leave the log's folder as it is.

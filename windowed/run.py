@@ -130,6 +130,8 @@ def forever() -> Until:
 STILL_IDLE_S = 0.5
 # A backlog is planned from one listing. Newer data is noticed after at most this long.
 BOUNDS_AGE_S = 5.0
+# A slow listing is used for this many times as long as it took, or each window would wait for one.
+BOUNDS_AGE_FACTOR = 5
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # The longest delay before `wait` handles a signal that was delivered to another thread.
 SIGNAL_POLL_S = 0.5
@@ -435,13 +437,13 @@ class _IdlePeriod:
 
 
 class _BoundsCache:
-    """Caches the inputs' bounds for BOUNDS_AGE_S, or for the whole run if `fixed`."""
+    """Caches the inputs' bounds for at least BOUNDS_AGE_S, or for the whole run if `fixed`."""
 
     def __init__(self, loop: Loop, *, fixed: bool) -> None:
         self._loop = loop
         self._fixed = fixed
         self._bounds: Mapping[str, Bounds] | None = None
-        self._taken_s = 0.0
+        self._expires_s = 0.0
         self.reused = False
 
     def bounds(self) -> Mapping[str, Bounds]:
@@ -449,9 +451,11 @@ class _BoundsCache:
         now_s = self._loop.clock.monotonic_s()
         if self._bounds is not None:
             self.reused = not self._fixed
-            if self._fixed or now_s - self._taken_s < BOUNDS_AGE_S:
+            if self._fixed or now_s < self._expires_s:
                 return self._bounds
-        self._bounds, self._taken_s, self.reused = self._loop.bounds(), now_s, False
+        self._bounds, self.reused = self._loop.bounds(), False
+        took_s = self._loop.clock.monotonic_s() - now_s
+        self._expires_s = now_s + max(BOUNDS_AGE_S, BOUNDS_AGE_FACTOR * took_s)
         return self._bounds
 
     def expire(self) -> None:

@@ -175,6 +175,7 @@ class InputContext:
             oldest first. A reset follows its window as an empty plan with the same id, whose `end`
             is the new position. Resets of w itself come first. Applying one twice changes nothing.
         skips_of: `skips_of(w)` returns the skips of logged window w, for all inputs.
+        waiting: `waiting(names)` shows what a slow call is waiting for, such as a long listing.
     """
 
     spark: SparkSession | None
@@ -182,6 +183,7 @@ class InputContext:
     memory: Memory
     plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
     skips_of: Callable[[int], Sequence[Skip]] = field(default=lambda _: (), kw_only=True)
+    waiting: Callable[[Sequence[str]], None] = field(default=lambda _: None, kw_only=True)
 
 
 class Input(_Interface):

@@ -66,14 +66,23 @@ class Archive:
         """Remove and return the entries of these files, whatever their device number was."""
         return self._take(self._among("file", [f"{i.inode}-{i.born_ns}" for i in ids]))
 
-    def take_alike(self, files: Sequence[Seen], heads: list[str], distinct_bytes: int) -> list[Any]:
-        """Remove and return entries with such a path, or with such a head if large or as old."""
+    def take_alike(
+        self, files: Sequence[Seen], heads: list[str], distinct_bytes: int, *, same_size: bool
+    ) -> list[Any]:
+        """Remove and return entries with such a head, if they are large or as old as such a file.
+
+        With `same_size`, a large entry must also have the size of such a file.
+        """
         compute = pyarrow.compute
         large = compute.greater_equal(self.table["offset"], distinct_bytes)
+        if same_size:
+            large = compute.and_(large, self._among("offset", [seen.size for seen in files]))
         as_old = self._among("mtime_s", [seen.mtime_ns // _NS for seen in files])
-        by_head = compute.and_(self._among("head", heads), compute.or_(large, as_old))
-        by_path = self._among("path", [os.fsencode(seen.path) for seen in files])
-        return self._take(compute.or_(by_head, by_path))
+        return self._take(compute.and_(self._among("head", heads), compute.or_(large, as_old)))
+
+    def take_paths(self, files: Sequence[Seen]) -> list[Any]:
+        """Remove and return the entries that have the path of one of these files."""
+        return self._take(self._among("path", [os.fsencode(seen.path) for seen in files]))
 
     def encode(self) -> bytes:
         """Return the table as a compressed Arrow stream, or nothing if it is empty."""

@@ -91,13 +91,16 @@ class FileTable(Mapping[_K, _V]):
             return {}
         return self.unpack(self.table.filter(compute.is_in(self.table[column], wanted)))
 
+    def keys_of(self, rows: pyarrow.Table) -> list[_K]:
+        """Return the ids in some of the table's rows."""
+        return list(map(self._key, *(rows[name].to_pylist() for name in ID)))
+
     def unpack(self, rows: pyarrow.Table) -> dict[_K, _V]:
         """Turn some of the table's rows into Python objects."""
         found: dict[_K, _V] = {}
         for batch in rows.to_batches(_BATCH_ROWS):
-            columns = [column.to_pylist() for column in batch.columns]
-            keys = map(self._key, *columns[: len(ID)])
-            found.update(zip(keys, map(self._value, *columns[len(ID) :]), strict=True))
+            columns = [column.to_pylist() for column in batch.columns[len(ID) :]]
+            found.update(zip(self.keys_of(batch), map(self._value, *columns), strict=True))
         return found
 
     def _rows_with(self, inode: int) -> range:

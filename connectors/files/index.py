@@ -144,6 +144,8 @@ def _escaped(character: str) -> str:
 FORMAT = 3
 # An entry is archived once its file was missing at this many saves in a row.
 MISSED_FOLDS_MAX = 3
+# If more files than this are missing, the others are archived at once, to save memory.
+MISSING_FILES_MAX = 10_000
 # Shorter content, such as a header or a status line, often occurs in unrelated files.
 DISTINCT_BYTES = 1024
 _NO_DEVICE = 2**64
@@ -402,10 +404,13 @@ class Index:
                 self._recall(self.archive.take_ids(fresh))
             self._not_archived = unknown
 
-    def recall_alike(self, files: list[Seen], heads: list[str]) -> None:
+    def recall_alike(self, files: list[Seen], heads: list[str], *, same_size: bool) -> None:
         """Bring back the archived entries of which these files may be copies."""
-        if files:
-            self._recall(self.archive.take_alike(files, heads, DISTINCT_BYTES))
+        self._recall(self.archive.take_alike(files, heads, DISTINCT_BYTES, same_size=same_size))
+
+    def recall_paths(self, files: list[Seen]) -> None:
+        """Bring back the archived entries of the files that had these paths."""
+        self._recall(self.archive.take_paths(files))
 
     def _recall(self, rows: list[Any]) -> None:
         for file_id, entry in _entries_from_json(rows).items():
@@ -454,18 +459,32 @@ class Index:
         tree = tree.around(self.entries.active)
         for new, old in self.known(tree).items():
             self.move(old, new)
-        archived = []
+        finished = []
         for file_id, entry in list(self.entries.active.items()):
             if seen := tree.files.get(file_id) or tree.others.get(file_id):
                 if entry.missed or entry.path != seen.path:
                     self.entries[file_id] = replace(entry, path=seen.path, missed=0)
-            elif entry.missed + 1 >= MISSED_FOLDS_MAX and entry.offset >= entry.size:
-                del self.entries[file_id]
-                reusable = not file_id.born_ns
-                key = retired_id(file_id, entry.offset, entry.tail) if reusable else file_id
-                archived.append((key, entry))
             else:
                 self.entries[file_id] = replace(entry, missed=entry.missed + 1)
+                if entry.offset >= entry.size:
+                    finished.append((entry.missed + 1, file_id))
+        self.archive_entries(
+            [
+                file_id
+                for rank, (missed, file_id) in enumerate(sorted(finished))
+                if missed >= MISSED_FOLDS_MAX or rank >= MISSING_FILES_MAX
+            ]
+        )
+
+    def archive_entries(self, ids: list[FileId]) -> None:
+        """Move the entries of finished files that have left the folder to the archive."""
+        self.entries.activate(ids)
+        archived = []
+        for file_id in ids:
+            entry = self.entries.active.pop(file_id)
+            reusable = not file_id.born_ns
+            key = retired_id(file_id, entry.offset, entry.tail) if reusable else file_id
+            archived.append((key, entry))
         self.archive.add(entries_to_json(archived))
 
     def encode(self) -> builtins.bytes:

@@ -291,7 +291,7 @@ class FileInput(Input):
 
     def _walk(self) -> Tree:
         folder, pattern = self._settings.folder, self._settings.pattern
-        tree = folder.walk(pattern, self._name)
+        tree = folder.walk(pattern, self._name, self._report_listing)
         for path in sorted(self._own_files):
             if (link := link_to(folder.location, pattern, tree, path)) is not None:
                 allowed = (
@@ -302,6 +302,17 @@ class FileInput(Input):
                 raise BadArgument(argument="path", value=folder.location, allowed=allowed)
         return tree
 
+    def _report_listing(self, files: int) -> None:
+        text = f"the listing of {self._settings.folder.location} ({files:,} files so far)"
+        logger.debug("Input %s: waiting for %s", self._name, text)
+        # Later listings are expected to be slow, and an idle run would fill its log with them.
+        if self._context is not None and self._tree is None:
+            self._context.waiting([text])
+
+    def _matcher(self, tree: Tree, notices: Notices) -> Matcher:
+        tables, removes = isinstance(self._settings.format, TypedFormat), self._remover is not None
+        return Matcher(self._index, tree, self._locator(), notices, self._is_quiet, tables, removes)
+
     def _locator(self) -> Locator:
         return Locator(self._settings.folder, self._name, self._walk, self._decompressor)
 
@@ -311,7 +322,7 @@ class FileInput(Input):
             applied, listed, previous = self._last_match
             if (applied, listed) == (self._applied, tree) and not previous.waiting:
                 return previous  # an idle poll opens no file
-        matcher = Matcher(self._index, tree, self._locator(), self._notices, self._is_quiet)
+        matcher = self._matcher(tree, self._notices)
         matches = matcher.match(previous, self._settings.pattern.fullmatch)
         self._last_match = self._applied, tree, matches
         return matches
@@ -506,7 +517,7 @@ class FileInput(Input):
         listed, settings = self._walk(), self._settings
         # Warnings say what a run does with a file, which the reset is about to change.
         muted = Notices(self._name, muted=True)
-        matcher = Matcher(self._index, listed, self._locator(), muted, self._is_quiet)
+        matcher = self._matcher(listed, muted)
         matches = matcher.match(None, settings.pattern.fullmatch)
         # A reset can also name a file that counts as a copy.
         tree = replace(listed, files=listed.files | matches.tree.files)

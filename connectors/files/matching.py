@@ -220,7 +220,10 @@ class _BatchMatcher:
             selected = self._unknown & self._tree.files.keys()
             fresh = [i for i in selected if (i, self._listed[i]) not in self._cached]
             heads = [found.head.digest for i in fresh if (found := self._content(i))]
-            self._index.recall_alike([self._listed[i] for i in fresh], heads)
+            if files := [self._listed[i] for i in fresh]:
+                self._index.recall_alike(files, heads, same_size=self._tables)
+                if not self._removes:
+                    self._index.recall_paths(files)
 
     # Successors
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+import pyarrow
 from pyarrow import compute
 
 from connectors.files.compression import SUFFIXES
-from connectors.files.file_table import FileTable, unmatched
+from connectors.files.file_table import LISTED, FileTable, table_of, unmatched
 from connectors.files.filesystems import NEVER_AGAIN, FileId, Seen, Tree
-from connectors.files.index import Index
+from connectors.files.index import MISSING_FILES_MAX, Index
 from connectors.files.rotation import original_paths
 
 # The first plan of a listing is quick with few new files. Each later batch searches all columns
@@ -35,12 +36,13 @@ class WorkingSet:
         self._backlog = None
         entries, files = index.entries, listing.files
         if not isinstance(files, FileTable):
-            entries.activate(entries.packed())
+            if packed := entries.packed():
+                self._unpack(packed.table, _as_table(files))
             return
         packed = entries.packed()
         changed = unmatched(files.table, packed.table)
         if len(files) - len(changed) != len(packed):
-            entries.activate(packed.unpack(unmatched(packed.table, files.table)))
+            self._unpack(unmatched(packed.table, files.table), changed)
         known = compute.is_in(changed["inode"], entries.active_inodes())
         new = changed.filter(compute.invert(known))
         # The same order as that of `planning.Candidate`.
@@ -48,6 +50,19 @@ class WorkingSet:
         since = compute.min_element_wise(born, new["mtime_ns"])
         order = [("since", "ascending"), ("path", "ascending")]
         self._backlog = new.take(compute.sort_indices(new.append_column("since", since), order))
+
+    def _unpack(self, rows: pyarrow.Table, listed: pyarrow.Table) -> None:
+        """Activate these packed entries. If very many have left no trace, archive the oldest."""
+        packed = self._index.entries.packed()
+        listed = pyarrow.concat_tables([listed, _as_table(self._listing.others)])
+        traced = compute.or_(
+            *(compute.is_in(rows[name], listed[name]) for name in ("inode", "path"))
+        )
+        gone = rows.filter(compute.invert(traced)).sort_by([("mtime_ns", "descending")])
+        for some in (rows.filter(traced), gone[:MISSING_FILES_MAX]):
+            self._index.entries.activate(packed.keys_of(some))
+        for some in gone[MISSING_FILES_MAX:].to_batches(BATCH_FILES):
+            self._index.archive_entries(packed.keys_of(some))
 
     @property
     def has_more(self) -> bool:
@@ -72,8 +87,17 @@ class WorkingSet:
         # Whatever has the path of a missing file may be its restored copy.
         paths = {entry.path for i, entry in entries.active.items() if i not in files}
         files |= listed.where("path", map(os.fsencode, paths | self._index.empty.keys()))
-        files |= self._possible_originals(listed, files)
-        entries.activate(files)
+        added = files | self._listing.others
+        while added:  # an original may itself be a copy
+            entries.activate(added)
+            added = {
+                i: s for i, s in self._possible_originals(listed, added).items() if i not in files
+            }
+            files |= added
+        taken = pyarrow.array([os.fsencode(seen.path) for seen in files.values()], "large_binary")
+        early = compute.is_in(self._backlog["path"], taken)
+        if compute.any(early).as_py():
+            self._backlog = self._backlog.filter(compute.invert(early))
         self._files = files
         return replace(self._listing, files=files)
 
@@ -83,9 +107,7 @@ class WorkingSet:
         entries = self._index.entries
         # A copy that has changed is judged again, like an unknown file.
         unknown = [
-            seen
-            for i, seen in (files | self._listing.others).items()
-            if i not in entries.active or entries.active[i].copy
+            seen for i, seen in files.items() if i not in entries.active or entries.active[i].copy
         ]
         paths = {path for seen in unknown for path in original_paths(seen.path)}
         paths |= {seen.path + suffix for seen in unknown for suffix in SUFFIXES}
@@ -94,3 +116,7 @@ class WorkingSet:
         as_old = entries.packed().where("mtime_ns", times)
         named = listed.where("path", map(os.fsencode, paths))
         return named | listed.with_inodes(i.inode for i in as_old)
+
+
+def _as_table(files: dict[FileId, Seen]) -> pyarrow.Table:
+    return table_of([(*i, os.fsencode(seen.path), *seen[1:]) for i, seen in files.items()], LISTED)

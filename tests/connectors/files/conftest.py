@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from connectors.files import filesystems
+from connectors.files import file_table, filesystems, working_set
 from tests.connectors.files.world import World
 from tests.machine import absent
 
@@ -79,3 +79,11 @@ def other_device(tmp_path: Path) -> Iterator[Path]:
         absent("a second file system at /dev/shm")
     with tempfile.TemporaryDirectory(dir=memory) as folder:
         yield Path(folder)
+
+
+@pytest.fixture
+def as_if_large(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Treat every folder like a large one: in columns, and with two new files to a batch."""
+    monkeypatch.setattr(file_table, "FEW_FILES", 0)
+    monkeypatch.setattr(working_set, "FIRST_BATCH_FILES", 2)
+    monkeypatch.setattr(working_set, "BATCH_FILES", 2)

@@ -194,7 +194,7 @@ def test_an_index_of_a_newer_format_says_so() -> None:
 def test_a_file_that_is_gone_is_archived_after_three_folds() -> None:
     """One walk may have missed it: it was being moved."""
     index = Index(
-        entries={ONE: Entry("a.txt", 90, 90, 7, "t"), TWO: Entry("b.txt", 90, 90, 7, "t")}
+        Entries({ONE: Entry("a.txt", 90, 90, 7, "t"), TWO: Entry("b.txt", 90, 90, 7, "t")})
     )
     assert MISSED_FOLDS_MAX == 3
     for _ in range(2):
