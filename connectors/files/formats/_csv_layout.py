@@ -78,6 +78,7 @@ def find_layout(
         start = max((line.end for line in islice(lines, skipped)), default=start)
 
     def heads(count: int) -> dict[Syntax, list[_Row]]:
+        """Split the first rows with each separator."""
         found = {each: list(islice(_rows(each, read, start, end), count)) for each in syntaxes}
         return {syntax: rows for syntax, rows in found.items() if rows}
 

@@ -249,6 +249,11 @@ def test_a_file_that_ends_too_early_is_an_error():
         list(file.format.records(file.read, 0, file.size + 1))
 
 
+def test_the_bytes_of_a_line_feed_across_two_characters_end_no_record():
+    file = File("a,b\n1,\u0a0a\u0100x", TEXTS, "utf-16-le")
+    assert file.last_end(file.size) == 8
+
+
 def test_half_a_character_is_a_bad_record():
     file = File("a,b\n1,2\n3,45".encode("utf-16-le")[:-1], TEXTS, "utf-16-le")
     rows, _, [bad] = file.decode()
