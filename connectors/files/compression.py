@@ -30,7 +30,7 @@ _LOOK_BACK_BYTES = 2**22
 
 
 class Undecodable(Exception):
-    """A compressed file is damaged, or it is `incomplete`: it ends in the middle of a stream."""
+    """A compressed file is damaged, or a file is `incomplete`: it ends too early."""
 
     def __init__(self, reason: str, incomplete: bool = False) -> None:
         super().__init__(reason)

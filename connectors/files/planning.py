@@ -32,9 +32,11 @@ from connectors.files.filesystems import (
     head_of,
 )
 from connectors.files.formats import Format
+from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import Entry, FileRange, Index, printable
 from connectors.files.locator import Locator
 from connectors.files.matching import Matches
+from connectors.files.recognition import refuse_foreign
 from connectors.files.text import UTF_8, first_invalid, marked_encoding, why_not_text
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
@@ -316,6 +318,8 @@ class Planner:
             candidate = self._checked(candidate, file)
             if candidate.start == 0:
                 self._refuse_binary(file)
+            if file.status.size > candidate.start and not self._is_complete(file):
+                raise Undecodable(self.format.name, incomplete=True)
             end = self._end(candidate, file, bytes_left, alone=alone)
             if end is None:
                 self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
@@ -326,7 +330,12 @@ class Planner:
             self._warn_invalid(file, encoding or UTF_8, candidate.start, end)
             return _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
 
+    def _is_complete(self, file: OpenFile) -> bool:
+        return self.format.is_complete(file.read, file.status.size)
+
     def _refuse_binary(self, file: OpenFile) -> None:
+        if isinstance(self.format, TypedFormat):
+            refuse_foreign(self.name, self.format, printable(file.path), file.read(HEAD_BYTES, 0))
         if self.format.is_text:
             first = file.read(HEAD_BYTES, 0)
             if reason := why_not_text(first, marked_encoding(first) or self.encoding):
@@ -366,8 +375,9 @@ class Planner:
             return
         if not error.incomplete:
             self._not_text(path, f"it is damaged ({error})", "replace it with an intact copy")
+        kind = self.format.name if self.format.magic else "compressed"
         text = (
-            f"{printable(path)} ends in the middle of its compressed data, and will be read once it"
+            f"{printable(path)} ends in the middle of its {kind} data, and will be read once it"
             " is complete. If nothing is writing it, replace it with an intact copy."
         )
         self.notices.give(FileIncomplete, path, text)
@@ -451,7 +461,9 @@ class Planner:
         try:
             with self._open(candidate) as file:
                 more = file is not None and not file.codec and file.status.size > candidate.start
-                return file is not None and more and not file.is_written()
+                return (
+                    file is not None and more and not file.is_written() and self._is_complete(file)
+                )
         except (Gone, Undecodable):
             return False
 

@@ -1,4 +1,9 @@
-"""Recognises files that are not in the input's format, before a window is planned for them."""
+"""Recognises files that are not in the input's format, before a window is planned for them.
+
+KitError
+├── OtherFormat  FI18  a file is in another format
+└── Spreadsheet  FI19  a file is a spreadsheet
+"""
 
 from __future__ import annotations
 
@@ -6,6 +11,7 @@ import re
 import shlex
 
 from connectors.files.errors import reset_to
+from connectors.files.formats import Format
 from windowlog.errors import KitError
 
 # A text can begin with the same letters, so the bytes after them count too.
@@ -35,8 +41,9 @@ class Spreadsheet(KitError):
     code = "FI19"
 
 
-def refuse_foreign(name: str, file_format: str, magic: bytes, path: str, first: bytes) -> None:
-    """Raise if the `first` bytes show another format. `magic` is how this format's files begin."""
+def refuse_foreign(name: str, expected: Format, path: str, first: bytes) -> None:
+    """Raise if the `first` bytes of a file of input `name` show another format."""
+    file_format, magic = expected.name, expected.magic
     skip = "skip the file's current content", reset_to(name, f"{path}@end")
     if first.startswith(_OFFICE) and (
         path.lower().endswith(_SPREADSHEET_SUFFIXES) or _SPREADSHEET_MEMBERS.search(first)

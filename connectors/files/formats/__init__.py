@@ -34,11 +34,13 @@ class Format(ABC):
         read_whole: True if a file cannot be split. It is then read in one piece once it has been
             unchanged for `quiet_s`, and must not grow afterwards.
         is_text: True if binary files are refused and `with_encoding` is called for each file.
+        magic: The bytes with which every file begins.
     """
 
     schema: pyarrow.Schema
     read_whole = False
     is_text = False
+    magic = b""
 
     @property
     def name(self) -> str:
@@ -56,6 +58,10 @@ class Format(ABC):
     def with_encoding(self, encoding: str | None) -> Format:
         """Return this format for a file in the given encoding. None stands for UTF-8."""
         return self
+
+    def is_complete(self, read: Read, size: int) -> bool:
+        """Tell whether a file has the ending that its writer adds last. If not, it waits."""
+        return True
 
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
         """Return the last record end in (start, end], or None. A record begins at `start`."""

@@ -1,0 +1,168 @@
+"""What Parquet, ORC and Avro share: files that carry their own schema."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from typing import ClassVar
+
+import pyarrow.compute
+
+from connectors.files.file_readers import Read
+from connectors.files.formats._casts import Caster, as_json, map_leaves, plain, spark_type
+from connectors.files.formats._columns import match_columns, name_key
+from connectors.files.formats._typed import (
+    Ambiguous,
+    Bad,
+    Decoded,
+    FileFault,
+    NotThisFormat,
+    OptionParser,
+    SeekableFile,
+    TypedFormat,
+    flag,
+)
+from connectors.files.formats._values import OPTION_PARSERS, Converter, Notation
+
+# A batch is large enough to hide Python's overhead, and small enough to be copied a few times.
+BATCH_ROWS = 2**15
+BATCH_BYTES = 8 * 2**20
+# pandas stores its row numbers under this name, but only after rows were filtered or sorted.
+_PANDAS_ROW_NUMBERS = pyarrow.field("__index_level_0__", pyarrow.int64())
+
+
+class StoredTable(ABC):
+    """An open file. `schema` has its columns, with the types that its writer meant."""
+
+    schema: pyarrow.Schema
+    row_count: int | None = None
+
+    @abstractmethod
+    def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        """Yield the rows in order, with at least these columns. It is called only once."""
+
+
+def retyped(
+    schema: pyarrow.Schema, change: Callable[[pyarrow.Field], pyarrow.DataType]
+) -> pyarrow.Schema:
+    """Apply `map_leaves` to each column. One that it does not affect keeps its layout."""
+    fields = []
+    for field in schema:
+        kind = map_leaves(field, change)
+        unchanged = kind == map_leaves(field, lambda leaf: leaf.type)
+        fields.append(field if unchanged else field.with_type(kind))
+    return pyarrow.schema(fields)
+
+
+class BinaryFormat(TypedFormat):
+    """A format whose files name their columns and types. It defines `magic` and `open`."""
+
+    read_whole = True
+    option_parsers: ClassVar[Mapping[str, OptionParser]] = {**OPTION_PARSERS, "truncateNanos": flag}
+
+    @abstractmethod
+    def open(self, file: SeekableFile) -> StoredTable:
+        """Read a file's schema."""
+
+    def infer(self, read: Read, end: int) -> pyarrow.Schema:
+        """Return the file's own columns, in the types that Spark has."""
+        with self._opened(read, end) as table:
+            fields = [field for field in table.schema if field != _PANDAS_ROW_NUMBERS]
+        return pyarrow.schema((field.name, map_leaves(field, spark_type)) for field in fields)
+
+    def count_records(self, read: Read, start: int, end: int) -> int | None:
+        """Count the rows of an intact file."""
+        try:
+            with self._opened(read, end) as table:
+                return None if start else table.row_count
+        except FileFault:
+            return None
+
+    def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
+        """Yield all records of the file."""
+        if start:
+            raise NotThisFormat(f"it can only be read whole, not from byte {start}")
+        return self._decoded(read, end, lambda: 0)
+
+    def _decoded(self, read: Read, end: int, earlier: Callable[[], int]) -> Iterator[Decoded]:
+        """`earlier` counts the records before these, and is called only if a number is needed."""
+        context = partial(self._texts, read, end)
+        caster = Caster(
+            Converter(Notation.from_options(self.options), context, point_is_usual=True),
+            self.evolve,
+            str(self.options.get("timeZone", "")) or None,
+            self.options.get("truncateNanos", False),
+        )
+        done = 0
+        for stored in self._stored(read, end):
+            try:
+                values, faults = caster.struct(stored, pyarrow.struct(self.schema), self.optional)
+            except Ambiguous as fault:
+                offset = earlier() + done + (fault.offset or 0)
+                raise Ambiguous(fault.reason, fault.remedy, offset) from None
+            rows = pyarrow.RecordBatch.from_arrays(values.flatten(), schema=self.schema)
+            if faults or self.with_offsets:
+                first = earlier() + done
+                good = pyarrow.array([n for n in range(len(rows)) if n not in faults], "int64")
+                bad = [Bad(first + n, faults[n], as_json(stored[n])) for n in sorted(faults)]
+                yield Decoded(rows.take(good), pyarrow.compute.add(good, first), bad)
+            else:
+                yield Decoded(rows)
+            done += len(stored)
+
+    def _stored(self, read: Read, end: int) -> Iterator[pyarrow.StructArray]:
+        """Yield the columns that the schema asks for, in the file's types."""
+        with self._opened(read, end) as table:
+            fields = [
+                field
+                for field in table.schema
+                if field != _PANDAS_ROW_NUMBERS or field.name in self.schema.names
+            ]
+            # An empty DataFrame can be saved without columns.
+            if not fields and not table.row_count:
+                return
+            names = [field.name for field in fields]
+            positions = match_columns(names, self.schema, self.evolve, self.optional)
+            wanted = {names[at]: fields[at].type for at in positions if at is not None}
+            rows = 0
+            for batch in table.batches(list(wanted)):
+                rows += len(batch)
+                columns = [
+                    batch[name] if batch[name].type == kind else batch[name].cast(kind)
+                    for name, kind in wanted.items()
+                ]
+                yield pyarrow.StructArray.from_arrays(columns, list(wanted))
+            # Some damage makes pyarrow return fewer rows without an error.
+            if table.row_count not in (None, rows):
+                raise ValueError(f"{rows} rows were found, but its footer says {table.row_count}")
+
+    def _texts(
+        self, read: Read, end: int
+    ) -> Iterator[list[tuple[pyarrow.Array, pyarrow.DataType]]]:
+        """Yield the string columns and their types, which can show the order of day and month."""
+        targets = {name_key(field.name): field.type for field in self.schema}
+        for stored in self._stored(read, end):
+            columns = zip(stored.type, map(plain, stored.flatten()), strict=True)
+            yield [
+                (values, targets[name_key(field.name)])
+                for field, values in columns
+                if values.type == pyarrow.string()
+            ]
+
+    @contextmanager
+    def _opened(self, read: Read, end: int) -> Iterator[StoredTable]:
+        file = SeekableFile(read, end)
+        try:
+            yield self.open(file)
+        except (FileFault, ImportError, MemoryError):
+            raise
+        except Exception as error:  # noqa: BLE001 (damage makes the libraries raise any class)
+            if file.failure is not None:
+                raise file.failure from None
+            detail = " ".join(str(error).split()).rstrip(".") or type(error).__name__
+            raise NotThisFormat(
+                f"it is damaged or uses an unsupported feature ({detail})",
+                "replace it with an intact copy",
+            ) from None

@@ -1,0 +1,243 @@
+"""The format `avro`: object container files, read with fastavro. Spark needs no jar for it."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import cache
+from typing import Any, NamedTuple
+
+import pyarrow
+
+from connectors.files.file_readers import Read
+from connectors.files.formats._binary import BATCH_BYTES, BATCH_ROWS, BinaryFormat, StoredTable
+from connectors.files.formats._typed import Decoded, SeekableFile, TypedFormat
+
+_SYNC_BYTES = 16
+_HEADER_METADATA = {"type": "map", "values": "bytes"}
+_MALFORMED = (EOFError, IndexError, ValueError)
+_BUFFER_BYTES = 2**16
+_DECIMAL_DIGITS_MAX = 38
+_SIMPLE = {
+    "null": pyarrow.null(),
+    "boolean": pyarrow.bool_(),
+    "int": pyarrow.int32(),
+    "long": pyarrow.int64(),
+    "float": pyarrow.float32(),
+    "double": pyarrow.float64(),
+    "bytes": pyarrow.binary(),
+    "fixed": pyarrow.binary(),
+    "string": pyarrow.string(),
+    "enum": pyarrow.string(),
+}
+_LOGICAL = {
+    ("int", "date"): pyarrow.date32(),
+    ("int", "time-millis"): pyarrow.time32("ms"),
+    ("long", "time-micros"): pyarrow.time64("us"),
+    ("long", "timestamp-millis"): pyarrow.timestamp("ms", "UTC"),
+    ("long", "timestamp-micros"): pyarrow.timestamp("us", "UTC"),
+    ("long", "timestamp-nanos"): pyarrow.timestamp("ns", "UTC"),
+    ("long", "local-timestamp-millis"): pyarrow.timestamp("ms"),
+    ("long", "local-timestamp-micros"): pyarrow.timestamp("us"),
+    ("long", "local-timestamp-nanos"): pyarrow.timestamp("ns"),
+}
+
+
+class Avro(BinaryFormat):
+    """Avro files. They are cut between blocks, so they may grow and be read by several tasks."""
+
+    read_whole = False
+    magic = b"Obj\x01"
+
+    def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
+        """Also check that fastavro is installed."""
+        try:
+            _fastavro()
+        except ImportError as error:
+            raise ValueError(str(error)) from None
+        return super().with_options(options)
+
+    def is_complete(self, read: Read, size: int) -> bool:
+        """Look for the marker that ends the header and each block."""
+        return _header(read, size).sync == read(_SYNC_BYTES, max(0, size - _SYNC_BYTES))
+
+    def last_record_end(self, read: Read, start: int, end: int) -> int | None:
+        """Scan backwards for the end of a block."""
+        sync = _header(read, end).sync
+        for high in range(end, start, -_BUFFER_BYTES) if sync else ():
+            low = max(start, high - _BUFFER_BYTES - _SYNC_BYTES)
+            if (found := read(high - low, low).rfind(sync)) >= 0:
+                return low + found + _SYNC_BYTES
+        return None
+
+    def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:
+        """Scan forwards for the end of a block."""
+        sync = _header(read, end).sync
+        for low in range(max(0, after + 1 - _SYNC_BYTES), end, _BUFFER_BYTES) if sync else ():
+            if (found := read(min(_BUFFER_BYTES + _SYNC_BYTES, end - low), low).find(sync)) >= 0:
+                return low + found + _SYNC_BYTES
+        return None
+
+    def count_records(self, read: Read, start: int, end: int) -> int | None:
+        """Add up the counts of the blocks, without decompressing them."""
+        file, header, records = SeekableFile(read, end), _header(read, end), 0
+        file.seek(max(start, header.end))
+        with suppress(*_MALFORMED):
+            while file.tell() < end:
+                count, size = (_fastavro().schemaless_reader(file, "long") for _ in range(2))
+                file.seek(max(0, size), io.SEEK_CUR)
+                if not header.sync or file.read(_SYNC_BYTES) != header.sync:
+                    return None
+                records += count
+            return records
+        return None
+
+    def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
+        """Read the header and these blocks as if they were a file of their own."""
+        head = read(_header(read, end).end, 0) if start else b""
+        gap = start - len(head)
+
+        def joined(length: int, offset: int) -> bytes:
+            first = head[offset : offset + length]
+            return first + read(length - len(first), offset + len(first) + gap)
+
+        # After a damaged block, the numbers of the records start again.
+        return self._decoded(
+            joined, end - gap, cache(lambda: self.count_records(read, 0, start) or 0)
+        )
+
+    def open(self, file: SeekableFile) -> StoredTable:
+        """Read the header."""
+        return _Table(file)
+
+
+class _Header(NamedTuple):
+    end: int
+    sync: bytes
+
+
+def _header(read: Read, size: int) -> _Header:
+    """Find the header's end and the marker. Both are empty if the header cannot be read."""
+    file = SeekableFile(read, size)
+    file.seek(len(Avro.magic))
+    with suppress(*_MALFORMED):
+        _fastavro().schemaless_reader(file, _HEADER_METADATA)
+        if len(sync := file.read(_SYNC_BYTES)) == _SYNC_BYTES:
+            return _Header(file.tell(), sync)
+    return _Header(0, b"")
+
+
+def _fastavro() -> Any:
+    try:
+        import fastavro
+    except ImportError:
+        raise ImportError(
+            "Reading Avro needs the package fastavro on the driver and the executors."
+            ' Run: pip install "fastavro[codecs]"'
+        ) from None
+    return fastavro
+
+
+class _Table(StoredTable):
+    def __init__(self, file: SeekableFile) -> None:
+        self._blocks = _fastavro().block_reader(io.BufferedReader(file, _BUFFER_BYTES))
+        # Parsing gives each named type its full name.
+        written = _fastavro().parse_schema(self._blocks.writer_schema, _ignore_default_error=True)
+        self._row = _translate(written, {})
+        kind = self._row.arrow
+        self._has_fields = pyarrow.types.is_struct(kind)
+        self.schema = pyarrow.schema(list(kind) if self._has_fields else [("value", kind)])
+
+    def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        records: list[Any] = []
+        size = 0
+        for block in self._blocks:
+            records.extend(block)
+            if block.bytes_.read(1):
+                raise ValueError("a block has more records than it says")
+            size += block.bytes_.tell()
+            if len(records) >= BATCH_ROWS or size >= BATCH_BYTES:
+                yield self._batch(records)
+                records, size = [], 0
+        if records:
+            yield self._batch(records)
+
+    def _batch(self, records: list[Any]) -> pyarrow.RecordBatch:
+        values = pyarrow.array(list(map(self._row.adapted, records)), self._row.arrow)
+        columns = values.flatten() if self._has_fields else [values]
+        return pyarrow.RecordBatch.from_arrays(columns, schema=self.schema)
+
+
+class _Type(NamedTuple):
+    """An Arrow type. `adapt` converts fastavro's values if pyarrow cannot take them as they are."""
+
+    arrow: pyarrow.DataType
+    adapt: Callable[[Any], Any] | None = None
+
+    def adapted(self, value: Any) -> Any:
+        return value if value is None or self.adapt is None else self.adapt(value)
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, dict | list | tuple | bool):
+        return json.dumps(value, ensure_ascii=False, default=_text)
+    return value.hex() if isinstance(value, bytes) else str(value)
+
+
+_AS_TEXT = _Type(pyarrow.string(), _text)
+
+
+def _translate(avro: Any, named: dict[str, _Type]) -> _Type:
+    """Translate an Avro schema, and add the types that it defines to `named`."""
+    if isinstance(avro, str):
+        return named.get(avro) or _Type(_SIMPLE[avro])
+    if isinstance(avro, list):
+        return _union([_translate(member, named) for member in avro])
+    if avro["type"] == "array":
+        item = _translate(avro["items"], named)
+        adapt = item.adapt and (lambda values: list(map(item.adapted, values)))
+        return _Type(pyarrow.list_(item.arrow), adapt)
+    if avro["type"] == "map":
+        item = _translate(avro["values"], named)
+        adapt = item.adapt and (lambda values: [(k, item.adapted(v)) for k, v in values.items()])
+        return _Type(pyarrow.map_(pyarrow.string(), item.arrow), adapt)
+    found = _record(avro, named) if "fields" in avro else _scalar(avro)
+    if "name" in avro:
+        named[avro["name"]] = found
+    return found
+
+
+def _record(avro: Any, named: dict[str, _Type]) -> _Type:
+    named[avro["name"]] = _AS_TEXT  # No column type can contain itself.
+    fields = {field["name"]: _translate(field["type"], named) for field in avro["fields"]}
+    special = {name: kind for name, kind in fields.items() if kind.adapt}
+
+    def adapt(record: dict[str, Any]) -> dict[str, Any]:
+        return record | {name: kind.adapted(record[name]) for name, kind in special.items()}
+
+    struct = pyarrow.struct([(name, kind.arrow) for name, kind in fields.items()])
+    return _Type(struct, adapt if special else None) if fields else _AS_TEXT
+
+
+def _union(members: list[_Type]) -> _Type:
+    members = [member for member in members if member.arrow != pyarrow.null()] or members
+    for narrow, wide in (("int", "long"), ("float", "double")):
+        if {member.arrow for member in members} == {_SIMPLE[narrow], _SIMPLE[wide]}:
+            return _Type(_SIMPLE[wide])
+    return members[0] if len(members) == 1 else _AS_TEXT
+
+
+def _scalar(avro: Any) -> _Type:
+    base, logical = avro["type"], avro.get("logicalType")
+    if logical == "decimal" and base in ("bytes", "fixed"):
+        if avro["precision"] > _DECIMAL_DIGITS_MAX:
+            return _AS_TEXT
+        return _Type(pyarrow.decimal128(avro["precision"], avro.get("scale", 0)))
+    if logical in ("uuid", "duration"):
+        return _AS_TEXT
+    return _Type(_LOGICAL.get((base, logical), _SIMPLE[base]))
+
+
+FORMAT = Avro()

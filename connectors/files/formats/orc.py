@@ -1,0 +1,86 @@
+"""The format `orc`. Only the columns of the schema are read, one stripe at a time."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+
+import pyarrow.orc
+
+from connectors.files.file_readers import Read
+from connectors.files.formats._binary import BATCH_ROWS, BinaryFormat, StoredTable, retyped
+from connectors.files.formats._casts import map_leaves
+from connectors.files.formats._typed import SeekableFile, WrongColumns
+
+# The last field of the postscript. Only the postscript's length, one byte, follows it.
+_ENDING = b"\x82\xf4\x03\x03ORC"
+_YEAR_9999_S = 253_402_214_400
+
+
+class Orc(BinaryFormat):
+    """ORC files."""
+
+    magic = b"ORC"
+
+    def is_complete(self, read: Read, size: int) -> bool:
+        """Look for the end of the postscript."""
+        return read(len(_ENDING), max(0, size - 1 - len(_ENDING))) == _ENDING
+
+    def open(self, file: SeekableFile) -> StoredTable:
+        """Read the footer."""
+        return _Table(file)
+
+
+class _Table(StoredTable):
+    def __init__(self, file: SeekableFile) -> None:
+        self._file = pyarrow.orc.ORCFile(file)
+        self.schema = retyped(self._file.schema, _meant)
+        self.row_count = self._file.nrows
+
+    def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        for name in names:
+            map_leaves(self._file.schema.field(name), _refuse_wrapping)
+        for number in range(self._file.nstripes):
+            try:
+                stripe = self._file.read_stripe(number, names)
+            except pyarrow.ArrowInvalid as error:
+                if "nanosecond" not in str(error):
+                    raise
+                raise WrongColumns(
+                    "it has a timestamp outside the years 1678 to 2261, which pyarrow cannot read"
+                    " from ORC",
+                    "save the file as Parquet, or remove the column from the schema and pass"
+                    " evolve='ignore_extra'",
+                ) from None
+            for first in range(0, len(stripe), BATCH_ROWS):
+                yield stripe.slice(first, BATCH_ROWS)
+
+
+def _meant(leaf: pyarrow.Field) -> pyarrow.DataType:
+    """Spark stores timestamp_ntz as a number, and notes the type beside it."""
+    noted = (leaf.metadata or {}).get(b"spark.sql.catalyst.type")
+    return pyarrow.timestamp("us") if noted == b"timestamp_ntz" else leaf.type
+
+
+def _refuse_wrapping(leaf: pyarrow.Field) -> pyarrow.DataType:
+    if pyarrow.types.is_timestamp(leaf.type) and _wraps_timestamps():
+        raise WrongColumns(
+            f"it has timestamps in {leaf.name!r}, and pyarrow {pyarrow.__version__} silently"
+            " changes ORC timestamps after the year 2261",
+            "run: pip install --upgrade pyarrow",
+        )
+    return leaf.type
+
+
+def _wraps_timestamps() -> bool:
+    """Tell whether this pyarrow returns another year for 9999 instead of an error."""
+    file, late = io.BytesIO(), pyarrow.array([_YEAR_9999_S], pyarrow.timestamp("s"))
+    pyarrow.orc.write_table(pyarrow.table({"late": late}), file)
+    try:
+        found = pyarrow.orc.ORCFile(file).read_stripe(0)["late"]
+    except pyarrow.ArrowInvalid:
+        return False
+    return not found.cast(late.type, safe=False).equals(late)
+
+
+FORMAT = Orc()
