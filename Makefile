@@ -64,6 +64,7 @@ check: .venv/ready
 
 kill: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds $(ROUNDS) --seed $(SEED)
+	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds $(ROUNDS) --seed $(SEED) --on-committed move
 
 bench: .venv/ready
 	$(PYTHON_WITH_JAVA) -m benchmarks
@@ -104,6 +105,8 @@ soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start group --database sqlite --rounds 200 --spark-rounds 0
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader executors --rounds 0 --spark-rounds 20
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader spark --rounds 0 --spark-rounds 20
+	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 300 --seed $(SEED)
+	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 10 --seed $(SEED) --spark
 	$(PYTHON_WITH_JAVA) -m tests.kill.stream --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark
 	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark --rollup 3
