@@ -97,7 +97,8 @@ class Sampler:
         self, files: Mapping[FileId, str]
     ) -> tuple[dict[str, pyarrow.Schema], dict[FileId, KitError]]:
         """Return the schemas of the files that have values, and the errors of those that fail."""
-        schemas, errors, locator = {}, {}, self.locator()
+        schemas, locator = {}, self.locator()
+        errors: dict[FileId, KitError] = {}
         for file_id, path in files.items():
             with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
                 try:
