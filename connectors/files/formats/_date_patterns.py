@@ -87,7 +87,7 @@ def _translate(found: re.Match[str]) -> str:
             return expression
     if letter or token == "'":
         raise ValueError(
-            f"{token!r} is none of yyyy, yy, MM, MMM, dd, EEE, HH, hh, a, mm, ss, SSS, XXX "
+            f"{token!r} is none of yyyy, yy, MM, MMM, dd, EEE, HH, hh, a, mm, ss, SSS, X "
             "and text in single quotes"
         )
     if token.startswith("'"):
