@@ -217,7 +217,6 @@ def _read_with_arrow(texts: list[str], schema: pyarrow.Schema) -> pyarrow.Table 
         pyarrow.json.ReadOptions(use_threads=False, block_size=len(data) + 1),
         pyarrow.json.ParseOptions(explicit_schema=plain, unexpected_field_behavior="error"),
     )
-    table.validate(full=True)  # An escaped lone surrogate becomes invalid UTF-8.
     return table if table.num_rows == len(texts) else None
 
 
