@@ -97,7 +97,7 @@ class RangeSource(DataSource):
 
     def schema(self) -> StructType:
         """Return the columns that tasks yield."""
-        return from_arrow_schema(self.file_format.packed_schema())
+        return from_arrow_schema(self.file_format.packed_schema(), prefer_timestamp_ntz=True)
 
     def reader(self, schema: Any) -> RangeReader:
         """Create the reader. Spark calls this when it plans the query."""

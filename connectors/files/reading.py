@@ -28,6 +28,7 @@ from windowlog.errors import SourceChanged
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
 
     from connectors.files.executors_source import RowCounter, TaskRange
     from windowlog.contracts import Frame
@@ -122,7 +123,7 @@ class Reader:
         logger.debug(message, request.name, len(request.pieces), "the driver")
         rows, self.rejects = ahead or self._tables(request, checker, checker.window)
         self._driver_records = len(rows) + len(self.rejects)
-        return rows if spark is None else as_dataframe(spark, rows)
+        return rows if spark is None else as_dataframe(spark, rows, self._spark_schema(rows))
 
     def record_count(self) -> int:
         """Return how many records the driver or the executors have read, including rejects."""
@@ -168,6 +169,13 @@ class Reader:
         records = [one for name in request.skips if (one := record_named(name, request.pieces))]
         inner = settings.format.replace(schema=schema)
         return Rows(request.name, inner, metadata, settings.sets_aside, records)
+
+    def _spark_schema(self, rows: pyarrow.Table) -> StructType | None:
+        """Left to itself, Spark would give the session's time zone to timestamp_ntz columns."""
+        from pyspark.sql.pandas.types import from_arrow_schema
+
+        typed = isinstance(self._settings.format, TypedFormat)
+        return from_arrow_schema(rows.schema, prefer_timestamp_ntz=True) if typed else None
 
     def _encoding(self, piece: FileRange, file: OpenFile) -> str | None:
         """A wrong encoding stops a typed format, so a new one also applies to a logged window."""

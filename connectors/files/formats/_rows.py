@@ -55,12 +55,12 @@ class Stopped(Exception):
 
     def __str__(self) -> str:
         coded = json.dumps(self.problem).encode().hex()
-        return f"{self.problem.path!r}: {self.problem.reason!r} <input {self.name}: {coded}>"
+        return f"<input {self.name}: {coded}> {self.problem.path!r}: {self.problem.reason!r}"
 
     @staticmethod
     def found_in(error: BaseException, name: str) -> Problem | None:
         """Return the problem of input `name` that caused an error of Spark, if there is one."""
-        found = re.search(rf"<input {re.escape(name)}: (5b[0-9a-f]+5d)>$", str(error), re.MULTILINE)
+        found = re.search(rf"<input {re.escape(name)}: (5b[0-9a-f]+5d)>", str(error))
         return Problem(*json.loads(bytes.fromhex(found[1]))) if found else None
 
 
