@@ -353,6 +353,8 @@ class Planner:
         raise NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
 
     def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
+        if isinstance(self.format, TypedFormat):
+            return  # it reports invalid text itself, as bad records
         sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
         if (at := first_invalid(sample, encoding)) is not None:
             text = (
