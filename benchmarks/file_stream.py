@@ -69,13 +69,18 @@ class FileStream:
 
 def lengthen(folders: Folders, batches: int) -> None:
     """Extend the history of a query stopped after one batch, as if it had repeated that batch."""
+    write_past(folders.checkpoint, batches, _sources(folders, batches))
+    _compact(folders.out / "_spark_metadata", batches - 1, _outputs(folders, batches))
+
+
+def write_past(checkpoint: Path, batches: int, files: Iterator[dict[str, Any]]) -> None:
+    """Turn the checkpoint of one batch into that of many batches, which have read these files."""
     if batches % COMPACTED_EVERY:
         raise ValueError(f"{batches} batches do not end with a compacted one")
     last = batches - 1
-    _compact(folders.checkpoint / "sources/0", last, _sources(folders, batches))
-    _compact(folders.out / "_spark_metadata", last, _outputs(folders, batches))
+    _compact(checkpoint / "sources/0", last, files)
     for name, at in (("offsets", "logOffset"), ("commits", None)):
-        folder = folders.checkpoint / name
+        folder = checkpoint / name
         first = (folder / "0").read_text()
         for number in (last - 1, last):
             text = first if at is None else first.replace(f'"{at}":0', f'"{at}":{number}')

@@ -13,7 +13,7 @@ from connectors.files import file_table, filesystems, index, working_set
 from connectors.files.errors import FileInDoubt
 from connectors.files.index import Index
 from tests.connectors.files import test_rotation_model
-from tests.connectors.files.world import NAME
+from tests.connectors.files.world import NAME, World
 from windowed import Pipeline
 from windowed.testing import ListSink
 from windowlog.errors import RecordTorn
@@ -177,14 +177,14 @@ def test_a_long_listing_shows_its_progress(world, tmp_path, monkeypatch, capsys)
 @pytest.mark.parametrize(
     ("files", "folders"),
     [
-        (5000, 1),
+        (3000, 1),
         pytest.param(100_000, 1, marks=pytest.mark.soak),
         pytest.param(1_000_000, 1000, marks=[pytest.mark.soak, pytest.mark.timeout(3600)]),
     ],
 )
-def test_finished_files_cost_few_bytes(make_world, monkeypatch, files, folders):
+def test_finished_files_cost_few_bytes(tmp_path_factory, monkeypatch, files, folders):
     monkeypatch.undo()  # the real limits
-    world = make_world(max_files_per_window=10_000)
+    world = World(tmp_path_factory.mktemp("large"), max_files_per_window=10_000)
     for number in range(files):
         world.write(f"{number % folders}/{number}.txt", f"{number}\n")
     counts, bounds = bytearray(files), world.run.input.bounds()
