@@ -79,14 +79,17 @@ class Cleanup:
             return
         for window_id, plan in self._context.plans_after(self._followed):
             skips = self._context.skips_of(window_id) if plan.parts else ()
-            skipped = {skip.part for skip in skips if skip.input == self._context.name}
+            # The names of parts and of single records both begin with PATH@.
+            skipped = {
+                skip.part.rpartition("@")[0] for skip in skips if skip.input == self._context.name
+            }
             for piece in ranges_of(plan.parts):
                 before = self._files.pop(piece.was or piece.file, None)
                 before = self._files.pop(piece.file, before)
                 first, gapless = window_id, piece.start == 0
                 if before is not None and before.piece.end == piece.start:
                     first, gapless = before.first_window, before.gapless
-                gapless = gapless and piece.id not in skipped
+                gapless = gapless and printable(piece.path) not in skipped
                 self._files[piece.file] = _Progress(first, window_id, piece, gapless)
             newest = max(newest, window_id)
         self._followed = newest

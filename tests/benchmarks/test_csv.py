@@ -11,7 +11,12 @@ from benchmarks.against_stream import Sizes
     ("module", "sizes", "limits"),
     [
         (csv_small_windows, Sizes(windows=2, warm_up=1, lines=50), [0.5]),
-        (csv_throughput, csv_throughput.Sizes(files=2, rows=50, rounds=1), [0.95, None]),
+        pytest.param(
+            csv_throughput,
+            csv_throughput.Sizes(files=2, rows=50, rounds=1),
+            [0.95, None],
+            marks=pytest.mark.soak,
+        ),
     ],
 )
 def test_both_sides_read_the_same_values(module, sizes, limits, spark, tmp_path):

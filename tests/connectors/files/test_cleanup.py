@@ -212,6 +212,17 @@ def test_a_file_with_a_skipped_part_stays(job, part):
     assert "a.txt" in contents()
 
 
+def test_a_file_with_a_skipped_record_stays(job):
+    Path("in/a.txt").write_text("value\nx\n1\n")
+    job.input.update(format="csv", schema="value string")
+    job.run_until(job.sink, "hold")
+    job.input["schema"] = "value int"
+    job.command("skip", "1", "lines", "--part", "a.txt@record:6", "--reason", "bad")
+    with pytest.warns(FileKept, match="skipped"):
+        assert job.run() == [1]
+    assert "a.txt" in contents()
+
+
 def test_a_file_that_a_reset_passed_over_stays(job):
     job.run()
     deliver("b.txt", "3\n")
