@@ -119,7 +119,7 @@ class FileInDoubt(UserWarning):
 
 
 class FileIncomplete(UserWarning):
-    """A compressed file ends too early. It is read once it is complete."""
+    """A compressed, Parquet, ORC or Avro file ends too early. It is read once it is complete."""
 
 
 class InvalidText(UserWarning):
