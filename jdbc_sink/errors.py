@@ -40,7 +40,8 @@ class DatabaseUnusable(KitError):
 
 class TargetUnsuitable(KitError):
     """Table {table} cannot store the rows of sink {sink}: {findings}. No row was written. Alter
-    the table, or select and cast the columns in the transform.
+    the table, or select and cast the columns in the transform. The sink adds new columns itself
+    if it has evolve='add_columns'.
     """
 
     code = "JS3"
