@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import unicodedata
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 import pyarrow
@@ -15,6 +16,8 @@ EVOLVE = ("fail", "add_columns", "ignore_extra", "allow_missing", "any")
 # the window is read would be lost.
 IGNORES_EXTRA = ("ignore_extra", "any")
 ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
+# The metadata of an inferred column in which most values resemble numbers or dates.
+NEARLY_TYPED = {b"nearly_typed": b"true"}
 
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
@@ -31,6 +34,22 @@ def clean_name(name: str) -> str:
 def name_key(name: str) -> str:
     """Return the form in which names are compared."""
     return clean_name(name).lower().replace(" ", "_")
+
+
+def distinct_names(header: Sequence[str], schema: pyarrow.Schema) -> list[str]:
+    """Give Spark's names to columns that have none, and number the names that are repeated.
+
+    A repeated name that the schema has stays as it is, so that `match_columns` refuses it.
+    """
+    counts, wanted = Counter(map(name_key, header)), set(map(name_key, schema.names))
+    seen: Counter[str] = Counter()
+    names = []
+    for at, name in enumerate(header):
+        key = name_key(name)
+        seen[key] += 1
+        suffix = f"_{seen[key]}" if counts[key] > 1 and key not in wanted else ""
+        names.append(name + suffix if name else f"_c{at}")
+    return names
 
 
 def match_columns(
@@ -56,14 +75,18 @@ def match_columns(
         found = by_key.pop(name_key(field.name), [])
         if len(found) > 1:
             repeated = _listed([names[position] for position in found], within)
-            raise WrongColumns(f"{repeated} have the same name", "rename one of them in the file")
+            raise WrongColumns(
+                f"{repeated} have the same name",
+                f"rename one of them in the file, or for CSV call them '{field.name}_1',"
+                f" '{field.name}_2' and so on in the schema",
+            )
         positions.append(found[0] if found else None)
     extra = [names[position] for found in by_key.values() for position in found]
     missing = [field for field, at in zip(schema, positions, strict=True) if at is None]
     if missing and len(missing) == len(positions) and not within:
         raise WrongColumns(
             f"it has {_listed(extra)}, but the schema has {_listed([f.name for f in missing])}",
-            "correct the file or the schema, or exclude the file with pattern=",
+            "use the file's names in the schema, or read such files with an input of their own",
         )
     check_difference(
         extra, [field for field in missing if field.name not in optional], evolve, within
@@ -91,10 +114,10 @@ def check_difference(
         needed = "ignore_extra" if extra else "allow_missing"
         if evolve in IGNORES_EXTRA + ALLOWS_MISSING or (extra and missing):
             needed = "any"
-        raise WrongColumns(
-            ", and ".join(reasons),
-            f"change the schema, or pass evolve={needed!r} to {' and '.join(effects)}",
-        )
+        remedy = f"change the schema, or pass evolve={needed!r} to {' and '.join(effects)}"
+        if extra and not missing and evolve != "add_columns":
+            remedy += ". To keep them, pass evolve='add_columns' to the input and the sink"
+        raise WrongColumns(", and ".join(reasons), remedy)
 
 
 def merged_fields(fields: Iterable[pyarrow.Field], merge: _Merge) -> list[pyarrow.Field]:

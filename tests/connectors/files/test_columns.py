@@ -27,7 +27,7 @@ def test_columns_are_found_by_name(names, evolve, positions):
 @pytest.mark.parametrize(
     ("names", "evolve", "message"),
     [
-        (["order_id", "café", "x"], "fail", "has the column 'x'.*'ignore_extra'"),
+        (["order_id", "café", "x"], "fail", "has the column 'x'.*'ignore_extra'.*'add_columns'"),
         (["order_id", "café", "x"], "add_columns", "has the column 'x'"),
         (["order_id"], "fail", "lacks the column 'café'.*'allow_missing'"),
         (["order_id"], "ignore_extra", "lacks the column 'café'.*'any'"),
