@@ -16,14 +16,16 @@ from pyarrow import types
 from connectors.files.compression import Undecodable
 from connectors.files.filesystems import FileId, Gone, OpenFile, Seen
 from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, merged_fields, name_key
-from connectors.files.formats._rows import with_folder_columns
-from connectors.files.formats._typed import TypedFormat
+from connectors.files.formats._rows import Problem, with_folder_columns
+from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
 from connectors.files.formats._values import merge_types
 from connectors.files.index import FileRange, printable
 from connectors.files.locator import Locator
 from connectors.files.planning import encoding_of
+from connectors.files.problems import LineFinder, Reporter
 from connectors.files.read_errors import AmbiguousFile, ColumnsMismatch, WrongFormat
 from connectors.files.reading import infer_file
+from connectors.files.sampled_texts import Texts, checked, may_lack_header, read_texts
 from windowlog.errors import KitError
 
 # The driver reads the sample before the first window, which should not take more than seconds.
@@ -42,6 +44,11 @@ class Inferred(NamedTuple):
 
     schema: pyarrow.Schema
     sample: str
+
+
+class _Head(NamedTuple):
+    schema: pyarrow.Schema
+    texts: Texts
 
 
 @dataclass(frozen=True)
@@ -69,21 +76,21 @@ class Sampler:
             files[largest] = seen.path
         rest = [(i, seen.path) for i, seen in listed.items() if seen.size and i not in files]
         files.update(_spread(sorted(rest, key=lambda file: file[1]), SAMPLE_FILES - len(files)))
-        schemas, errors = self._heads(files)
-        if not schemas:
+        heads, errors = self._heads(files)
+        if not heads:
             for file_id in filter(due.__contains__, errors):
                 raise errors[file_id]
             return None
-        usual, _ = Counter(map(_keys, schemas.values())).most_common(1)[0]
-        return self._combined(schemas, usual)
+        usual, _ = Counter(_keys(head.schema) for head in heads.values()).most_common(1)[0]
+        return self._combined(heads, usual)
 
     def infer_newest(self, listed: Mapping[FileId, Seen]) -> Inferred | None:
         """Sample the files that were modified last. The newest one decides on the columns."""
         newest = heapq.nlargest(
             SAMPLE_FILES, listed.items(), key=lambda item: (item[1].mtime_ns, item[1].path)
         )
-        schemas, _ = self._heads({file_id: seen.path for file_id, seen in newest})
-        return self._combined(schemas, _keys(next(iter(schemas.values())))) if schemas else None
+        heads, _ = self._heads({file_id: seen.path for file_id, seen in newest})
+        return self._combined(heads, _keys(next(iter(heads.values())).schema)) if heads else None
 
     def extend(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> pyarrow.Schema:
         """Add the columns that these ranges have and the schema lacks. No known type changes."""
@@ -95,20 +102,20 @@ class Sampler:
 
     def _heads(
         self, files: Mapping[FileId, str]
-    ) -> tuple[dict[str, pyarrow.Schema], dict[FileId, KitError]]:
-        """Return the schemas of the files that have values, and the errors of those that fail."""
-        schemas, locator = {}, self.locator()
+    ) -> tuple[dict[str, _Head], dict[FileId, KitError]]:
+        """Return the heads of the files that have values, and the errors of those that fail."""
+        heads, locator = {}, self.locator()
         errors: dict[FileId, KitError] = {}
         for file_id, path in files.items():
             with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
                 try:
-                    if file is not None and (schema := self._head(file)) is not None:
-                        schemas[path] = schema
+                    if file is not None and (head := self._head(file)) is not None:
+                        heads[path] = head
                 except _FAULTS as error:
                     errors[file_id] = error
-        return schemas, errors
+        return heads, errors
 
-    def _head(self, file: OpenFile) -> pyarrow.Schema | None:
+    def _head(self, file: OpenFile) -> _Head | None:
         encoding = encoding_of(self.format, file, self.encoding)
         end = self._sample_end(file, encoding, file.status.size, complete=self.is_complete(file))
         if not end:
@@ -116,7 +123,31 @@ class Sampler:
         schema = infer_file(self.name, self.format, file, encoding, end)
         with_values = _keys(field for field in schema if not types.is_null(field.type))
         of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), file.path))
-        return schema if with_values - of_folders else None
+        has_values = bool(with_values - of_folders)
+        texts = Texts({}, None)
+        if self.format.is_text:
+            texts = read_texts(self.format.with_encoding(encoding), schema, file.read, end)
+        if fault := self._fault(file.path, texts, has_values=has_values):
+            reporter = Reporter(self.name, self.format, LineFinder())
+            raise reporter.error(Problem.of(fault, file.path, 0), file, encoding)
+        return _Head(schema, texts) if has_values else None
+
+    def _fault(self, path: str, texts: Texts, *, has_values: bool) -> FileFault | None:
+        """Return the reason why no schema can be inferred from a file that has records."""
+        if texts.bad and not has_values:
+            return NotThisFormat(
+                f"it has no good record to infer the schema from. {texts.bad.reason}",
+                "correct options= if they do not match the file, or pass schema=",
+                texts.bad.offset,
+            )
+        if may_lack_header(self.format, path, texts):
+            return Ambiguous(
+                "this line can be the header or a record, as the file is named like those of Spark"
+                " and FileSink, which write no header by default",
+                "pass options={'header': False} or options={'header': True}",
+                0,
+            )
+        return None
 
     def _sample_end(self, file: OpenFile, encoding: str | None, end: int, *, complete: bool) -> int:
         whole = end if complete else 0
@@ -145,8 +176,9 @@ class Sampler:
         end = self._sample_end(file, piece.encoding, piece.end, complete=True)
         return infer_file(self.name, self.format, file, piece.encoding, end)
 
-    def _combined(self, schemas: dict[str, pyarrow.Schema], usual: frozenset[str]) -> Inferred:
+    def _combined(self, heads: dict[str, _Head], usual: frozenset[str]) -> Inferred:
         """Merge the files. A stray file must not add columns that make all others fail."""
+        schemas = {path: head.schema for path, head in heads.items()}
         if not self.format.sparse:
             schemas = {path: one for path, one in schemas.items() if _keys(one) & usual}
         fields = self._united(schemas.values())
@@ -159,7 +191,10 @@ class Sampler:
             sample = f"the first {SAMPLE_BYTES // 2**20} MiB of {sample}"
         if empty := [repr(field.name) for field in fields if types.is_null(field.type)]:
             sample += f" (no value in {', '.join(empty)}, so string is assumed)"
-        return Inferred(pyarrow.schema(_settled(fields)), sample)
+        texts = {path: heads[path].texts for path in schemas}
+        results = [checked(field, texts) for field in fields]
+        sample += "".join(f" ({note})" for _, note in results if note)
+        return Inferred(pyarrow.schema(_settled(field for field, _ in results)), sample)
 
     def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
         merge = merge_types if self.format.is_text else _wider

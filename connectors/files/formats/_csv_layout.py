@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from statistics import median_high
 from typing import Any, NamedTuple
@@ -35,6 +35,7 @@ class Layout:
         width: How many fields a record may have. Those beyond `names` must be empty.
         spaced: Whether the header has a space after each separator.
         known: Whether the schema or the options confirm that `names` are the columns.
+        doubtful_title: Whether the lines above the header could as well be a header and records.
     """
 
     syntax: Syntax
@@ -44,6 +45,7 @@ class Layout:
     width: int = 0
     spaced: bool = False
     known: bool = False
+    doubtful_title: bool = False
 
 
 class _Row(NamedTuple):
@@ -91,10 +93,10 @@ def find_layout(
         return Layout(syntaxes[-1], [], end, end)
     if not has_header:
         return _without_header(found, columns, start)
-    if skipped is None:
-        found = {syntax: rows[_header_index(rows, keys) :] for syntax, rows in found.items()}
-    syntax = max(found, key=lambda each: _fit(each, found[each], keys))
-    return _with_header(syntax, found[syntax], keys)
+    at = {each: _header_index(rows, keys) if skipped is None else 0 for each, rows in found.items()}
+    syntax = max(found, key=lambda each: _fit(each, found[each][at[each] :], keys))
+    layout = _with_header(syntax, found[syntax][at[syntax] :], keys)
+    return replace(layout, doubtful_title=_is_doubtful_title(found[syntax], at[syntax]))
 
 
 def first_value(names: Sequence[str]) -> str | None:
@@ -154,6 +156,16 @@ def _header_index(rows: list[_Row], keys: set[str]) -> int:
     return wide[0] if first.after_gap or 2 * split > len(rows) - wide[0] - 1 else 0
 
 
+def _is_doubtful_title(rows: list[_Row], header_index: int) -> bool:
+    """Tell whether only its width sets the header apart, as when the records become wider."""
+    header, *below = rows[header_index:]
+    if not header_index or header.after_gap:
+        return False
+    if first_value(header.fields):
+        return True
+    return header_index > 1 and not any(first_value(row.fields) for row in below)
+
+
 def _fit(syntax: Syntax, rows: list[_Row], keys: set[str]) -> tuple[int, ...]:
     """Rate a separator by the table that it gives. The first row is the header."""
     header = rows[0]
@@ -177,12 +189,17 @@ def _with_header(syntax: Syntax, rows: list[_Row], keys: set[str]) -> Layout:
 
 
 def _without_header(heads: dict[Syntax, list[_Row]], columns: Sequence[str], start: int) -> Layout:
+    def widths_with(syntax: Syntax) -> list[int]:
+        return [len(row.fields) for row in heads[syntax] if not row.record.malformed] or [1]
+
     def fit(syntax: Syntax) -> tuple[int, ...]:
-        widths = [len(row.fields) for row in heads[syntax]]
+        widths = widths_with(syntax)
         if columns:
             return (-widths.index(len(columns)) if len(columns) in widths else -HEAD_ROWS,)
-        return widths[0] > 1, widths.count(widths[0])
+        # A quote that opens after a separator shows that separator, even if no record is good.
+        opens = syntax.quote and syntax.sep + syntax.quote in heads[syntax][0].record.text
+        return widths[0] > 1, bool(opens) and widths == [1], widths.count(widths[0])
 
     syntax = max(heads, key=fit)
-    names = columns or [f"_c{at}" for at in range(len(heads[syntax][0].fields))]
+    names = columns or [f"_c{at}" for at in range(widths_with(syntax)[0])]
     return Layout(syntax, names, start, start, len(names), known=True)

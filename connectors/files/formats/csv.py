@@ -19,7 +19,7 @@ from connectors.files.formats._columns import match_columns
 from connectors.files.formats._csv_cells import Cells, printable
 from connectors.files.formats._csv_layout import Layout, find_layout, first_value, is_empty
 from connectors.files.formats._csv_non_records import NonRecords
-from connectors.files.formats._csv_syntax import Encoding
+from connectors.files.formats._csv_syntax import Encoding, Syntax
 from connectors.files.formats._typed import (
     Ambiguous,
     Bad,
@@ -43,6 +43,10 @@ from connectors.files.formats._values import (
 # Planning looks for the header in this much of a file, wherever the window ends.
 _HEAD_BYTES = 64 * 2**10
 _VALUE_CHARACTERS_SHOWN = 100
+_NO_HEADER = (
+    "pass options={'header': False} if the files have no header (the default of FileSink, and of"
+    r" Spark, whose files also need 'escape': '\\')"
+)
 _CONTINUED = (
     "This is the rest of a record whose beginning was already read or skipped. If the writer"
     " paused in the middle of it, check the record before this one and increase quiet_s"
@@ -161,15 +165,22 @@ class Csv(TypedFormat):
         if printable(header) != header:
             reason = f"its header is not valid {layout.syntax.encoding.name}"
             raise NotThisFormat(reason, "pass its encoding, such as encoding='cp1252'", at)
-        if layout.known or "header" in self.options:
+        if layout.known:
             return layout
-        if header.lstrip().startswith(('{"', "[{")) or header.strip() in ("{", "["):
+        is_stated = "header" in self.options
+        if not is_stated and (header.startswith(('{"', "[{")) or header in ("{", "[")):
             raise NotThisFormat("it looks like JSON", "read it with format='json'", at)
-        if value := first_value(layout.names):
+        if layout.doubtful_title:
+            raise Ambiguous(
+                "this line can be the header below a title, or a record with too many fields",
+                "pass options={'skipRows': N} with the number of lines above the header, which may"
+                f" be 0, or {_NO_HEADER}",
+                at,
+            )
+        if not is_stated and (value := first_value(layout.names)):
             raise Ambiguous(
                 f"this line can be the header or a record, as {value!r} is an unusual column name",
-                "pass options={'header': False} if the files have no header, or"
-                " options={'header': True, 'skipRows': N} if it follows N lines",
+                f"{_NO_HEADER}, or options={{'header': True, 'skipRows': N}} if it follows N lines",
                 at,
             )
         return layout
@@ -238,7 +249,8 @@ class _Range:
         try:
             found = match_columns(names, csv.schema, csv.evolve, csv.optional)
         except WrongColumns as fault:
-            raise WrongColumns(fault.reason, fault.remedy, self._layout.header_start) from None
+            remedy = fault.remedy if self._layout.known else f"{_NO_HEADER}, or {fault.remedy}"
+            raise WrongColumns(fault.reason, remedy, self._layout.header_start) from None
         return [None if at is None else present[at] for at in found]
 
     def _skip_rest_of_record(self) -> Bad | None:
@@ -262,9 +274,27 @@ class _Range:
     def _record_cells(self, sum_row: bool | None, typed: Collection[int]) -> Iterator[Cells]:
         non_records = NonRecords(self._layout, sum_row, typed, self._cells_before)
         for cells in self._cells(self._start, self._end):
+            if cells.bad and "escape" not in self._csv.options:
+                self._check_escapes(cells.bad)
             if rows := non_records.find(cells, is_last=cells.end == self._end):
                 cells.remove(rows)
             yield cells
+
+    def _check_escapes(self, bad: Sequence[Bad]) -> None:
+        """Stop at Spark's way to escape quotes, as it also changes records that look good."""
+        usual = self._layout.syntax
+        spark = Syntax(Encoding(None), usual.sep, usual.quote, "\\", "", multiline=False)
+        for offset, _, line in bad:
+            if not usual.quote or "\\" + usual.quote not in line:
+                continue
+            record = next(spark.records(0, line.encode()))
+            if not record.malformed and len(spark.fields(line)) == len(self._names):
+                raise Ambiguous(
+                    "a backslash seems to escape its quotes, which is Spark's default",
+                    r"pass options={'escape': '\\'}, or"
+                    f" options={{'escape': {usual.quote!r}}} if this is a bad record",
+                    offset,
+                )
 
     def _evidence(self) -> Iterator[list[tuple[pyarrow.Array, pyarrow.DataType | None]]]:
         """Yield the file's head and then the range, for the decimal mark and the order of dates."""

@@ -123,6 +123,33 @@ def test_the_header_is_found_without_a_schema(content, names):
     assert File(content).infer().names == names
 
 
+@pytest.mark.parametrize(
+    ("content", "names"),
+    [
+        ("name\nBo\nLee, Al\nWu, Li\nNg, Jo\n", ["name"]),
+        ("a,b\nx,y\np,q,r\ns,t,u\nv,w,x\n", ["a", "b"]),
+        ("a,b\n1,2,3\n4,5,6\n", ["a", "b"]),
+    ],
+)
+def test_records_that_become_wider_do_not_turn_the_first_ones_into_a_title(content, names):
+    with pytest.raises(Ambiguous, match="skipRows"):
+        File(content, header=True).infer()
+    assert File(content, skipRows=0).infer().names == names
+
+
+def test_the_escapes_of_spark_stop_the_file_and_not_only_one_record():
+    content = "\n".join(["a,b", r'1,"x\\y,z"', r'2,"5\""', ""])
+    with pytest.raises(Ambiguous, match="backslash"):
+        File(content, TEXTS).decode()
+    assert File(content, TEXTS, escape="\\").rows() == [("1", r"x\y,z"), ("2", '5"')]
+    assert len(File(content, TEXTS, escape='"').decode()[2]) == 1
+
+
+def test_a_bad_first_record_does_not_hide_the_separator_of_a_file_without_a_header():
+    assert File('1,"a"b\n2,c\n', header=False).infer().names == ["_c0", "_c1"]
+    assert File('1,"a"b\n2,"c"d\n', header=False).infer().types == ["null"]
+
+
 def test_columns_go_by_name():
     assert File(" B ,A\nx,y\n", TEXTS).rows() == [("y", "x")]
 
@@ -139,6 +166,7 @@ def test_a_file_without_a_header_needs_the_option():
     ("file", "fault", "words", "offset"),
     [
         (File("Title\na,c\n1,2\n", TEXTS), WrongColumns, "'c'", 6),
+        (File("x,y\n", TEXTS), WrongColumns, "'header': False", 0),
         (File("a,,b\n1,2,3\n", TEXTS), WrongColumns, "'_c1'", 0),
         (File("a,b\n1,2\nb,a\n2,1\n", TEXTS), WrongColumns, "another order", 8),
         (File("id,name\n1,x\n" + CLEAN), WrongColumns, "lacks", 0),
@@ -166,7 +194,7 @@ def test_the_head_of_the_file_decides_the_notation_of_a_later_range():
         (b"3,Cy,1,5", "4 fields instead of 3"),
         (b'3,"Cy,1', "not closed"),
         (b'3,"Big" Cy,1', "'quote': ''"),
-        (rb'3,"a \"b\" c",1', "'escape'"),
+        (rb'3,"a \"b\" c,1', "'escape'"),
         (b"3,Zo\xeb,1", "encoding='cp1252'"),
         (b'3,"C\ny",much', "Column amount: 'much'"),
         (b",Cy,1", "NOT NULL"),

@@ -92,6 +92,41 @@ def test_the_schema_is_shown_once_and_outlives_its_sample(job, capsys):
     assert "id string, `Full Name` string" in job.command("show")
 
 
+@pytest.mark.parametrize(
+    ("kind", "first", "second", "note"),
+    [
+        ("csv", "n\n1\n2\n", "N\n3\noops\n", "of 'oops' in b, although 3 of its 4"),
+        ("csv", "n\n2026-12-24\n", "n\nsoon\n", "of 'soon' in b"),
+        ("csv", "n\n5\n7\n", "n\nno\n", "of 'no' in b"),
+        ("json", '{"n":1,"m":[1]}\n', '{"n":"oops"}\n', "of 'oops' in b"),
+        ("csv", "n\n9007199254740993\n", "n\n9.01E+15\n", "round '9007199254740993' in a"),
+        ("json", '{"n":9007199254740993}\n', '{"n":1e-30}\n', "round '9007199254740993' in a"),
+    ],
+)
+def test_the_value_that_makes_a_column_a_string_is_named(job, capsys, kind, first, second, note):
+    job.write("a", first)
+    job.write("b", second)
+    assert {type(row["n"]) for row in job.run(format=kind)} == {str}
+    assert note in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "words"),
+    [("csv", "a,b,c\n1,2\n", "line 2.*2 fields instead of 3"), ("json", "{'a': 1}\n", "line 1")],
+)
+def test_a_file_with_only_bad_records_is_not_taken_for_an_empty_one(job, kind, text, words):
+    job.write("a", text)
+    with pytest.raises(KitError, match=words):
+        job.run(format=kind)
+
+
+def test_the_first_record_of_a_part_file_is_not_taken_for_its_header(job):
+    job.write("part-00000-c000.csv", "Ann,Rome\nBo,Oslo\n")
+    with pytest.raises(KitError, match="'header': False"):
+        job.run()
+    assert [row["_c0"] for row in job.run(options={"header": False})] == ["Ann", "Bo"]
+
+
 def test_the_sample_reaches_beyond_the_first_window(job, capsys):
     for number in range(30):
         job.write(f"{number:02}.csv", f"id,n\n{number},{'1.5' if number == 29 else '100'}\n")
