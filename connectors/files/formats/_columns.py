@@ -16,8 +16,6 @@ EVOLVE = ("fail", "add_columns", "ignore_extra", "allow_missing", "any")
 # the window is read would be lost.
 IGNORES_EXTRA = ("ignore_extra", "any")
 ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
-# The metadata of an inferred column in which most values resemble numbers or dates.
-NEARLY_TYPED = {b"nearly_typed": b"true"}
 
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
