@@ -15,6 +15,7 @@ import pyarrow
 from connectors.files.filesystems import (
     FileSystem,
     LocalFileSystem,
+    compile_pattern,
 )
 from connectors.files.formats import Format
 from connectors.files.formats._columns import EVOLVE
@@ -22,6 +23,7 @@ from connectors.files.formats._rows import METADATA
 from connectors.files.formats._typed import TypedFormat, text
 from connectors.files.hdfs_filesystem import HdfsFileSystem
 from connectors.files.text import check_encoding
+from connectors.schema import arrow_schema
 from windowlog.access.hdfs_path import (
     WITH_STORAGE,
     HdfsPlace,
@@ -142,6 +144,22 @@ def checked_reader(folder: FileSystem, reader: Any) -> str:
     return checked
 
 
+def plan_fields(
+    pattern: Any, size: Any, files: Any, quiet_s: Any, last_line: Any
+) -> dict[str, Any]:
+    """Return the fields of Settings that decide what a window takes, or raise BadArgument."""
+    return {
+        "glob": pattern,
+        "pattern": compile_pattern(pattern),
+        "max_bytes_per_window": check_count("max_bytes_per_window", size, MAX_BYTES_PER_WINDOW_MAX),
+        "max_files_per_window": check_count(
+            "max_files_per_window", files, MAX_FILES_PER_WINDOW_MAX
+        ),
+        "quiet_s": check_seconds("quiet_s", quiet_s),
+        "last_line": check_choice("last_line", last_line, LAST_LINES),
+    }
+
+
 # ----------------------------------------------------------------------------
 # Formats with typed columns
 
@@ -159,7 +177,7 @@ _INSTEAD = {
 }
 
 
-def refuse_unless_typed(file_format: Format, default: Any, **arguments: Any) -> None:
+def _refuse_unless_typed(file_format: Format, default: Any, **arguments: Any) -> None:
     """Raise BadArgument if a format with fixed columns is given any of these arguments."""
     for argument, value in arguments.items():
         if value != default and not isinstance(file_format, TypedFormat):
@@ -174,6 +192,8 @@ def configured(
     file_format: Format, options: Any, evolve: Any, encoding: Any
 ) -> tuple[Format, str | None]:
     """Return the format with its options, and the encoding, which may be one of the options."""
+    _refuse_unless_typed(file_format, None, options=options)
+    _refuse_unless_typed(file_format, "fail", evolve=evolve)
     checked = check_encoding(encoding)
     if not isinstance(file_format, TypedFormat):
         return file_format, checked
@@ -220,6 +240,21 @@ def _unknown_option(key: str, names: Mapping[str, str], format_name: str) -> str
     guess = "".join(f"Did you mean {names[one]!r}? " for one in get_close_matches(key, names, 1))
     supported = ", ".join(map(repr, sorted(set(names.values())))) or "none"
     return f"{guess}Supported options of format={format_name!r}: {supported}"
+
+
+def row_fields(
+    file_format: Format, schema: Any, metadata: Any, on_bad_record: Any, max_rejects: Any
+) -> dict[str, Any]:
+    """Return the fields of Settings that shape the rows and rejects, or raise BadArgument."""
+    _refuse_unless_typed(file_format, None, schema=schema, metadata=metadata)
+    _refuse_unless_typed(file_format, "fail", on_bad_record=on_bad_record)
+    columns = None if schema is None else arrow_schema(schema)
+    return {
+        "schema": columns,
+        "metadata": check_metadata(metadata, columns),
+        "sets_aside": check_choice("on_bad_record", on_bad_record, ON_BAD_RECORD) == "set_aside",
+        "max_rejects": check_count("max_rejects", max_rejects, MAX_REJECTS_MAX),
+    }
 
 
 def check_metadata(value: Any, schema: pyarrow.Schema | None) -> dict[str, str]:

@@ -10,21 +10,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from connectors.files.arguments import (
-    LAST_LINES,
-    MAX_BYTES_PER_WINDOW_MAX,
-    MAX_FILES_PER_WINDOW_MAX,
     MAX_REJECTS,
-    MAX_REJECTS_MAX,
-    ON_BAD_RECORD,
     Settings,
-    check_choice,
-    check_count,
     check_metadata,
-    check_seconds,
     checked_reader,
     configured,
     filesystem_at,
-    refuse_unless_typed,
+    plan_fields,
+    row_fields,
     utc_now,
 )
 from connectors.files.checker import Checker
@@ -41,7 +34,6 @@ from connectors.files.filesystems import (
     LocalFileSystem,
     OpenFile,
     Tree,
-    compile_pattern,
     link_to,
 )
 from connectors.files.formats import Format, find_format
@@ -56,7 +48,6 @@ from connectors.files.reading import Reader, Request
 from connectors.files.removers import remover_for
 from connectors.files.resets import Seeker
 from connectors.files.schemas import Schemas, logged_schema
-from connectors.schema import arrow_schema
 from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
     HdfsPlace,
@@ -163,31 +154,16 @@ class FileInput(Input):
     ) -> None:
         folder = filesystem_at(path, storage)
         file_format, encoding = configured(find_format(format), options, evolve, encoding)
-        refuse_unless_typed(file_format, None, schema=schema, options=options, metadata=metadata)
-        refuse_unless_typed(file_format, "fail", evolve=evolve, on_bad_record=on_bad_record)
-        columns = None if schema is None else arrow_schema(schema)
-        self.sets_aside = check_choice("on_bad_record", on_bad_record, ON_BAD_RECORD) != "fail"
         self._settings = Settings(
             folder=folder,
             format=file_format,
-            glob=pattern,
-            pattern=compile_pattern(pattern),
-            max_bytes_per_window=check_count(
-                "max_bytes_per_window", max_bytes_per_window, MAX_BYTES_PER_WINDOW_MAX
-            ),
-            max_files_per_window=check_count(
-                "max_files_per_window", max_files_per_window, MAX_FILES_PER_WINDOW_MAX
-            ),
-            quiet_s=check_seconds("quiet_s", quiet_s),
-            last_line=check_choice("last_line", last_line, LAST_LINES),
+            encoding=encoding,
             reader=checked_reader(folder, reader),
             clock=clock,
-            encoding=encoding,
-            schema=columns,
-            metadata=check_metadata(metadata, columns),
-            sets_aside=self.sets_aside,
-            max_rejects=check_count("max_rejects", max_rejects, MAX_REJECTS_MAX),
+            **plan_fields(pattern, max_bytes_per_window, max_files_per_window, quiet_s, last_line),
+            **row_fields(file_format, schema, metadata, on_bad_record, max_rejects),
         )
+        self.sets_aside = self._settings.sets_aside
         self._reader = Reader(self._settings)
         self._remover = remover_for(on_committed, folder)
         self._own_files: set[str] = set()
@@ -520,7 +496,7 @@ class FileInput(Input):
         matcher = self._matcher(listed, muted)
         matches = matcher.match(None, settings.pattern.fullmatch)
         # A reset can also name a file that counts as a copy.
-        tree = replace(listed, files=listed.files | matches.tree.files)
+        tree = replace(listed, files=listed.files | dict(matches.tree.files.items()))
         seek = Seeker(
             self._format_at(after),
             self._index,

@@ -176,16 +176,20 @@ class SeekableFile(io.RawIOBase):
         self.failure: Exception | None = None
 
     def readable(self) -> bool:
+        """Return True."""
         return True
 
     def seekable(self) -> bool:
+        """Return True."""
         return True
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        """Move to a position, and return it."""
         self._at = max(0, offset + (0, self._at, self._size)[whence])
         return self._at
 
     def read(self, size: int | None = -1) -> bytes:
+        """Return the next bytes. Raise EOFError if the file has become shorter."""
         end = self._size if size is None or size < 0 else min(self._size, self._at + size)
         try:
             data = read_exactly(self._read, self._at, end) if end > self._at else b""
@@ -196,6 +200,7 @@ class SeekableFile(io.RawIOBase):
         return data
 
     def readinto(self, buffer: Any) -> int:
+        """Fill the buffer, and return the number of bytes."""
         data = self.read(len(buffer))
         buffer[: len(data)] = data
         return len(data)
