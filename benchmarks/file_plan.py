@@ -52,7 +52,10 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     limits = {_NAMES: 3.0, _STAT: None, _SPARK: None}
     figures = [
         Figure(
-            f"plan over {sizes.files:,} files / {name}", seconds[_OURS] / seconds[name], "×", limit
+            f"plan over {sizes.files:,} files / {name}",
+            seconds[_OURS] / seconds[name],
+            "x baseline",
+            limit,
         )
         for name, limit in limits.items()
     ]
@@ -62,9 +65,9 @@ def measure(sizes: Sizes, folder: Path) -> Result:
         [*figures, Figure("saved index for each file", len(saved[1]) / sizes.files, "bytes", 50)],
         [Grid("medians", ("", "ms"), [(name, each * 1000) for name, each in seconds.items()])],
         [
-            "A plan includes the listing. It needs the status of each file to see which have grown.",
-            f"Spark's time is its own `latestOffset`. Its checkpoint of {sizes.batches:,} batches"
-            " is written by the benchmark, in Spark's format.",
+            "A plan includes the listing. It needs each file's status to see which have grown.",
+            "Spark's time is its own `latestOffset`.",
+            f"The benchmark writes Spark's checkpoint of {sizes.batches:,} batches itself.",
         ],
     )
 

@@ -72,6 +72,9 @@ class FileTable(Mapping[_K, _V]):
     def __or__(self, other: Mapping[_K, _V]) -> dict[_K, _V]:
         return {**self.unpack(self.table), **other}
 
+    def __ror__(self, other: Mapping[_K, _V]) -> dict[_K, _V]:
+        return {**other, **self.unpack(self.table)}
+
     def row_of(self, key: _K) -> int | None:
         """Return the number of a file's row, if it has one."""
         for row in self._rows_with(key[1]):

@@ -202,4 +202,4 @@ def test_finished_files_cost_few_bytes(tmp_path_factory, monkeypatch, files, fol
     finally:
         tracemalloc.stop()
     assert [part.id for part in plan.parts] == ["new.txt@0"]
-    assert kept < 50 * files
+    assert kept < 500_000  # Python's free lists; as objects, each file would take 400 bytes
