@@ -22,7 +22,7 @@ WRONG = [
     ("path", "file:relative"),
     ("path", "file://host/share"),
     ("path", "s3a://bucket/in"),
-    ("format", "csv"),
+    ("format", "xlsx"),
     ("format", None),
     ("pattern", ""),
     ("pattern", None),
