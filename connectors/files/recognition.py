@@ -51,7 +51,7 @@ def refuse_foreign(name: str, expected: Format, path: str, first: bytes) -> None
         command = f"soffice --headless --convert-to csv {shlex.quote('./' + path)}"
         choices = [
             ("in Excel, choose File > Save As > CSV UTF-8", ""),
-            ("convert the first sheet with LibreOffice, in the input's folder", command),
+            (f"convert its first sheet with LibreOffice, in the input's folder: {command}", ""),
             skip,
         ]
         raise Spreadsheet(choices=choices, input=name, path=path)

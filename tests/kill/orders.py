@@ -158,6 +158,7 @@ class Landing:
 
         os.environ.update(PYSPARK_PYTHON=sys.executable, SPARK_LOCAL_IP="127.0.0.1")
         settings = {"spark.ui.enabled": "false", "spark.local.dir": str(self.root / "spark")}
+        settings["spark.ui.showConsoleProgress"] = "false"
         return SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
 
     def _pipeline(self):

@@ -6,6 +6,7 @@ import json
 import uuid
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -176,10 +177,10 @@ class Caster:
         if kind in (_TEXT, pyarrow.binary()) and not types.is_nested(target):
             return self._texts(values.cast(pyarrow.binary()), target, name)
         if target == _TEXT and not types.is_nested(kind):
-            return values.cast(_TEXT), {}
+            return _as_text(values), {}
         if _is_time(kind) and _is_time(target):
             return self._times(values, target, name)
-        if types.is_integer(kind) and (types.is_integer(target) or types.is_floating(target)):
+        if _is_native(kind) and _is_native(target) and any(map(types.is_integer, (kind, target))):
             return _checked(values, target, compute.cast)
         if _is_exact(kind) and _is_exact(target):
             return _checked(values, target, _by_decimal)
@@ -229,6 +230,19 @@ class Caster:
                 reason = f"occurs twice or never in the time zone {self.time_zone}"
         values, unfit = _checked(values, target, partial(_as_time, self.time_zone), reason)
         return values, unfit | bad
+
+
+def _as_text(values: pyarrow.Array) -> pyarrow.Array:
+    """Write numbers without an exponent: pandas stores ids as doubles if one is missing."""
+    texts = values.cast(_TEXT)
+    if _is_number(values.type) and compute.match_substring_regex(texts, "[eE]").true_count:
+        found = texts.to_pylist()
+        return pyarrow.array([f"{Decimal(t):f}" if t and "e" in t.lower() else t for t in found])
+    return texts
+
+
+def _is_native(kind: pyarrow.DataType) -> bool:
+    return bool(types.is_integer(kind) or types.is_floating(kind))
 
 
 def _is_exact(kind: pyarrow.DataType) -> bool:
