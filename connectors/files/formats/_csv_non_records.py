@@ -20,6 +20,8 @@ _LABEL = (
     "|zwischensumme|total général|total general|totale|totaal|totalt|somme|summa|suma|razem"
     "|celkem|toplam|итого|всего|合計|合计|总计) ?:?"
 )
+# A label among other words, as in "Total December", can also be a name.
+_HAS_LABEL = re.compile(rf"(?<!\w){_LABEL}(?!\w)", re.IGNORECASE)
 _AMOUNT = "[-+\u2212($€£ ]*[0-9][0-9.,'\u2019 \u00a0\u202f]*[-)$€£% ]*"
 _DATE = re.compile(r"\d+\.\d\d?\.\d+")
 # Many real records look like a sum without a label, and each check reads the file again.
@@ -67,7 +69,7 @@ class NonRecords:
             return []
         names = self.layout.names
         literal = "|".join("".join(rf"\x{{{ord(each):x}}}" for each in name) for name in names)
-        pattern = rf"(?i)^[\s\pZ\x1a\x{{feff}}]*(?:{_LABEL}|{literal})?\s*$"
+        pattern = rf"(?i)^[\s\pZ\x1a\x{{feff}}]*(?:(?:.* )?{_LABEL}|{literal})?\s*$"
         return list(compute.indices_nonzero(compute.match_substring_regex(first, pattern)).tolist())
 
     def _is_header(self, cells: Cells, row: int, fields: list[str]) -> bool:
@@ -85,17 +87,30 @@ class NonRecords:
         label, numbers = _sum_fields(fields)
         if not numbers or self.sum_row is False:
             return False
-        if label is not None and (self.sum_row or label in self.typed):
+        labelled = label is not None and self._is_label(cells, row, label)
+        if labelled and (self.sum_row or label in self.typed):
             return True
         offset = cells.offsets()[row]
-        checked = is_last and (label is not None or offset <= _UNLABELLED_BYTES_MAX)
+        checked = is_last and (labelled or offset <= _UNLABELLED_BYTES_MAX)
         adds_up = checked and _adds_up(numbers, self._columns_before(offset))
-        if adds_up and (label is not None or self.sum_row):
+        if adds_up and (labelled or self.sum_row or label in self.typed):
             return True
-        if adds_up or label is not None:
+        if adds_up or labelled:
             reason = f"{cells.text(row)!r} can be a record or a row of sums"
             raise Ambiguous(reason, _REMEDY, offset)
         return False
+
+    def _is_label(self, cells: Cells, row: int, at: int) -> bool:
+        """Accept a bare label, and a spreadsheet's subtotal: "Ada Total" below "Ada"."""
+        text = cells.fields(row)[at].strip()
+        if re.fullmatch(_LABEL, text, re.IGNORECASE):
+            return True
+        if not (subtotal := re.fullmatch(f"(.+) {_LABEL}", text, re.IGNORECASE)):
+            return False
+        if row:
+            return subtotal[1] == cells.fields(row - 1)[at]
+        blocks = filter(len, self.cells_before(cells.offsets()[0]))
+        return subtotal[1] in [block.fields(len(block) - 1)[at] for block in blocks][-1:]
 
     def _columns_before(self, offset: int) -> Iterator[Sequence[pyarrow.Array]]:
         return (cells.columns for cells in self.cells_before(offset))
@@ -109,7 +124,7 @@ def _sum_fields(fields: Sequence[str]) -> tuple[int | None, dict[int, str]]:
     """
     filled = {at: field.strip() for at, field in enumerate(fields) if field.strip()}
     label = min(filled, default=None)
-    if label is not None and re.fullmatch(_LABEL, filled[label], re.IGNORECASE):
+    if label is not None and _HAS_LABEL.search(filled[label]):
         del filled[label]
     else:
         label = None

@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 import pyarrow.compute
 
 from connectors.files.file_readers import Read
-from connectors.files.formats._columns import match_columns
+from connectors.files.formats._columns import distinct_names, match_columns
 from connectors.files.formats._csv_cells import Cells, printable
 from connectors.files.formats._csv_layout import Layout, find_layout, first_value, is_empty
 from connectors.files.formats._csv_non_records import NonRecords
@@ -195,8 +195,7 @@ class _Range:
         self._read = read
         self._start = max(start, layout.data_start)
         self._end = end
-        # Spark's names for columns without one, such as the index that pandas writes.
-        self._names = [name or f"_c{at}" for at, name in enumerate(layout.names)]
+        self._names = distinct_names(layout.names, csv.schema)
         self._types: dict[int, pyarrow.DataType | None] = dict.fromkeys(range(len(self._names)))
         notation = Notation.from_options(csv.options)
         is_plain = layout.syntax.sep == "," or len(self._names) == 1
@@ -218,7 +217,7 @@ class _Range:
         textual = (pyarrow.string(), pyarrow.binary())
         typed = [at for at, kind in self._types.items() if kind not in textual]
         for cells in self._record_cells(self._csv.options.get("sumRow"), typed):
-            if self._names != self._layout.names:
+            if not all(self._layout.names):
                 self._positions([at for at, c in enumerate(cells.columns) if c.null_count < len(c)])
             yield self._convert(cells, positions)
 
@@ -230,11 +229,7 @@ class _Range:
             types = list(map(merge_types, types, found))
         columns = zip(self._names, self._layout.names, types, strict=True)
         return pyarrow.schema(
-            [
-                (name, kind)
-                for name, given, kind in columns
-                if name == given or kind != pyarrow.null()
-            ]
+            [(name, kind) for name, given, kind in columns if given or kind != pyarrow.null()]
         )
 
     def _positions(self, filled: Collection[int]) -> list[int | None]:
@@ -243,7 +238,7 @@ class _Range:
         present = [
             at
             for at, name in enumerate(self._names)
-            if name == self._layout.names[at] or at in filled or name in csv.schema.names
+            if self._layout.names[at] or at in filled or name in csv.schema.names
         ]
         names = [self._names[at] for at in present]
         try:

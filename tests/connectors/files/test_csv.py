@@ -234,6 +234,9 @@ def test_text_arrives_unchanged(field, options, value):
         ("A,1\nTotal,1\n", 1),
         ("A,1\nB,2\nTotal,3\nC,5\n", 3),
         ("A,1\nB,2\n,3\n", 2),
+        ("A,1\nB,2\nSumme Dezember,3\n", 2),
+        ("A,1\nB,2\nReport total (2 orders),3\n", 2),
+        ("A,1\nA,2\nA Ergebnis,3\nB,4\n", 3),
     ],
 )
 def test_the_user_decides_about_a_doubtful_sum_row(lines, records):
@@ -244,9 +247,17 @@ def test_the_user_decides_about_a_doubtful_sum_row(lines, records):
     assert len(File(content, SALES, sumRow=False).rows()) == records + 1
 
 
-@pytest.mark.parametrize("line", ["Total SA,3", "Total,Paris", "Total,24.12.2026", "3,Total", ",4"])
+@pytest.mark.parametrize(
+    "line",
+    ["Total SA,4", "Totally,3", "z Total,2", "Total,Paris", "Total,24.12.2026", "3,Total", ",4"],
+)
 def test_a_record_that_only_resembles_a_sum_row_is_kept(line):
     assert len(File(f"a,b\nx,1\ny,2\n{line}\n", TEXTS, sumRow=True).rows()) == 3
+
+
+def test_subtotals_are_found_wherever_the_file_is_cut():
+    file = File("name,amount\nA,1\nA Total,1\nB,2\nB Total,2\nGrand Total,3\n", SALES, sumRow=True)
+    assert file.rows() == file.rows(file.ends()) == [("A", 1), ("B", 2)]
 
 
 def test_a_growing_file_is_cut_only_after_its_header_and_its_complete_records():
