@@ -85,13 +85,8 @@ class Json(TypedFormat):
         """Return a column for each key of the valid records."""
         columns = Columns(self, tuple)
         found = pyarrow.struct([])
-        bad: dict[int, str] = {}
-        for objects, reasons in map(_parsed, self._blocks(read, 0, end)):
-            bad = bad or reasons
+        for objects in self._objects(read, 0, end):
             found = merged_type(found, columns.infer_fields(objects.values), merge_types)
-        if bad and not found.num_fields:
-            reason = f"it has no valid record to infer the schema from. {bad[min(bad)]}"
-            raise NotThisFormat(reason, "correct the file or the options", min(bad))
         return pyarrow.schema(found)
 
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:

@@ -253,13 +253,6 @@ def test_inference_covers_all_valid_records(values, kind, block_bytes):
         assert to_ddl(FORMAT.infer(*reader(lines_of(*values)))) == f"v {kind}"
 
 
-def test_inference_says_why_no_record_is_valid():
-    read, size = reader(ONE.encode("cp1252"))
-    with pytest.raises(NotThisFormat, match="encoding="):
-        FORMAT.infer(read, size)
-    assert FORMAT.with_encoding("cp1252").infer(read, size).names == ["id", "name"]
-
-
 @pytest.mark.parametrize("layout", ["array", "indented array"])
 def test_a_growing_document_has_no_record_end_until_it_is_complete(layout):
     data = DOCUMENTS[layout].encode()
