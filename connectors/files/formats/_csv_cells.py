@@ -13,7 +13,7 @@ from itertools import accumulate
 import pyarrow.compute
 import pyarrow.csv
 
-from connectors.files.formats._csv_layout import Layout, is_empty
+from connectors.files.formats._csv_layout import Layout, first_value, is_empty
 from connectors.files.formats._csv_syntax import Record, Syntax
 from connectors.files.formats._typed import Bad
 
@@ -112,7 +112,10 @@ def _fault(layout: Layout, record: Record, fields: list[str]) -> str | None:
     if len(fields) == count or (count < len(fields) <= layout.width and is_empty(fields[count:])):
         return None
     found = f"{len(fields)} field{'s' if len(fields) > 1 else ''}"
-    return f"The record has {found} instead of {count}, with the separator {syntax.sep!r}"
+    reason = f"The record has {found} instead of {count}, with the separator {syntax.sep!r}"
+    if len(fields) > count and all(fields) and not first_value(fields):
+        reason += ". If it is the header and follows N lines, pass options={'skipRows': N}"
+    return reason
 
 
 def _split_in_arrow(layout: Layout, data: bytes) -> list[pyarrow.Array] | None:
