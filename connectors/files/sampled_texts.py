@@ -21,6 +21,7 @@ from connectors.files.index import printable
 _BYTES_MAX = 4 * 2**20
 _CHARACTERS_SHOWN = 40
 _NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
+_DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
 # A double has room for 15 digits.
 _LONG_INTEGER = r"[-+]?\d{15,}[1-9]0*"
 _PART_FILE = re.compile(r"(?:^|/)part-\d{5}[^/]*$")
@@ -85,6 +86,11 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
                 f"{subject} of {place}, although {usual.true_count} of its {len(texts)} values look"
                 " like numbers or dates; to change that, declare its type in schema=, and name"
                 " words for a missing value in the option nullValue"
+            )
+        if len(texts) and not matches(texts, _DATE).false_count:
+            return field, (
+                f"{subject} a date in it is invalid or has a two-digit year; to change that,"
+                " declare it as date in schema="
             )
     return field, ""
 

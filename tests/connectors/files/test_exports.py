@@ -3,7 +3,7 @@
 import pytest
 
 from connectors.files import FileInput
-from connectors.files.read_errors import ColumnsMismatch, WrongFormat
+from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, WrongFormat
 from windowed import Pipeline
 from windowed.testing import ListSink
 from windowlog.log import WindowLog
@@ -41,3 +41,18 @@ def test_a_schema_must_choose_among_repeated_names(tmp_path):
         read(tmp_path, STATEMENT, schema="amount int, unit string", evolve="any")
     rows = read(tmp_path, STATEMENT, schema="amount int, unit_2 string", evolve="any")
     assert rows == [{"amount": 2, "unit_2": "USD"}]
+
+
+def test_a_summary_above_the_table_leads_to_skip_rows(tmp_path):
+    data = b"item,amount\nopening,1\ncredits,2\nclosing,3\n\nid,text,amount\n1,Pay,2\n"
+    with pytest.raises(BadFileRecord, match=r"line 6.*skipRows"):
+        read(tmp_path, data)
+    assert read(tmp_path, data, options={"skipRows": 5}) == [{"id": 1, "text": "Pay", "amount": 2}]
+
+
+@pytest.mark.parametrize("day", [b"32.12.2026", b"24.12.26"])
+def test_dates_that_stay_text_are_pointed_out(tmp_path, capsys, day):
+    read(tmp_path, b"zip;day\n01067;" + day + b"\n")
+    told = capsys.readouterr().err
+    assert "'day' is a string because" in told
+    assert "'zip'" not in told
