@@ -31,6 +31,9 @@ _DOUBLE_DIGITS = 17
 _FLOAT_LIMITS = {32: (2.0**-150, 2.0**128 - 2.0**103), 64: (0.0, math.inf)}
 
 _OTHER_MARK = {".": ",", ",": "."}
+WEAK_MARKS = {".": "perhaps .", ",": "perhaps ,"}
+# This many numbers with two meanings outweigh one that shows the mark, or each of several.
+_MANY_AGAINST_ONE, _MANY_AGAINST_EACH = 3, 10
 _GROUPING = f"'\u2019{SPACES}"
 _NOT_FINITE = r"(?i:[+-]?(?:nan|inf|infinity))"
 _TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
@@ -71,9 +74,26 @@ def looks_numeric(texts: pa.Array) -> bool:
 
 
 def decimal_marks(texts: pa.Array) -> set[str]:
-    """Return each decimal mark without which one of the trimmed texts would be no number."""
+    """Return each decimal mark without which one of the trimmed texts would be no number.
+
+    A mark that may be a typing error is returned as its entry in WEAK_MARKS.
+    """
     fits = {mark: matches(texts, form.pattern) for mark, form in _NUMBER.items()}
-    return {mark for mark in fits if pc.and_not(fits[mark], fits[_OTHER_MARK[mark]]).true_count}
+    return {
+        WEAK_MARKS[mark] if _may_be_mistyped(mark, showing, texts) else mark
+        for mark in fits
+        if len(showing := texts.filter(pc.and_not(fits[mark], fits[_OTHER_MARK[mark]])))
+    }
+
+
+def _may_be_mistyped(mark: str, showing: pa.Array, texts: pa.Array) -> bool:
+    """Return whether a few texts such as 1,8 would turn many such as 1.799 into thousands."""
+    many = _MANY_AGAINST_ONE if len(showing) == 1 else _MANY_AGAINST_EACH * len(showing)
+    other = _OTHER_MARK[mark]
+    # A text with grouped digits, such as 1.234,56, is no slip of one key.
+    if len(texts) < many or any_matches(showing, f".*[{other}].*"):
+        return False
+    return bool(matches(texts, _signed(rf"[1-9]\d{{0,2}}[{other}]\d{{3}}")).true_count >= many)
 
 
 class NumberParser(Parser):
@@ -131,6 +151,8 @@ class NumberParser(Parser):
         if mark := self._mark(has_comma="," in text):
             return readings[mark]
         shown = "the file may use both" if self._seen_marks() else "no number shows it"
+        if len(self._seen_marks()) == 1 and self._seen_marks() <= {*WEAK_MARKS.values()}:
+            shown = "so few numbers show it that they may be mistyped"
         raise AmbiguousValue(
             f"can be {readings['.']} or {readings[',']}, depending on the decimal mark ({shown})",
             'pass options={"decimal": "."} for the first, or {"decimal": ","} for the second',
@@ -138,7 +160,10 @@ class NumberParser(Parser):
 
     def _mark(self, *, has_comma: bool) -> str | None:
         """Return the decimal mark by which to read 1.234 or 1,234, if it is known."""
-        marks = self._seen_marks()
+        seen = self._seen_marks()
+        marks = {mark for mark, weak in WEAK_MARKS.items() if seen & {mark, weak}}
+        if marks - seen - ({"."} if self._point_is_usual else set()):
+            return None  # Nothing confirms a mark that may be mistyped.
         if self._point_is_usual:
             if pa.types.is_integer(self.type):
                 marks = marks or {"."}

@@ -14,7 +14,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from connectors.files.formats._notation import OPTION_PARSERS, AmbiguousValue, BadValue, Notation
-from connectors.files.formats._numbers import DECIMAL, NumberParser, decimal_marks, looks_numeric
+from connectors.files.formats._numbers import (
+    DECIMAL,
+    WEAK_MARKS,
+    NumberParser,
+    decimal_marks,
+    looks_numeric,
+)
 from connectors.files.formats._parser import Parser, any_matches, matches, trimmed, without
 from connectors.files.formats._times import (
     DAY_FIRST,
@@ -136,7 +142,11 @@ class Converter:
                 self._seen_in_file[detect] = next(found, set())
             return self._seen_in_file[detect]
 
-        return cache(lambda: detect(trimmed(texts)) or in_file())
+        def signs() -> set[str]:
+            own = detect(trimmed(texts))
+            return own if own.difference(WEAK_MARKS.values()) else own | in_file()
+
+        return cache(signs)
 
 
 class _BooleanParser(Parser):

@@ -149,7 +149,7 @@ def test_a_text_with_two_meanings_names_its_row_and_the_option(texts, target, re
     ],
 )
 def test_other_values_of_the_column_or_the_file_decide(text, evidence, target, value):
-    assert convert([text] * 100 + [evidence], target, context=pytest.fail)[0][0] == value
+    assert convert([text] * 100 + [evidence] * 11, target, context=pytest.fail)[0][0] == value
     parts = [[], [(pa.array([evidence]), target)]]
     assert convert([text], target, context=lambda: parts) == ([value], {})
     with pytest.raises(AmbiguousValue):
