@@ -48,6 +48,7 @@ from connectors.files.reading import Reader, Request
 from connectors.files.removers import remover_for
 from connectors.files.resets import Seeker
 from connectors.files.schemas import Schemas, logged_schema
+from connectors.files.zones import DefaultZone, logged_zone, with_zone
 from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
     HdfsPlace,
@@ -187,6 +188,7 @@ class FileInput(Input):
         self._warned_no_match = False
         self._format = self._settings.format
         self._schemas: Schemas | None = None
+        self._zone: DefaultZone | None = None
         self._without_records: set[str] = set()
         self._cleanup: Cleanup | None = None
 
@@ -229,6 +231,9 @@ class FileInput(Input):
             tails = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
             self._cleanup = Cleanup(self._remover, context, tails)
         self._schemas = self._schemas_for(context)
+        file_format = self._settings.format
+        if isinstance(file_format, TypedFormat) and "timeZone" not in file_format.options:
+            self._zone = DefaultZone(context)
         newest = context.memory.newest()
         if newest is not None:
             self._applied = self._folded = newest[0]
@@ -365,10 +370,14 @@ class FileInput(Input):
         plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
         if self._schemas is None:
             return plan
-        plan = replace(plan, end=self._schemas.position(after, plan.end, pieces))
+        end = with_zone(plan.end, logged_zone(after))
+        plan = replace(plan, end=self._schemas.position(after, end, pieces))
         if self.knows_columns(plan):
             self._without_records = set()
-            request = Request(self._name, pieces, self._schemas.of(plan, pieces), [])
+            schema = self._schemas.of(plan, pieces)
+            zone = self._zone.of(plan, schema, is_new=True) if self._zone else None
+            plan = replace(plan, end=with_zone(plan.end, zone))
+            request = Request(self._name, pieces, schema, [], zone)
             self._reader.read_ahead(self._spark, request, self._checker(pieces))
         else:
             self._without_records = {printable(piece.path) for piece in pieces}
@@ -386,7 +395,8 @@ class FileInput(Input):
     def change_schema(self, to: str | None, after: Json, held: Json) -> Seek | None:
         """Return the same position with the schema `to`, or with that of the newest files."""
         self._index.expect(after, self._name)
-        return self._schemas.change(to, self._index.end(), held) if self._schemas else None
+        end = with_zone(self._index.end(), logged_zone(after))
+        return self._schemas.change(to, end, held) if self._schemas else None
 
     def _warn_no_match(self) -> None:
         """Warn once in a run, because a mistyped pattern looks just like an idle folder."""
@@ -402,7 +412,8 @@ class FileInput(Input):
         names = [skip.part for skip in skips if skip.input == self._name]
         pieces = self._pieces(plan, skips)
         schema = self._schemas.of(plan, pieces) if self._schemas else self._settings.schema
-        request = Request(self._name, pieces, schema, names)
+        zone = self._zone.of(plan, schema, is_new=False) if self._zone else None
+        request = Request(self._name, pieces, schema, names, zone)
         return self._reader.read(self._spark, request, self._checker(request.pieces))
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
@@ -507,6 +518,8 @@ class FileInput(Input):
         ).seek(to)
         if self._schemas is None:
             return seek
+        if to != "beginning":
+            seek = replace(seek, end=with_zone(seek.end, logged_zone(after)))
         return self._schemas.after_reset(seek, after, infer=to == "beginning")
 
     def recognised(self) -> tuple[int, int]:

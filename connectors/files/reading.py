@@ -76,12 +76,14 @@ class Request:
         pieces: The ranges that are not skipped.
         schema: The columns of a typed format.
         skips: The names of the skipped parts and records.
+        default_zone: Stands in for the option `timeZone`, if the user did not pass it.
     """
 
     name: str
     pieces: Sequence[FileRange]
     schema: pyarrow.Schema | None
     skips: Sequence[str]
+    default_zone: str | None
 
 
 class Reader:
@@ -168,6 +170,9 @@ class Reader:
         metadata = check_metadata(settings.metadata, schema)
         records = [one for name in request.skips if (one := record_named(name, request.pieces))]
         inner = settings.format.replace(schema=schema)
+        if request.default_zone:
+            options = {**inner.options, "timeZone": request.default_zone}
+            inner = inner.replace(options=options, zone_is_default=True)
         return Rows(request.name, inner, metadata, settings.sets_aside, records)
 
     def _spark_schema(self, rows: pyarrow.Table) -> StructType | None:

@@ -22,6 +22,7 @@ from connectors.files.filesystems import FileId, Seen
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import FileRange
 from connectors.files.inference import Inferred, Sampler, with_columns
+from connectors.files.zones import logged_zone, with_zone
 from connectors.schema import arrow_schema, to_ddl
 from windowlog.errors import BadArgument, KitError, tell
 from windowlog.values import Json, Plan, Seek
@@ -99,7 +100,7 @@ class Schemas:
         if self.given is not None and not self._adds:
             return self.given
         ddl = logged_schema(plan.end)
-        if ddl is None or plan.end != self._planned:
+        if ddl is None or plan.end != with_zone(self._planned or {}, logged_zone(plan.end)):
             # The arguments may have changed since the window was logged, to get it through.
             ddl = self._resolve(self._for_replay(plan), pieces)
             if ddl is None:

@@ -94,6 +94,7 @@ class BinaryFormat(TypedFormat):
             self.evolve,
             str(self.options.get("timeZone", "")) or None,
             self.options.get("truncateNanos", False),
+            self.zone_is_default,
         )
         done = 0
         for stored in self._stored(read, end):

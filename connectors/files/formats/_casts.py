@@ -103,6 +103,7 @@ class Caster:
     evolve: str
     time_zone: str | None
     truncate_nanos: bool
+    zone_is_default: bool
 
     def struct(
         self,
@@ -217,7 +218,8 @@ class Caster:
             values, bad = _checked(values, micros, compute.cast, reason)
         reason = ""
         if _has_zone(values.type) != _has_zone(target):
-            if self.time_zone is None:
+            # Dropping a zone loses the instant, so the user has to ask for it.
+            if self.time_zone is None or (self.zone_is_default and not _has_zone(target)):
                 row = max(0, values.is_valid().index(True).as_py())
                 has, own = ("no", "timestamp_ntz") if _has_zone(target) else ("a", "timestamp")
                 raise Ambiguous(

@@ -89,6 +89,7 @@ class TypedFormat(Format):
         optional: Columns that this file may lack, because its folders give their values.
         encoding: The file's encoding, or None for UTF-8.
         with_offsets: Whether `records` must return the offsets of the rows.
+        zone_is_default: Whether the option `timeZone` is a default that the user did not give.
     """
 
     option_parsers: ClassVar[Mapping[str, OptionParser]] = {}
@@ -101,6 +102,7 @@ class TypedFormat(Format):
     optional: frozenset[str] = frozenset()
     encoding: str | None = None
     with_offsets = False
+    zone_is_default = False
 
     @abstractmethod
     def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:

@@ -344,3 +344,17 @@ def test_a_log_compressed_on_hdfs_is_continued(world: HdfsWorld) -> None:
     ask(world.at("a.log.gz"), "PUT", "CREATE", gzip.compress(b"one\ntwo\n"))
     world.delete("a.log")
     assert world.values() == ["two"]
+
+
+def test_the_schema_of_csv_files_is_inferred_and_kept(make_world: MakeWorld) -> None:
+    world = make_world(format="csv")
+    world.write("shop=1/a.csv", "id,paid\n1,true\n")
+    world.write("shop=2/b.csv", "Paid;ID\r\nno;B\r\n")
+    assert world.run.drain() == [
+        {"id": "1", "paid": True, "shop": 1},
+        {"id": "B", "paid": False, "shop": 2},
+    ]
+    world.delete("shop=2")
+    world.run.stop().start()
+    world.append("shop=1/a.csv", "3,yes\n")
+    assert world.run.drain() == [{"id": "3", "paid": True, "shop": 1}]

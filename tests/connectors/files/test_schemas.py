@@ -3,16 +3,22 @@
 import json
 import os
 import shlex
+import shutil
+from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 
+import fastavro
 import pyarrow
+import pyarrow.orc
 import pyarrow.parquet
 import pytest
 
 from connectors.files import FileInput
 from connectors.files.reading import Reader
 from connectors.files.schemas import NoSchema
+from connectors.files.zones import DefaultZone, zone_named
+from file_sink import FileState
 from windowed import Pipeline
 from windowed.commands import _common
 from windowed.commands.app import main
@@ -303,3 +309,120 @@ def test_an_added_column_stays_wherever_the_driver_crashes(job):
         assert job.sink.rows == [{"id": "1", "n": 2}, {"id": "3", "n": None}]
 
     crash_everywhere(build, check)
+
+
+TEN = "2026-12-24 10:00:00"
+
+
+def at_utc(hour):
+    return {"at": datetime(2026, 12, 24, hour, tzinfo=UTC)}
+
+
+@pytest.fixture
+def session_zone(monkeypatch):
+    """Set the zone without starting Spark. test_typed_reading.py has a real session."""
+    return lambda zone: monkeypatch.setattr(DefaultZone, "_of_session", zone)
+
+
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet", "orc", "avro"])
+@pytest.mark.parametrize(("zone", "hour"), [(None, 10), ("Asia/Tokyo", 1), ("-03:00", 13)])
+def test_a_timestamp_without_a_zone_gets_the_default(job, session_zone, kind, zone, hour):
+    rows = [{"at": datetime.fromisoformat(TEN)}]
+    if kind == "avro":
+        field = {"name": "at", "type": {"type": "long", "logicalType": "local-timestamp-micros"}}
+        with Path("in/a").open("wb") as file:
+            fastavro.writer(file, {"type": "record", "name": "row", "fields": [field]}, rows)
+    elif kind in ("parquet", "orc"):
+        getattr(pyarrow, kind).write_table(pyarrow.Table.from_pylist(rows), "in/a")
+    else:
+        job.write("a", f"at\n{TEN}\n" if kind == "csv" else json.dumps({"at": TEN}))
+    if zone:
+        session_zone(zone)
+    assert job.run(format=kind, schema="at timestamp") == [at_utc(hour)]
+
+
+def test_a_nested_timestamp_gets_the_default_zone(job):
+    job.write("a", json.dumps({"all": [{"at": TEN}]}))
+    assert job.run(format="json", schema="all array<struct<at timestamp>>") == [
+        {"all": [at_utc(10)]}
+    ]
+
+
+def test_the_default_zone_never_turns_an_instant_into_a_local_time(job):
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist([at_utc(1) | {"b": None}]), "in/a")
+    with pytest.raises(KitError, match="timeZone"):
+        job.run(format="parquet", schema="at timestamp_ntz, b timestamp")
+
+
+def test_the_zone_is_shown_once_and_kept_unless_the_option_is_given(job, session_zone, capsys):
+    job.keep, job.arguments["schema"] = 10, "at timestamp"
+    for number, (zone, told) in enumerate([("Asia/Tokyo", 1), ("Asia/Tokyo", 0), ("UTC", 1)]):
+        session_zone(zone)
+        job.write(f"{number}.csv", f"at\n{TEN}\n")
+        assert job.run() == [at_utc(1)]
+        assert capsys.readouterr().err.count("Asia/Tokyo") == told
+    assert job.pipeline().read_window(None, 1)["orders"].to_pylist() == [at_utc(1)]
+    job.write("last.csv", f"at\n{TEN}\n")
+    assert job.run(options={"timezone": "Europe/Berlin"}) == [at_utc(9)]
+
+
+@pytest.mark.parametrize(
+    ("verb", "to", "hour"),
+    [("reset", "end", 1), ("reset", "beginning", 10), ("schema", "at timestamp not null", 1)],
+)
+def test_only_a_reset_to_the_beginning_forgets_the_zone(job, session_zone, verb, to, hour):
+    session_zone("Asia/Tokyo")
+    job.write("a.csv", f"at\n{TEN}Z\n")
+    job.run()
+    session_zone("UTC")
+    job.write("b.csv", f"at\n{TEN}+01:00\n")
+    job.command(verb, "orders", "--to", to, "--apply")
+    job.write("c.csv", f"at\n{TEN}\n")
+    assert job.run()[-1] == at_utc(hour)
+
+
+def test_a_window_that_was_logged_without_a_zone_takes_a_later_one(job, session_zone):
+    job.keep = 10
+    session_zone("Asia/Tokyo")
+    for kind in ("string", "timestamp"):
+        job.arguments["schema"] = f"at {kind}"
+        job.write(kind, f"at\n{TEN}\n")
+        job.run()
+    session_zone("UTC")
+    assert job.pipeline().read_window(None, 1)["orders"].to_pylist() == [at_utc(1)]
+
+
+@pytest.mark.parametrize(
+    ("java", "zone"),
+    [("GMT+8", "+08:00"), ("-0330", "-03:30"), ("Z", "UTC"), ("Etc/GMT+8",) * 2, ("PST", None)],
+)
+def test_the_zone_names_of_java_are_translated(java, zone):
+    assert zone_named(java) == zone
+
+
+def test_a_state_is_rebuilt_with_the_schema_that_each_window_had(job):
+    def remember(orders, state):
+        seen = state.frame.to_pylist() + [{"row": str(row)} for row in orders.to_pylist()]
+        return orders, state.replace(pyarrow.Table.from_pylist(seen, state.frame.schema))
+
+    job.pipeline = lambda: Pipeline(
+        "job",
+        inputs={"orders": FileInput("in", evolve="add_columns", **job.arguments)},
+        transform=remember,
+        sinks={"out": ListSink(job.sink.store)},
+        log="log",
+        keep=10,
+        state=FileState("state", schema=pyarrow.schema([("row", pyarrow.string())])),
+    )
+    job.write("a.csv", "id\n1\n")
+    job.run()
+    job.command("schema", "orders", "--to", "id string", "--apply")
+    for name, text in (("b.csv", "id\n2\n"), ("c.csv", "id,n\n3,7\n")):
+        job.write(name, text)
+        job.run()
+    shutil.rmtree("state")
+    job.write("d.csv", "id\n4\n")
+    job.run()
+    rows = [{"id": 1}, {"id": "2"}, {"id": "3", "n": 7}, {"id": "4", "n": None}]
+    assert job.sink.rows == rows
+    assert job.pipeline().read_state(None)["row"].to_pylist() == list(map(str, rows))

@@ -301,7 +301,7 @@ def test_spark_gets_the_declared_types_in_any_session_zone(job, spark, reader):
         "a.json",
         '{"net.sum": 1.10, "at": "2026-12-24T10:00:00Z", "wall": "2026-12-24T10:00:00",'
         ' "tags": {"a": 1}, "items": [{"wall": "2026-12-24T11:00:00"}]}\n'
-        '{"at": null}\n{"at": []}\n',
+        '{"at": null}\n{"at": []}\n{"at": "2026-12-24 10:00:00"}\n',
     )
     arguments = {"format": "json", "schema": schema, "on_bad_record": "set_aside", "reader": reader}
     run = InputRun(lambda: FileInput(job.folder / "in", **arguments), session).start()
@@ -318,6 +318,49 @@ def test_spark_gets_the_declared_types_in_any_session_zone(job, spark, reader):
             "[{2026-12-24 11:00:00}]",
         ),
         (None,) * 5,
+        (None, "2026-12-24 10:00:00", None, None, None),
     ]
     run.stop()
     assert "InMemory" not in rows.limit(1)._jdf.queryExecution().toString()
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "1.799;1\n" * 3 + "1,8;1\n",
+        "1,799;1\n" * 3 + "1.8;1\n",
+        "1.799;1\n" * 20 + "1,8;1\n" * 2,
+        "1.799;40.5\n" * 3 + "1,8;1\n",
+    ],
+    ids=["comma", "point", "two", "contradicted"],
+)
+@pytest.mark.parametrize("schema", [None, "price double, litres double"])
+def test_a_mistyped_decimal_mark_does_not_turn_prices_into_thousands(job, rows, schema):
+    job.write("a.csv", "price;litres\n" + rows)
+    with pytest.raises(AmbiguousFile, match=r"mistyped|may use both"):
+        job.run(schema=schema)
+    job.run(
+        schema="price double, litres double",
+        options={"decimal": rows[1]},
+        on_bad_record="set_aside",
+    )
+    assert {row["price"] for row in job.out.rows} == {1.799}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a;b\n" + "1.799;1\n" * 30 + "1.234,5;1\n",
+        "a;b\n" + "1.799;1\n" * 30 + "1.000.000;1\n",
+        "a;b\n" + "1.799;2,50\n" * 30 + "1,8;1\n",
+        "a;b\n" + "1.799;1\n" * 30 + "5;0,5\n",
+        "a;b\n" + "1.799;1\n" * 19 + "1,8;1\n" * 2,
+        "a;b\n" + "1.799;1\n" * 2 + "1,8;1\n",
+        "a,b\n" + '"1,799",1\n' * 30 + "1.8,1\n",
+    ],
+    ids=["grouped", "million", "confirmed", "other column", "several", "short", "American"],
+)
+def test_ordinary_thousands_are_read_without_an_option(job, text):
+    job.write("a.csv", text)
+    job.run(schema=None)
+    assert job.out.rows[0]["a"] == 1799
