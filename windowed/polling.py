@@ -18,6 +18,8 @@ SHORT_PAUSE_S = 0.5
 _PAUSE_PER_CPU = 150
 # A poll that waits for a broker or a name node is cheap here, but not there.
 _PAUSE_PER_ELAPSED = 50
+# If the inputs report new data, polls only catch lost reports, and can be this much rarer.
+_WATCHED_FACTOR = 2
 # Above this share of a core between two polls, the process is busy with other work.
 _BUSY = 0.1
 
@@ -53,12 +55,17 @@ class Pauses:
         self._idle_s = 0.0
         self._recent_s: deque[float] = deque(maxlen=3)
 
-    def after_poll(self, cpu_s: float, elapsed_s: float) -> float:
-        """Return the seconds to wait after a poll that found nothing and had this cost."""
+    def after_poll(self, cpu_s: float, elapsed_s: float, *, watched: bool = False) -> float:
+        """Return the seconds to wait after a poll that found nothing and had this cost.
+
+        If the inputs are `watched`, new data ends the pause, so it need not start short.
+        """
         for_server_s = min(elapsed_s * _PAUSE_PER_ELAPSED, SHORT_PAUSE_S)
         self._recent_s.append(max(cpu_s * _PAUSE_PER_CPU, for_server_s, MIN_PAUSE_S))
         # The median ignores one slow poll, such as one with a garbage collection.
         full_s = min(median_low(self._recent_s), MAX_PAUSE_S)
+        if watched:
+            return min(max(full_s * _WATCHED_FACTOR, SHORT_PAUSE_S), MAX_PAUSE_S)
         self._idle_s += elapsed_s
         # However costly polls are, data waits no longer than the inputs had been quiet.
         grown_s = min(full_s * self._idle_s / GROWTH_S, self._idle_s, full_s)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import logging
 import math
 import signal
@@ -18,13 +19,14 @@ from windowed.frames import outputs_by_sink
 from windowed.lifecycle import (
     CutShort,
     StopFlag,
+    SystemClock,
     error_name,
     interrupting,
     opened_loop,
     spark_is_gone,
 )
 from windowed.loop import Loop, Timing
-from windowed.polling import SHORT_PAUSE_S, CpuMeter, Pauses
+from windowed.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.progress import Summary
 from windowed.state import Made, NextState, State, check_next
 from windowlog.errors import BadArgument, KitError
@@ -176,7 +178,7 @@ class Run:
         self._make = make
         self._until = until
         self._trigger = trigger
-        self._stop = StopFlag()
+        self._stop = _WakingStop()
         self._signalled = False
         self._on_signal = signalled
         self._thread: threading.Thread | None = None
@@ -286,7 +288,12 @@ class Run:
         started_s = loop.clock.monotonic_s()
         cache = _BoundsCache(loop, fixed=self._until.drain)
         due_s = started_s
-        idle = _IdlePeriod(loop)
+        # Only real pauses can end early, and neither a drain nor a trigger wants data sooner.
+        watches = isinstance(loop.clock, SystemClock) and not (
+            self._until.drain or self._trigger.interval_s
+        )
+        woken = self._stop.woken if watches else None
+        idle = _IdlePeriod(loop, woken)
         while not self._stop.is_set():
             replayed = loop.replayed
             idle.begin_poll()
@@ -296,7 +303,7 @@ class Run:
                     return
                 cache.expire()
             else:
-                idle = _IdlePeriod(loop)
+                idle = _IdlePeriod(loop, woken)
                 self._in_flight = window.id
                 self._run_window(loop, window, fresh=loop.replayed == replayed)
                 if self._until.count is not None and self._new_windows >= self._until.count:
@@ -405,11 +412,30 @@ def _is_transient(error: Exception) -> bool:
     return isinstance(error, OSError)
 
 
-class _IdlePeriod:
-    """Measures the polls between two windows, and waits after each."""
+class _WakingStop(StopFlag):
+    """A stop flag that also sets `woken`, the event by which inputs end a pause."""
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self) -> None:
+        super().__init__()
+        self.woken = threading.Event()
+
+    def set(self) -> None:
+        """Set both without taking a lock, as a signal handler must."""
+        if not self.is_set():
+            super().set()
+            _thread.start_new_thread(self.woken.set, ())
+
+
+class _IdlePeriod:
+    """Measures the polls between two windows, and waits after each.
+
+    With `woken`, the inputs are asked to set that event when they have new data.
+    """
+
+    def __init__(self, loop: Loop, woken: threading.Event | None) -> None:
         self._loop = loop
+        self._woken = woken
+        self._least_pause_s = 0.0
         self._pauses = Pauses()
         self._cpu = CpuMeter()
         self._names: list[str] | None = None
@@ -433,7 +459,33 @@ class _IdlePeriod:
             loop.listener.waiting(names)
             # Even before the shortest pause: until then, no other process can read a DuckDB file.
             loop.idle()
-        loop.clock.wait(min(self._pauses.after_poll(cpu_s, elapsed_s), limit_s), loop.stop)
+        # Data that is not ready may become so by time alone, which no input reports.
+        watched = self._watch() and not names
+        self._pause(min(self._pauses.after_poll(cpu_s, elapsed_s, watched=watched), limit_s))
+
+    def _watch(self) -> bool:
+        if self._woken is None:
+            return False
+        answers = [source.watch(self._woken.set) for source in self._loop.parts.inputs.values()]
+        return all(answers)
+
+    def _pause(self, pause_s: float) -> None:
+        """Wait until woken. Each wake-up in a row that brought no window delays the next more.
+
+        Otherwise a file that is being copied into the folder would cause polls without a break.
+        """
+        clock, stop = self._loop.clock, self._loop.stop
+        if self._woken is None:
+            clock.wait(pause_s, stop)
+            return
+        least_s = min(self._least_pause_s, pause_s)
+        if least_s:
+            clock.wait(least_s, stop)
+        clock.wait(pause_s - least_s, self._woken)
+        self._least_pause_s = 0.0
+        if self._woken.is_set():
+            self._woken.clear()
+            self._least_pause_s = max(2 * least_s, FIRST_PAUSE_S)
 
 
 class _BoundsCache:

@@ -288,6 +288,16 @@ class Input(_Interface):
         """
         return None
 
+    def watch(self, wake: Callable[[], None]) -> bool:
+        """Arrange for `wake()` to be called once the source holds more than the last `bounds`.
+
+        A run calls this before each pause that new data should end. It must not block. `wake` is
+        the same throughout a run, and any thread may call it at any time. It only causes a poll.
+
+        Return True if all new data will be reported. The run then polls less often, as a fallback.
+        """
+        return False
+
     def release_windows(self, window_id: int) -> None:
         """Let the source drop the data of the windows up to this one, which no replay will read.
 
