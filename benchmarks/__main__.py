@@ -26,11 +26,11 @@ _SERVERS = (
 )
 _JOBS = ("stream_batches", "stream_overhead", "batch_job")
 NAMES = (
+    "end_to_end",
     "overhead",
     "small_windows",
     "log",
     "log_hdfs",
-    "throughput",
     "csv_throughput",
     "csv_small_windows",
     "jdbc_load",
@@ -83,7 +83,9 @@ def _run(name: str, *, quick: bool) -> bool:
 def _promises(names: list[str]) -> list[Figure]:
     found = []
     for name in names:
-        for told in json.loads((RESULTS / f"{name}.json").read_text())["figures"]:
+        saved = json.loads((RESULTS / f"{name}.json").read_text())
+        for told in saved["figures"]:
+            told["name"] = f"{saved['title']}: {told['name']}"
             told.pop("met")
             figure = Figure(**told)
             if figure.limit is not None:

@@ -1,4 +1,4 @@
-"""One benchmark as a command: its option, a folder to write in, the table and the JSON file."""
+"""One benchmark as a command: its options, a folder to write in, the table and the JSON file."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import argparse
 import os
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from rich.console import Console
 
@@ -24,22 +25,42 @@ WIDTH_MIN = 100
 _Sizes = TypeVar("_Sizes")
 
 
-def alone(measure: Callable[[_Sizes, Path], Result], *, full: _Sizes, quick: _Sizes) -> None:
-    """Parse the command line, measure in a folder that goes away afterwards, show and save."""
+def alone(
+    measure: Callable[[_Sizes, Path], Result],
+    *,
+    full: _Sizes,
+    quick: _Sizes,
+    options: Mapping[str, str] | None = None,
+) -> None:
+    """Parse the command line, measure in a folder that goes away afterwards, show and save.
+
+    `options` has a help text for each field of the sizes that the command line may set.
+    """
     parser = argparse.ArgumentParser(description="Measure, show a table, write a JSON file.")
     parser.add_argument("--quick", action="store_true", help="use less data; results vary more")
-    is_quick: bool = parser.parse_args().quick
+    for field, text in (options or {}).items():
+        flag = f"--{field.replace('_', '-')}"
+        parser.add_argument(flag, type=_positive, default=argparse.SUPPRESS, metavar="N", help=text)
+    given = vars(parser.parse_args())
+    is_quick: bool = given.pop("quick")
+    sizes: Any = quick if is_quick else full
     name = Path(sys.argv[0]).stem
-    how_long = "seconds" if is_quick else "some minutes"
+    how_long = "up to two minutes" if is_quick else "some minutes"
     print(f"{name}: measuring takes {how_long} …", file=sys.stderr, flush=True)
     SCRATCH.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch:
         folder = Path(scratch).absolute()
         seen = machine.look(folder)
-        result = measure(quick if is_quick else full, folder)
+        result = measure(replace(sizes, **given) if given else sizes, folder)
     console = Console(highlight=False)
     # A table that is cut at 80 columns in a CI's log helps nobody.
     console.width = max(console.width, WIDTH_MIN)
     show(result, seen, console)
     path = save(result, seen, quick=is_quick)
     console.print(f"  Saved to {os.path.relpath(path)}", style="dim")
+
+
+def _positive(text: str) -> int:
+    if not text.isdecimal() or not int(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number above 0")
+    return int(text)

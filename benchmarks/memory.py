@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 _SAMPLE_EVERY_S = 0.1
@@ -17,22 +17,28 @@ _BROKER = b"kafka.Kafka"
 @dataclass
 class Peaks:
     """Highest resident memory in MB while watched: of this Python, of the JVM, of all Python
-    workers together. 0 where the system does not say (there is no /proc)."""
+    workers together, and of all descendants together. 0 where there is no /proc."""
 
     python_mb: float = 0.0
     jvm_mb: float = 0.0
     workers_mb: float = 0.0
+    descendants_mb: float = 0.0
+    _seen: set[int] = field(default_factory=set)
 
     def take(self) -> None:
         """Take one sample."""
         self.python_mb = max(self.python_mb, _resident_mb(os.getpid()))
         jvm = workers = 0.0
-        for pid, name in descendants(os.getpid()).items():
+        running = descendants(os.getpid())
+        for pid, name in running.items():
             if name.startswith("java"):
                 jvm += _resident_mb(pid)
             else:
                 workers += _resident_mb(pid)
         self.jvm_mb, self.workers_mb = max(self.jvm_mb, jvm), max(self.workers_mb, workers)
+        # Hadoop often starts `chmod`, which for a moment reports all of the JVM's memory again.
+        lasting_mb = sum(map(_resident_mb, self._seen & running.keys()))
+        self.descendants_mb, self._seen = max(self.descendants_mb, lasting_mb), set(running)
 
 
 @contextmanager

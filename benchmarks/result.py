@@ -43,13 +43,20 @@ class Grid:
 @dataclass(frozen=True, slots=True)
 class Result:
     """One benchmark's outcome. `name` is the module's, `question` what it answers, in a sentence;
-    `notes` say what the numbers alone would not."""
+    `notes` say what the numbers alone would not. `whole` means that it measures all that a user
+    waits for, rather than some steps inside a warm process."""
 
     name: str
     question: str
     figures: Sequence[Figure]
     grids: Sequence[Grid] = field(default=())
     notes: Sequence[str] = field(default=())
+    whole: bool = False
+
+    @property
+    def title(self) -> str:
+        """The name, marked if the benchmark measures only a part of a program."""
+        return self.name if self.whole else f"{self.name} (a part only)"
 
     @property
     def met(self) -> bool:
@@ -62,6 +69,7 @@ def save(result: Result, machine: Machine, *, quick: bool) -> Path:
     RESULTS.mkdir(exist_ok=True)
     body = {
         "benchmark": result.name,
+        "title": result.title,
         "question": result.question,
         "at": datetime.now(UTC).isoformat(timespec="seconds"),
         "quick": quick,

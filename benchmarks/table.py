@@ -15,12 +15,12 @@ _VERDICTS = {True: "[green]met[/]", False: "[red]not met[/]", None: ""}
 
 def show(result: Result, machine: Machine, console: Console) -> None:
     """Print the question, the machine, the measurements and whether each target is met."""
-    console.print(f"\n[bold]{result.name}[/]: {result.question}")
+    console.print(f"\n[bold]{result.title}[/]: {result.question}")
     for line in machine.lines():
         console.print(f"  {line}", style="dim")
     for grid in result.grids:
         console.print(_grid(grid))
-    console.print(figures(f"{result.name}: figures", result.figures))
+    console.print(figures(f"{result.title}: figures", result.figures))
     for note in result.notes:
         console.print(f"  {note}", style="dim")
 

@@ -4,7 +4,6 @@ judged: a busy machine must not fail a test."""
 from __future__ import annotations
 
 import json
-import tempfile
 from io import StringIO
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -36,7 +35,6 @@ from benchmarks import (
     state_windows,
     stream_batches,
     stream_overhead,
-    throughput,
 )
 from benchmarks.against_stream import Sizes
 from benchmarks.kafka_topic import filled
@@ -152,20 +150,6 @@ def test_file_windows(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.M
     assert len(found.grids[0].rows) == 5
     # Spark has believed the past that was written for it: its next batch is the 21st.
     assert (tmp_path / "old-theirs/checkpoint/commits/20").exists()
-
-
-@pytest.mark.spark
-@pytest.mark.soak
-def test_throughput(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Several windows, both rivals, and the memory of all processes."""
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    sizes = throughput.Sizes(6 * 10**5, file_bytes=10**5, window_bytes=2 * 10**5, rounds=1)
-    found = throughput.measure(sizes, tmp_path)
-    _check(found, tmp_path, monkeypatch)
-    assert [str(row[0]) for row in found.grids[0].rows][1] == "one plain job"
-    python, jvm = (figure.value for figure in found.figures[1:])
-    assert python > 10
-    assert jvm > 10
 
 
 @pytest.mark.soak

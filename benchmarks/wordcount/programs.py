@@ -1,0 +1,74 @@
+"""One word count written three ways: `python -m benchmarks.wordcount.programs NAME FOLDER`.
+
+Each writes into the working directory. Imports are part of the measured start, so a program imports
+only what it uses. For the same reason, the session and the query do not come from the samples.
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as f
+
+DATABASE = Path("counts.duckdb")
+WINDOW_BYTES = 64_000_000
+
+
+def _session() -> SparkSession:
+    builder: SparkSession.Builder = SparkSession.builder
+    builder = builder.master("local[2]").config("spark.sql.shuffle.partitions", 2)
+    return builder.config("spark.ui.enabled", False).getOrCreate()
+
+
+def _count(lines: DataFrame) -> DataFrame:
+    words = lines.select(f.explode(f.split("value", r"\W+")).alias("word"))
+    return words.where("word <> ''").groupBy(f.lower("word").alias("word")).count()
+
+
+def kit(source: str, *, follow: bool = False) -> None:
+    """Count exactly once with a pipeline."""
+    from connectors import FileInput
+    from jdbc_sink import JdbcSink, accumulate
+    from windowed import Pipeline, drained, forever
+
+    mode = accumulate(key=["word"], add=["count"])
+    Pipeline(
+        "wordcount",
+        inputs={"lines": FileInput(source, max_bytes_per_window=WINDOW_BYTES)},
+        transform=_count,
+        sinks={"counts": JdbcSink(f"duckdb:///{DATABASE}", table="word_counts", mode=mode)},
+        log="log",
+    ).run(_session(), until=forever() if follow else drained())
+
+
+def stream(source: str, *, follow: bool = False) -> None:
+    """Count exactly once with Structured Streaming, which commits the batch id with the rows."""
+    from benchmarks.by_hand import ByHand
+
+    table = ByHand(DATABASE)
+    lines = _session().readStream.option("maxBytesPerTrigger", WINDOW_BYTES).text(source)
+    writer = lines.writeStream.foreachBatch(
+        lambda batch, number: table.add_once(number, _count(batch).toArrow())
+    )
+    if not follow:
+        writer = writer.trigger(availableNow=True)
+    writer.start(checkpointLocation="checkpoint").awaitTermination()
+    table.close()
+
+
+def plain(source: str) -> None:
+    """Count in one Spark job, with no guarantee and no primary key."""
+    import duckdb
+
+    counts = _count(_session().read.text(source)).toArrow()
+    with duckdb.connect(DATABASE) as connection:
+        connection.from_arrow(counts).create("word_counts")
+
+
+FOLLOWERS = {"kit": kit, "stream": stream}
+
+if __name__ == "__main__":
+    name, folder = sys.argv[1:]
+    (plain if name == "plain" else FOLLOWERS[name])(folder)
