@@ -28,6 +28,7 @@ from windowlog.access import hdfs_in_tasks
 from windowlog.access.spark import is_connect, register_data_source
 
 if TYPE_CHECKING:
+    import pyarrow
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
@@ -117,23 +118,30 @@ class RangeReader(DataSourceReader):
         return [InputPartition(task) for task in self._tasks]
 
     def read(self, partition: InputPartition) -> Iterator[Any]:
-        """Yield the rows in an executor. Fail if the bytes are not those that were planned."""
+        """Yield the rows in an executor, and report their number."""
         ticket, ranges = partition.value
         rows = 0
-        for address, path, start, end, before_start, before_end, encoding, codec, size in ranges:
-            with self._opener(address, size) as raw:
-                read = raw if codec is None else Decompressed(raw, codec).read
-                for offset, digest in ((start, before_start), (end, before_end)):
-                    if tail_digest(read, offset) != digest:
-                        raise RuntimeError(
-                            f"{address}: the bytes before byte {offset} have changed since the"
-                            " window was planned. Check that executors see the same files as the"
-                            " driver, then run the pipeline again."
-                        )
-                for batch in self._format.with_encoding(encoding).decode(read, path, start, end):
-                    rows += len(batch)
-                    yield self._format.pack(batch)
+        for batch in decode_ranges(self._format, self._opener, ranges):
+            rows += len(batch)
+            yield self._format.pack(batch)
         RowCounter.report(ticket, rows)
+
+
+def decode_ranges(
+    file_format: Format, opener: Opener, ranges: Sequence[TaskRange]
+) -> Iterator[pyarrow.RecordBatch]:
+    """Yield the rows of the ranges. Fail if the bytes are not those that were planned."""
+    for address, path, start, end, before_start, before_end, encoding, codec, size in ranges:
+        with opener(address, size) as raw:
+            read = raw if codec is None else Decompressed(raw, codec).read
+            for offset, digest in ((start, before_start), (end, before_end)):
+                if tail_digest(read, offset) != digest:
+                    raise RuntimeError(
+                        f"{address}: the bytes before byte {offset} have changed since the"
+                        " window was planned. Check that executors see the same files as the"
+                        " driver, then run the pipeline again."
+                    )
+            yield from file_format.with_encoding(encoding).decode(read, path, start, end)
 
 
 def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:

@@ -14,13 +14,13 @@ import pyarrow
 
 from connectors.files.arguments import Settings, check_metadata
 from connectors.files.checker import Checker
-from connectors.files.filesystems import (
-    OpenFile,
-)
+from connectors.files.file_readers import local_file
+from connectors.files.filesystems import LocalFileSystem, OpenFile
 from connectors.files.formats import Format
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import FileFault, TypedFormat
 from connectors.files.index import FileRange
+from connectors.files.local_copy import COPY_BYTES_MAX, copy_lines, local_cores
 from connectors.files.planning import encoding_of
 from connectors.files.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.tasks import as_dataframe, split_evenly
@@ -91,6 +91,7 @@ class Reader:
 
     Attributes:
         rejects: The records that the last read set aside.
+        in_run: Whether frames are needed only for their window, so that they can use a copy.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -100,7 +101,9 @@ class Reader:
         self._lazy: tuple[Reporter, Checker] | None = None
         self._cached: DataFrame | None = None
         self._driver_records: int | None = 0
+        self._copy: DataFrame | None = None  # its files exist as long as this object
         self.rejects = REJECTS.empty_table()
+        self.in_run = False
 
     def read_ahead(self, spark: SparkSession | None, request: Request, checker: Checker) -> None:
         """Decode a window that the driver will read before it is logged, and keep the result.
@@ -117,8 +120,13 @@ class Reader:
         """Return the rows of all ranges in order. Raise SourceChanged if a file has changed."""
         ahead = self._ahead[1] if self._ahead and self._ahead[0] == request else None
         self.release()
+        self._copy = None
         message = "Input %s: reading %d range(s) in %s"
         if spark is not None and self._in_executors(request.pieces):
+            self._copy = self._copied_frame(spark, request, checker)
+            if self._copy is not None:
+                logger.debug(message, request.name, len(request.pieces), "a temporary copy")
+                return self._copy
             logger.debug(message, request.name, len(request.pieces), "executors")
             self._driver_records = None
             return self._lazy_frame(spark, request, checker)
@@ -215,6 +223,32 @@ class Reader:
         rejects = self._rejects(first, len(bad), reporter, checker)
         good = [batch for batch in batches if batch[PROBLEM].null_count]
         return pyarrow.Table.from_batches(good, table.schema).drop_columns(PROBLEM), rejects
+
+    def _copied_frame(
+        self, spark: SparkSession, request: Request, checker: Checker
+    ) -> DataFrame | None:
+        """Return lines for a local session from a temporary copy, or None if tasks must read."""
+        from connectors.files.executors_source import decode_ranges
+
+        settings = self._settings
+        if not (
+            self.in_run
+            and (settings.reader, settings.format.name) == ("auto", "lines")
+            and isinstance(settings.folder, LocalFileSystem)
+            and sum(piece.length for piece in request.pieces) <= COPY_BYTES_MAX
+            and (cores := local_cores(spark))
+        ):
+            return None
+        groups = split_evenly(request.pieces, cores)
+        tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
+        batches = [decode_ranges(settings.format, local_file, task) for task in tasks]
+        try:
+            frame, self._driver_records = copy_lines(spark, batches)
+        except (OSError, EOFError, RuntimeError) as error:  # a full disk, or a file just rotated
+            message = "Input %s: executors read this window, because a temporary copy failed: %s"
+            logger.warning(message, request.name, error)
+            return None
+        return frame
 
     def _lazy_frame(self, spark: SparkSession, request: Request, checker: Checker) -> DataFrame:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
