@@ -290,11 +290,15 @@ class Tree:
         files: The files that match the pattern. They are kept in columns if there are many.
         others: The remaining files. A file that was begun may have been rotated to such a name.
         links: The paths of the symbolic links to folders.
+        folders: The paths of the folders that were listed, if they can be watched for changes.
+        has_linked_files: Whether a symbolic link leads to a file, which may be in another folder.
     """
 
     files: dict[FileId, Seen] | FileTable[FileId, Seen]
     others: dict[FileId, Seen] = field(default_factory=dict)
     links: tuple[str, ...] = ()
+    folders: tuple[bytes, ...] = field(default=(), compare=False)
+    has_linked_files: bool = field(default=False, compare=False)
 
     def ids(self) -> KeysView[FileId]:
         """Return the ids of all listed files."""
@@ -393,7 +397,8 @@ def walk(
     while walker.folders or walker.links:
         walker.step()
     walker.add_files()
-    return listing.tree(walker.followed)
+    tree, folders = listing.tree(walker.followed), tuple(walker.walked.values())
+    return replace(tree, folders=folders, has_linked_files=walker.has_linked_files)
 
 
 def is_hidden(name: str) -> bool:
@@ -428,13 +433,14 @@ class _Walker:
         self.followed: list[str] = []
         self.folders: list[bytes] = []
         self.links: list[bytes] = []
+        self.walked: dict[tuple[int, int], bytes] = {}
+        self.has_linked_files = False
         self._root = root
         self._pattern = pattern
         self._name = name
         self._listing = listing
         self._selects_all = pattern == compile_pattern(ALL_FILES)
         self._files: list[bytes] = []
-        self._walked: set[tuple[int, int]] = set()
 
     def step(self) -> None:
         """Visit real folders before links, so that files are listed under their real paths."""
@@ -453,9 +459,9 @@ class _Walker:
         try:
             found = os.stat(absolute)
             key = found.st_dev, found.st_ino
-            if key in self._walked:
+            if key in self.walked:
                 return
-            self._walked.add(key)
+            self.walked[key] = folder
             with os.scandir(absolute) as entries:
                 while some := list(islice(entries, file_table.FEW_FILES + 1)):
                     self._sort_out(some, inside)
@@ -521,6 +527,7 @@ class _Walker:
             self.folders.append(link)
         elif stat.S_ISREG(found.mode) and self._pattern.fullmatch(shown) is not None:
             self._listing.add(shown, found, selected=True, linked=True)
+            self.has_linked_files = True
 
     def _unreadable(self, path: bytes, error: OSError) -> Unreadable:
         shown = os.fsdecode(os.path.join(self._root, path))

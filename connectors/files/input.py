@@ -48,6 +48,7 @@ from connectors.files.reading import Reader, Request
 from connectors.files.removers import remover_for
 from connectors.files.resets import Seeker
 from connectors.files.schemas import Schemas, logged_schema
+from connectors.files.watching import Watcher
 from connectors.files.zones import DefaultZone, logged_zone, with_zone
 from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
@@ -191,6 +192,7 @@ class FileInput(Input):
         self._zone: DefaultZone | None = None
         self._without_records: set[str] = set()
         self._cleanup: Cleanup | None = None
+        self._watcher = Watcher(self._settings.folder.location, self._settings.pattern)
 
     @property
     def _name(self) -> str:
@@ -267,8 +269,13 @@ class FileInput(Input):
 
     def bounds(self) -> Bounds:
         """List the files with their sizes, without reading any."""
+        self._watcher.forget()
         self._tree = self._walk()
         return Bounds(self._tree)
+
+    def watch(self, wake: Callable[[], None]) -> bool:
+        """Wake the run when a file arrives or grows in a local folder on Linux."""
+        return self._tree is not None and self._watcher.watch(self._tree, wake)
 
     def _walk(self) -> Tree:
         folder, pattern = self._settings.folder, self._settings.pattern
@@ -532,6 +539,7 @@ class FileInput(Input):
         try:
             self._fold()
         finally:
+            self._watcher.close()
             self._context = None
             self._clear_run_state()
             self._settings.folder.close()

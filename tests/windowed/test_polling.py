@@ -1,12 +1,14 @@
 """The pauses of an idle run."""
 
+from queue import Queue
 from types import SimpleNamespace
 
 import pytest
 
 from tests.windowed.made import Ear, pipeline
 from tests.windowed.test_run import Arriving
-from windowed import every, windows
+from windowed import every, forever, windows
+from windowed.lifecycle import SystemClock
 from windowed.polling import CpuMeter, Pauses
 from windowed.testing import ListSink, ManualClock
 
@@ -66,3 +68,40 @@ def test_costly_polls_are_rare_unless_data_is_expected(options, late, longest_s,
     monkeypatch.setattr(CpuMeter, "end", lambda self: 0.1)
     pipeline(source).run(None, clock=clock, **{"until": windows(2), **options})
     assert max(clock.waits) == pytest.approx(longest_s)
+
+
+class Hurried(ManualClock, SystemClock):
+    """Counts as real time, but skips the pauses. It records those that are not ended at once."""
+
+    def wait(self, seconds, stop):
+        if not stop.is_set():
+            super().wait(seconds, stop)
+
+
+@pytest.mark.parametrize(
+    ("watch", "late", "expected_s"),
+    [
+        (lambda wake: True, [], [0.5] * 8),
+        (lambda wake: False, [], [0.01] * 8),
+        (lambda wake: True, ["unfinished.txt"], [0.01] * 8),
+        (lambda wake: wake() or True, [], [0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.5, 0.5]),
+    ],
+    ids=["watched", "not watched", "data is not ready", "false alarms"],
+)
+def test_an_input_that_reports_new_data_is_polled_rarely(watch, late, expected_s):
+    source = Arriving([[("a", 1)]])
+    source.watch, source.late = watch, late
+    clock = Hurried(on_wait=lambda c: len(c.waits) == 8 and source.arrive("b"))
+    pipeline(source).run(None, until=windows(2), clock=clock)
+    assert clock.waits == expected_s
+
+
+def test_stop_ends_a_pause_that_waits_for_an_input():
+    pauses = Queue()
+    clock = SystemClock()
+    clock.wait = lambda seconds, event: (pauses.put("begun"), pauses.put(event.wait(60)))
+    run = pipeline(Arriving([[("a", 1)]])).start(None, until=forever(), clock=clock)
+    assert pauses.get(timeout=60) == "begun"
+    run.stop()
+    assert run.wait().stopped
+    assert pauses.get_nowait() is True
