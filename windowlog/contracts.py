@@ -176,6 +176,7 @@ class InputContext:
             is the new position. Resets of w itself come first. Applying one twice changes nothing.
         skips_of: `skips_of(w)` returns the skips of logged window w, for all inputs.
         waiting: `waiting(names)` shows what a slow call is waiting for, such as a long listing.
+        in_run: True in a run. Otherwise, as in `preview`, frames must stay usable after `close`.
     """
 
     spark: SparkSession | None
@@ -184,6 +185,7 @@ class InputContext:
     plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
     skips_of: Callable[[int], Sequence[Skip]] = field(default=lambda _: (), kw_only=True)
     waiting: Callable[[Sequence[str]], None] = field(default=lambda _: None, kw_only=True)
+    in_run: bool = field(default=False, kw_only=True)
 
 
 class Input(_Interface):

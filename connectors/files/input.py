@@ -94,7 +94,7 @@ class FileInput(Input):
         quiet_s: Seconds without a write before an unterminated last line is read. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
         reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
-            chooses by the size of the window.
+            chooses by the size of the window and the kind of session.
         clock: Returns the time as an aware datetime. Default: the system clock.
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
             result of `windowlog.access.hdfs_path.name_nodes`. See docs/hdfs.md.
@@ -228,6 +228,7 @@ class FileInput(Input):
             allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
+        self._reader.in_run = context.in_run
         self._notices = Notices(context.name)
         if self._remover is not None:
             tails = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
