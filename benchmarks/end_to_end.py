@@ -175,12 +175,10 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
         figures,
         [Grid(title, ("", *PROGRAMS.values()), rows)],
         [
-            f"A backlog has {sizes.megabytes:,} MB, in windows of {WINDOW_BYTES // 10**6} MB."
-            " Its time includes the start.",
-            f"{sizes.arrivals} files of {_SMALL_FILE_LINES:,} lines arrive, each up to"
-            f" {PAUSE_MAX_S} s after the previous one is visible.",
-            f"An idle program watches {sizes.idle_files:,} files."
-            " Memory and CPU include the JVM and Python workers.",
+            f"A backlog has {sizes.megabytes:,} MB, in windows of {WINDOW_BYTES // 10**6} MB.",
+            f"{sizes.arrivals} small files arrive, after pauses of up to {PAUSE_MAX_S} s.",
+            f"An idle program watches {sizes.idle_files:,} files.",
+            "Backlogs include the start. Memory and CPU include the JVM and Python workers.",
         ],
         whole=True,
     )
