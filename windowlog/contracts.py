@@ -547,8 +547,9 @@ class StateContext:
 class StateStore(_Interface):
     """Keeps a pipeline's state from window to window, separately for each log.
 
-    The state is staged after every window, so that the next one can read it. Every so many windows
-    it is saved as a checkpoint. A staged state is lost with its driver and rebuilt by a replay.
+    The state is staged after a window unless its changes are small enough to wait in the driver.
+    Every so many windows it is saved as a checkpoint. A staged state is lost with its driver and
+    rebuilt by a replay.
 
     All calls come from one thread, between `open` and `close` unless stated otherwise. A fenced
     driver may still stage and save. Each driver must therefore write under names of its own, and
