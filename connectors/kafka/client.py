@@ -526,15 +526,15 @@ class Client:
 
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
         _check_leaders(described)
-        numbers = {name: range(len(topic["partitions"])) for name, topic in described.items()}
-        tps = list(_partitions(numbers))
+        leaders = _leaders(described)
+        tps = sorted(leaders)
         earliest = self._offsets(dict.fromkeys(tps, _EARLIEST), _ALL)
         stable = self._offsets(dict.fromkeys(tps, _LATEST), _COMMITTED)
         latest = self._offsets(dict.fromkeys(tps, _LATEST), _ALL)
         found: dict[str, list[PartitionSnapshot]] = {name: [] for name in described}
         for tp in tps:
             offsets = earliest[tp], min(stable[tp], latest[tp]), latest[tp]
-            found[tp.topic].append(PartitionSnapshot(*offsets))
+            found[tp.topic].append(PartitionSnapshot(*offsets, leader=leaders[tp]))
         return Snapshot(
             self._cluster(),
             {
@@ -598,18 +598,20 @@ def _check_leaders(described: Mapping[str, Mapping[str, Any]]) -> None:
         raise LeaderNotAvailableError(f"no leader for {', '.join(sorted(found))}")
 
 
-def _all_partitions(snapshot: Snapshot) -> Iterator[TopicPartition]:
-    return _partitions(
-        {name: range(len(topic.partitions)) for name, topic in snapshot.topics.items()}
-    )
-
-
-def _partitions(numbers: Mapping[str, Iterable[int]]) -> Iterator[TopicPartition]:
+def _leaders(described: Mapping[str, Mapping[str, Any]]) -> dict[TopicPartition, int]:
     from kafka import TopicPartition
 
-    for name in sorted(numbers):
-        for number in numbers[name]:
-            yield TopicPartition(name, number)
+    return {
+        TopicPartition(name, one["partition_index"]): one["leader_id"]
+        for name, topic in described.items()
+        for one in topic["partitions"]
+    }
+
+
+def _all_partitions(snapshot: Snapshot) -> Iterator[TopicPartition]:
+    from kafka import TopicPartition
+
+    return (TopicPartition(name, number) for name, number, _ in snapshot.partitions())
 
 
 def _by_topic(offsets: Mapping[TopicPartition, int]) -> Offsets:

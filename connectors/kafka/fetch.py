@@ -408,10 +408,20 @@ def _group_by_size(items: Iterable[_One], measure: Callable[[_One], int]) -> Ite
 def size_of(record: Any) -> int:
     """Return the uncompressed bytes of the keys, values and headers in Columns or a record."""
     if isinstance(record, Columns):
-        columns = record.keys, record.values, *record.headers.values.flatten()
-        return sum(one.view(pyarrow.binary()).total_values_length for one in columns)
+        return _size_of_columns(record.keys, record.values, record.headers)
     headers = sum(len(name) + len(value or b"") for name, value in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers
+
+
+def size_of_rows(rows: pyarrow.Table) -> int:
+    """Return what `size_of` counts, for records that are already rows."""
+    chunks = rows.select(["key", "value", "headers"]).to_batches()
+    return sum(_size_of_columns(*chunk.columns) for chunk in chunks)
+
+
+def _size_of_columns(keys: pyarrow.Array, values: pyarrow.Array, headers: pyarrow.Array) -> int:
+    columns = keys, values, *headers.values.flatten()
+    return sum(one.view(pyarrow.binary()).total_values_length for one in columns)
 
 
 def _to_columns(records: Sequence[Any]) -> Columns:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -33,7 +33,7 @@ from connectors.kafka.offsets import (
     with_new_partitions,
     without_named,
 )
-from connectors.kafka.read import Reading, check_options, explain_stall
+from connectors.kafka.read import Measurer, Reading, check_options, explain_stall
 from connectors.kafka.sampling import plan_within_bytes
 from connectors.kafka.settings import (
     BYTES,
@@ -46,6 +46,7 @@ from connectors.kafka.settings import (
     first_position,
     milliseconds,
 )
+from connectors.kafka.watching import Watcher
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
@@ -202,6 +203,9 @@ class KafkaInput(Input):
         self._decoded = Decoded(self._settings.decoding)
         self._connection = Connection(self._settings, self._name)
         self._client = Client(self._connection)
+        self._measurer = Measurer(self._connection)
+        self._snapshot: Snapshot | None = None
+        self._watcher = Watcher(Connection(self._settings, self._name))
 
     @property
     def _name(self) -> str:
@@ -234,7 +238,12 @@ class KafkaInput(Input):
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
             stop = self._client.offsets_at(milliseconds(stop), snapshot)
-        return Bounds(snapshot.until(stop) if stop is not None else snapshot)
+        self._snapshot = snapshot.until(stop) if stop is not None else snapshot
+        return Bounds(self._snapshot)
+
+    def watch(self, wake: Callable[[], None]) -> bool:
+        """Let the brokers report new records. New topics and partitions are found by polling."""
+        return self._snapshot is not None and self._watcher.watch(self._snapshot, wake)
 
     def waiting(self, bounds: Bounds) -> list[str]:
         """Return nothing, because uncommitted records are outside the bounds."""
@@ -251,7 +260,9 @@ class KafkaInput(Input):
         position = self._checked_position(after, snapshot)
         self._position = position
         self._warnings.nothing_matches(position, snapshot)
-        pieces, end, size = plan_within_bytes(self._connection, position, snapshot)
+        pieces, end, size = plan_within_bytes(
+            self._settings, position, snapshot, self._measurer.measure
+        )
         count = sum(piece.length for piece in pieces)
         if not pieces:
             return Plan((), after if after is not None else position_to_json(position), records=0)
@@ -348,7 +359,10 @@ class KafkaInput(Input):
 
     def _reading(self, plan: Plan, skips: Sequence[Skip]) -> Reading:
         self._ranges = self._pieces(plan, skips)
-        return Reading(self._connection, self._ranges, self._window_in_flight(), plan.bytes)
+        fetched = self._measurer.take(self._ranges)
+        return Reading(
+            self._connection, self._ranges, self._window_in_flight(), plan.bytes, fetched
+        )
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[OffsetRange]:
         skipped = [skip.part for skip in skips if skip.input == self._name]
@@ -433,5 +447,6 @@ class KafkaInput(Input):
     def close(self) -> None:
         """Close the connections. The input can be opened again."""
         self._decoded.release()
+        self._watcher.close()
         self._connection.drop()
         self._context = None

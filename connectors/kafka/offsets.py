@@ -32,12 +32,14 @@ class PartitionSnapshot:
 
     `earliest` is the first available offset, and `latest` follows the last record. `stable` is the
     start of the first open transaction, or `latest` if there is none. `cap` comes from `stop_at`.
+    `leader` is the id of the broker that serves the partition.
     """
 
     earliest: int
     stable: int
     latest: int
     cap: int | None = None
+    leader: int = -1
 
     @property
     def readable(self) -> int:

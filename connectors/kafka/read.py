@@ -7,6 +7,7 @@ import logging
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property, reduce
 from typing import TYPE_CHECKING, Any
@@ -25,10 +26,11 @@ from connectors.kafka.fetch import (
     Undecodable,
     Unreadable,
     fetch_ranges,
+    size_of_rows,
     to_chunks,
 )
 from connectors.kafka.offsets import OffsetRange
-from connectors.kafka.sampling import Sample, estimate_bytes, take_samples
+from connectors.kafka.sampling import Sample, estimate_bytes, if_readable, take_samples
 from connectors.kafka.settings import Settings
 from connectors.tasks import Chunks, split_evenly
 from windowlog.access.spark import is_connect, without_jvm_logs
@@ -376,6 +378,8 @@ def _between(reader: DataFrameReader, pieces: Sequence[OffsetRange]) -> DataFram
 DRIVER_RECORDS_MAX = 20_000
 # Rows from the driver are copied several times in the JVM, whose default heap is 1 GiB.
 DRIVER_BYTES_MAX = 2**25
+# Up to this size, planning fetches a window whole. Above it, samples add little to its time.
+WHOLE_RECORDS_MAX, WHOLE_BYTES_MAX = 5_000, 2**23
 # The assumed size of a record that could not be sampled. It gives the Java client's default poll.
 _UNKNOWN_RECORD_BYTES = 2**14
 
@@ -415,10 +419,57 @@ def _stalled(
     )
 
 
+class Measurer:
+    """Finds the bytes of ranges that are being planned.
+
+    Small ranges are fetched whole, which takes fewer requests than sampling, and their rows are
+    kept for the read. A replay gets the same rows, because committed records never change.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._kept: dict[tuple[OffsetRange, ...], pyarrow.Table] = {}
+        self._record_bytes = 0.0
+
+    def measure(self, pieces: Sequence[OffsetRange]) -> int | None:
+        """Return the exact or estimated bytes, or None if the records are unreadable."""
+        self._kept.clear()
+        count = sum(piece.length for piece in pieces)
+        size = self._measure(pieces, count)
+        self._record_bytes = (size or 0) / count
+        return size
+
+    def _measure(self, pieces: Sequence[OffsetRange], count: int) -> int | None:
+        connection, settings = self._connection, self._connection.settings
+
+        def fetch() -> pyarrow.Table:
+            timeout_s = settings.stall_timeout_s
+            return read_in_driver(
+                connection.consumer, pieces, timeout_s, lambda: None, WHOLE_BYTES_MAX
+            )
+
+        # The last window's record size keeps a topic of large records from being fetched twice.
+        small = count <= WHOLE_RECORDS_MAX and count * self._record_bytes <= WHOLE_BYTES_MAX / 2
+        if small and settings.reader in ("auto", "driver"):
+            with suppress(TooLarge):
+                rows = if_readable(connection, fetch)
+                if rows is None:
+                    return None
+                self._kept[tuple(pieces)] = rows
+                return size_of_rows(rows)
+        return estimate_bytes(pieces, take_samples(connection, pieces))
+
+    def take(self, pieces: Sequence[OffsetRange]) -> pyarrow.Table | None:
+        """Hand over the kept rows, if they are those of exactly these ranges."""
+        kept, self._kept = self._kept, {}
+        return kept.get(tuple(pieces))
+
+
 class Reading:
     """Reads and verifies the unskipped ranges of one plan.
 
     `size` is the plan's estimate in bytes, if it has one. `window_id` is only for messages.
+    `fetched` has the rows if planning has already fetched them.
     """
 
     def __init__(
@@ -427,11 +478,13 @@ class Reading:
         pieces: Sequence[OffsetRange],
         window_id: str,
         size: int | None,
+        fetched: pyarrow.Table | None,
     ) -> None:
         self._connection = connection
         self._pieces = pieces
         self._window_id = window_id
         self._size = size
+        self._fetched = fetched
         self._count = sum(piece.length for piece in pieces)
 
     @cached_property
@@ -444,6 +497,8 @@ class Reading:
         if not self._pieces:
             return SCHEMA.empty_table()
         self._log("driver")
+        if self._fetched is not None and self._fetched.nbytes <= bytes_max:
+            return self._fetched
         try:
             return self._connection.call(A_READ, lambda: self._read(bytes_max))
         except (Unreadable, Undecodable) as error:

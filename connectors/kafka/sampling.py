@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from connectors.kafka.client import A_READ, Connection
 from connectors.kafka.fetch import (
@@ -21,8 +22,10 @@ from connectors.kafka.fetch import (
     to_chunks,
 )
 from connectors.kafka.offsets import OffsetRange, Position, Snapshot, plan_ranges
+from connectors.kafka.settings import Settings
 
 logger = logging.getLogger(__name__)
+_T = TypeVar("_T")
 
 # So few records fit into memory even at Kafka's default limit of 1 MiB each.
 _UNSAMPLED_RECORDS_MAX, _RECORD_BYTES_MAX = 128, 2**20
@@ -45,17 +48,20 @@ class Sample:
 
 
 def plan_within_bytes(
-    connection: Connection, position: Position, snapshot: Snapshot
+    settings: Settings,
+    position: Position,
+    snapshot: Snapshot,
+    measure: Callable[[Sequence[OffsetRange]], int | None],
 ) -> tuple[list[OffsetRange], Position, int | None]:
     """Return the next ranges, the position after them, and their estimated bytes if known."""
-    limit = connection.settings.max_records_per_window
-    bytes_max = connection.settings.max_bytes_per_window
+    limit = settings.max_records_per_window
+    bytes_max = settings.max_bytes_per_window
     while True:
         pieces, end = plan_ranges(position, snapshot, limit)
         count = sum(piece.length for piece in pieces)
         if count <= min(_UNSAMPLED_RECORDS_MAX, bytes_max // _RECORD_BYTES_MAX):
             return pieces, end, None
-        size = estimate_bytes(pieces, take_samples(connection, pieces))
+        size = measure(pieces)
         if size is None or size <= bytes_max or count == 1:
             return pieces, end, size
         limit = max(count * bytes_max // size, count // _SHRINK_MAX, 1)
@@ -77,23 +83,32 @@ def estimate_bytes(pieces: Sequence[OffsetRange], samples: Sequence[Sample]) -> 
 
 
 def take_samples(connection: Connection, pieces: Sequence[OffsetRange]) -> list[Sample]:
-    """Sample the ranges, or return nothing if their records are unreadable.
+    """Sample the ranges, or return nothing if their records are unreadable."""
+
+    def sample() -> list[Sample]:
+        return [one for places in _rounds(pieces) for one in _fetch(connection, places)]
+
+    return if_readable(connection, sample) or []
+
+
+def if_readable(connection: Connection, fetch: Callable[[], _T]) -> _T | None:
+    """Return the result of `fetch`, or None if it meets unreadable records.
 
     The read reports such records. By then the window is logged, so they can be skipped.
     """
 
-    def request() -> list[Sample]:
+    def request() -> _T | None:
         """Make one attempt. Transient errors pass through, to be retried."""
         from kafka import errors
 
         gone = errors.OffsetOutOfRangeError, errors.LogTruncationError
         unreadable = Stalled, Undecodable, Unreadable, errors.UnsupportedCodecError, *gone
         try:
-            return [one for places in _rounds(pieces) for one in _fetch(connection, places)]
+            return fetch()
         except unreadable as error:
             logger.debug("input %s: sampling failed: %r", connection.name, error)
             connection.drop()
-            return []
+            return None
 
     return connection.call(A_READ, request)
 
