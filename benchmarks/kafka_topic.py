@@ -52,16 +52,23 @@ def kafka_session(name: str) -> SparkSession:
     return local_session(name)
 
 
-def filled(spark: SparkSession, bootstrap: str, records: int) -> Topic:
-    """A new topic of lines of words, each VALUE_BYTES long."""
+def empty(bootstrap: str) -> Topic:
+    """Create a topic without records."""
     from kafka import KafkaAdminClient
-    from pyspark.sql import functions as f
 
     name = f"lines-{secrets.token_hex(4)}"
     admin = KafkaAdminClient(bootstrap_servers=bootstrap)
     asked = {name: {"num_partitions": PARTITIONS, "replication_factor": 1}}
     admin.create_topics(asked, wait_for_metadata=True)
     admin.close()
+    return Topic(bootstrap, name, 0)
+
+
+def filled(spark: SparkSession, bootstrap: str, records: int) -> Topic:
+    """A new topic of lines of words, each VALUE_BYTES long."""
+    from pyspark.sql import functions as f
+
+    name = empty(bootstrap).name
     some = list(islice(made_lines(VALUE_BYTES, seed=2), min(records, _DIFFERENT)))
     table = pyarrow.table({"number": range(len(some)), "value": some})
     of_all = spark.range(records).withColumn("number", f.col("id") % len(some))
