@@ -59,7 +59,10 @@ class Stream:
         self._back.release()
         if not self._over:
             self._go.acquire()
-        if not self._over:
+        if self._over:
+            # A stateful query fails unless each batch is read in full.
+            frame.write.format("noop").mode("overwrite").save()
+        else:
             self._by_hand.add_once(number, self._transform(frame).toArrow())
 
     def durations(self) -> dict[str, list[float]]:
@@ -73,7 +76,7 @@ class Stream:
         return dict(found)
 
     def stop(self) -> None:
-        """End the query; the batch that is waiting does nothing."""
+        """End the query; the batch that is waiting writes nothing."""
         self._over = True
         self._go.release()
         if self._query is not None:
