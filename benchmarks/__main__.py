@@ -27,6 +27,7 @@ _SERVERS = (
 _JOBS = ("stream_batches", "stream_overhead", "batch_job")
 NAMES = (
     "end_to_end",
+    "kafka_arrival",
     "overhead",
     "small_windows",
     "log",
