@@ -163,6 +163,10 @@ def _is_regular(syntax: Syntax, data: bytes) -> bool:
     s, q = rf"\x{sep.hex()}\r\n", rf"\x{quote.hex()}"
     inside = f"[^{q}]" if syntax.multiline else rf"[^{q}\r\n]"
     field = f"(?:(?:{q}{inside}*{q})+| *(?:[^{s}{q} ][^{s}]*)?)"
-    block = pyarrow.scalar(data, pyarrow.binary())
+    # Unlike a scalar, this array does not copy the block.
+    block = pyarrow.Array.from_buffers(
+        pyarrow.binary(len(data)), 1, [None, pyarrow.py_buffer(data)]
+    )
+    block = block.cast(pyarrow.binary())
     found = pyarrow.compute.match_substring_regex(block, rf"\A{field}(?:[{s}]{field})*\z")
-    return bool(found.as_py())
+    return bool(found.true_count)

@@ -25,6 +25,8 @@ BLOCK_BYTES = 2 * 2**20
 MULTILINE_CHARACTERS_MAX = 16 * 2**20
 # Planning refuses longer records, so their ends need not be found.
 _SEARCH_BYTES_MAX = 256 * 2**20
+# The last lines of this much text usually show where a record ends.
+GLANCE_BYTES = 32 * 2**10
 _LINE = re.compile(r"([^\r\n]*)(?:\r\n?|\n|\Z)")
 _WESTERN = ("cp1252", "iso8859-1", "iso8859-15")
 # Latin, Greek and Cyrillic letters and punctuation in UTF-8. In cp1252 they look like "Ã¼".
@@ -135,6 +137,13 @@ class Syntax:
                 return
             start, size = start + whole, usual if whole else size * 2
 
+    def last_record_end(self, read: Read, start: int, end: int) -> int:
+        """Return the end of the last whole record, or `start`, where a record begins."""
+        if end - start <= _SEARCH_BYTES_MAX:
+            start = self._late_end(read, start, end)
+        blocks = self.blocks(read, start, end, with_tail=False)
+        return max((offset + len(data) for offset, data in blocks), default=start)
+
     def records(self, offset: int, data: bytes, *, with_tail: bool = True) -> Iterator[Record]:
         """Yield the records of a block. Comments are returned as empty records."""
         text, at = self.encoding.decode(data), 0
@@ -170,18 +179,31 @@ class Syntax:
         lines_end = self.encoding.last_line_end(data)
         if not self.multiline or self.encoding.encode(self.quote) not in data:
             return lines_end
-        certain = self._certain_end(data, lines_end)
+        certain = self._late_end(lambda size, at: data[at : at + size], 0, lines_end)
+        certain = certain or self._certain_end(data, lines_end, starts_record=True)
         if certain and not exact:
             return certain
         rest = self.records(certain, data[certain:lines_end], with_tail=False)
         return max((record.end for record in rest), default=certain)
 
-    def _certain_end(self, data: bytes, line_end: int) -> int:
+    def _late_end(self, read: Read, start: int, end: int) -> int:
+        """Return a record end that the last lines prove by themselves, or else `start`."""
+        at = end - GLANCE_BYTES
+        if at <= start or self.encoding.unit_bytes > 1:
+            return start
+        cut_line, line_feed, data = read(GLANCE_BYTES, at).partition(b"\n")
+        found = self.encoding.last_line_end(data)
+        if self.multiline:
+            found = self._certain_end(data, found, starts_record=False)
+        return at + len(cut_line + line_feed) + found if found else start
+
+    def _certain_end(self, data: bytes, line_end: int, *, starts_record: bool) -> int:
         """Search backwards for a line end that cannot be inside quotes, or return 0.
 
         Inside quotes, the nearest unpaired quote to the left is the one that opened the field, and
         so follows a separator, a space or a line end. If it follows anything else, the line end is
-        outside. This usually settles a block by looking at its last line.
+        outside. This usually settles a block by looking at its last line. Without such a quote, it
+        is outside only if the data is known to start with a record.
         """
         encode = self.encoding.encode
         if self.encoding.unit_bytes > 1:
@@ -204,4 +226,6 @@ class Syntax:
             while at and text[at - 1] not in "\r\n":
                 at -= 1
             end = at
+        if last < 0 and not starts_record:
+            return 0
         return end if self.encoding.unit_bytes == 1 else len(encode(text[:end]))

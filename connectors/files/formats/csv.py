@@ -112,12 +112,10 @@ class Csv(TypedFormat):
         return _Range(self, layout, read, 0, end).infer() if layout.names else pyarrow.schema([])
 
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
-        """Scan forwards, because only what precedes a line end tells whether it is in quotes."""
+        """Find the last line end below the header that is not in quotes."""
         if (layout := self._planning_layout(read, end)) is None or layout.data_start > end:
             return None
-        found = max(start, layout.data_start)
-        for offset, data in layout.syntax.blocks(read, found, end, with_tail=False):
-            found = offset + len(data)
+        found = layout.syntax.last_record_end(read, max(start, layout.data_start), end)
         return found if found > start else None
 
     def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:

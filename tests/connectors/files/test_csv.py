@@ -346,3 +346,26 @@ def test_damaged_text_gives_one_result_for_all_cuts_and_both_parsers(text, optio
         assert file.decode() == expected
         assert file.decode(file.ends()) == expected
         assert file.decode(map(file.last_end, range(1, file.size, step))) == expected
+
+
+@seeded
+@given(
+    st.lists(st.sampled_from([*'x,"\n\r \\#é', '"x"\n', ',"\nx\n', "x,y\r\n"]), min_size=8),
+    st.sampled_from([{}, {"escape": "\\"}, {"comment": "#"}, {"multiLine": False}, {"quote": ""}]),
+    st.integers(2, 16),
+)
+def test_the_last_lines_give_the_same_record_end_as_a_scan_of_all(pieces, options, glance_bytes):
+    file = File("a,b\n" + "".join(pieces), TEXTS, sep=",", **options)
+    limits = range(file.size + 1)
+    expected = list(map(file.last_end, limits)), file.decode()
+    with patch.object(_csv_syntax, "GLANCE_BYTES", glance_bytes):
+        assert list(map(file.last_end, limits)) == expected[0]
+        with patch.object(_csv_syntax, "BLOCK_BYTES", 2 * glance_bytes):
+            assert file.decode() == expected[1]
+
+
+def test_planning_reads_little_of_a_large_file_with_quotes():
+    file = File("a,b\n" + '1,"x\ny"\n' * 500_000, TEXTS)
+    with patch.object(file, "read", wraps=file.read) as read:
+        assert file.last_end(file.size - 2) == file.size - 8
+    assert sum(call.args[0] for call in read.call_args_list) < file.size / 10
