@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyarrow
 
@@ -35,10 +35,6 @@ from windowlog.access.hdfs_path import (
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.errors import BadArgument
 
-if TYPE_CHECKING:
-    pass
-
-
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")
 LAST_LINES = ("take", "wait")
@@ -51,11 +47,13 @@ MAX_FILES_PER_WINDOW_MAX = 10_000
 MAX_REJECTS = 100
 MAX_REJECTS_MAX = 2**31 - 1
 _QUIET_S_MAX = 86_400.0
+# Windows and Office leave these files in the folders that people open.
+_NO_DESKTOP_FILE = r"(?!(?:.*/)?(?i:desktop\.ini|thumbs\.db|~\$[^/]*)\Z)"
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The checked arguments. `pattern` is the expression that `glob` stands for."""
+    """The checked arguments. `pattern` is the expression for the files that `glob` selects."""
 
     folder: FileSystem
     format: Format
@@ -72,6 +70,11 @@ class Settings:
     metadata: Mapping[str, str]
     sets_aside: bool
     max_rejects: int
+
+    def __post_init__(self) -> None:
+        if isinstance(self.format, TypedFormat):
+            narrowed = re.compile(_NO_DESKTOP_FILE + self.pattern.pattern, self.pattern.flags)
+            object.__setattr__(self, "pattern", narrowed)
 
 
 def utc_now() -> datetime:

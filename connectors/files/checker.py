@@ -50,15 +50,18 @@ def skip_command(name: str, window: str, parts: Sequence[str]) -> str:
 
 def leaving_out(name: str, window: str, pieces: Sequence[FileRange]) -> list[Choice]:
     """Say how to take a file's ranges out of a logged window, and to read them once corrected."""
-    path = printable(pieces[0].path)
+    path, start = printable(pieces[0].path), pieces[0].start
+    unchanged = f", with its first {start:,} bytes unchanged" if start else ""
     # If the file stayed, the run would read its rest, and the reset would repeat those rows.
     steps = (
-        "to read a corrected file after that: move it out of the folder, run the pipeline, move"
-        " the corrected file back, and continue where this window began"
+        f"to read a corrected file: (1) run the skip command above; (2) move {path} out of the"
+        f" folder; (3) run the pipeline until window {window} is committed, and stop it (if it"
+        " stops with UnreadVanished, ignore that error's advice); (4) move the corrected file back"
+        f" under the same name{unchanged}; (5) before you start the pipeline again, run"
     )
     return [
         (f"leave {path} out of this window", skip_command(name, window, [p.id for p in pieces])),
-        (steps, reset_to(name, f"{path}@{pieces[0].start}")),
+        (steps, reset_to(name, f"{path}@{start}")),
     ]
 
 

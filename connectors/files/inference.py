@@ -25,7 +25,7 @@ from connectors.files.planning import encoding_of
 from connectors.files.problems import LineFinder, Reporter
 from connectors.files.read_errors import AmbiguousFile, ColumnsMismatch, WrongFormat
 from connectors.files.reading import infer_file
-from connectors.files.sampled_texts import Texts, checked, may_lack_header, read_texts
+from connectors.files.sampled_texts import Texts, checked, may_lack_header, read_texts, row_warnings
 from windowlog.errors import KitError
 
 # The driver reads the sample before the first window, which should not take more than seconds.
@@ -40,15 +40,17 @@ Fields = Iterable["pyarrow.Field"]
 
 
 class Inferred(NamedTuple):
-    """A schema, and a description of the sample that it came from."""
+    """A schema, a description of the sample that it came from, and warnings about its rows."""
 
     schema: pyarrow.Schema
     sample: str
+    warnings: tuple[str, ...] = ()
 
 
 class _Head(NamedTuple):
     schema: pyarrow.Schema
     texts: Texts
+    is_cut: bool
 
 
 @dataclass(frozen=True)
@@ -130,7 +132,7 @@ class Sampler:
         if fault := self._fault(file.path, texts, has_values=has_values):
             reporter = Reporter(self.name, self.format, LineFinder())
             raise reporter.error(Problem.of(fault, file.path, 0), file, encoding)
-        return _Head(schema, texts) if has_values else None
+        return _Head(schema, texts, SAMPLE_BYTES < end < file.status.size) if has_values else None
 
     def _fault(self, path: str, texts: Texts, *, has_values: bool) -> FileFault | None:
         """Return the reason why no schema can be inferred from a file that has records."""
@@ -184,17 +186,18 @@ class Sampler:
         fields = self._united(schemas.values())
         if not self.format.sparse and self.format.evolve not in ALLOWS_MISSING:
             fields = [field for field in fields if name_key(field.name) in usual]
-        sample = ", ".join(map(printable, list(schemas)[:_PATHS_SHOWN]))
+        cut = f" (first {SAMPLE_BYTES // 2**20} MiB)"
+        shown = islice(schemas, _PATHS_SHOWN)
+        sample = ", ".join(printable(path) + (cut if heads[path].is_cut else "") for path in shown)
         if len(schemas) > _PATHS_SHOWN:
             sample += f" and {len(schemas) - _PATHS_SHOWN} more"
-        if not self.format.read_whole:
-            sample = f"the first {SAMPLE_BYTES // 2**20} MiB of {sample}"
         if empty := [repr(field.name) for field in fields if types.is_null(field.type)]:
             sample += f" (no value in {', '.join(empty)}, so string is assumed)"
         texts = {path: heads[path].texts for path in schemas}
         results = [checked(field, texts) for field in fields]
         sample += "".join(f" ({note})" for _, note in results if note)
-        return Inferred(pyarrow.schema(_settled(field for field, _ in results)), sample)
+        schema = pyarrow.schema(_settled(field for field, _ in results))
+        return Inferred(schema, sample, row_warnings(texts))
 
     def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
         merge = merge_types if self.format.is_text else _wider

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ import pyarrow.compute
 
 from connectors.files.file_readers import Read
 from connectors.files.formats._columns import name_key
+from connectors.files.formats._numbers import CURRENCY_SIGN
 from connectors.files.formats._parser import any_matches, matches, trimmed
 from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.formats._values import Converter, Notation
@@ -21,6 +22,7 @@ from connectors.files.index import printable
 _BYTES_MAX = 4 * 2**20
 _CHARACTERS_SHOWN = 40
 _NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
+_AMOUNT = rf"[-+(]?{CURRENCY_SIGN}[^\pL]+|[^\pL]+{CURRENCY_SIGN}"
 _DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
 # A double has room for 15 digits.
 _LONG_INTEGER = r"[-+]?\d{15,}[1-9]0*"
@@ -28,10 +30,17 @@ _PART_FILE = re.compile(r"(?:^|/)part-\d{5}[^/]*$")
 
 
 class Texts(NamedTuple):
-    """The values of a file's head as text, by the key of their column, and its first bad record."""
+    """A file's head as text.
+
+    Attributes:
+        columns: The values, by the key of their column.
+        bad: The first bad record.
+        odd_rows: For each row that may not be a record, what it looks like and its values.
+    """
 
     columns: Mapping[str, pyarrow.Array]
     bad: Bad | None
+    odd_rows: Sequence[tuple[str, str]] = ()
 
 
 def read_texts(file_format: TypedFormat, schema: pyarrow.Schema, read: Read, end: int) -> Texts:
@@ -53,8 +62,40 @@ def read_texts(file_format: TypedFormat, schema: pyarrow.Schema, read: Read, end
             if sum(batch.nbytes for batch in batches) > _BYTES_MAX:
                 break
     table = pyarrow.Table.from_batches(batches, strings)
-    columns = (trimmed(column.combine_chunks()).drop_null() for column in table.columns)
-    return Texts(dict(zip(map(name_key, flat), columns, strict=False)), bad)
+    columns = [trimmed(column.combine_chunks()) for column in table.columns]
+    values = {name_key(name): one.drop_null() for name, one in zip(flat, columns, strict=False)}
+    return Texts(values, bad, () if file_format.sparse else list(_odd_rows(columns)))
+
+
+def _odd_rows(columns: Sequence[pyarrow.Array]) -> Iterator[tuple[str, str]]:
+    """Find last rows with only a first field of words, and a first row of words above numbers."""
+    first, end = columns[0], len(columns[0])
+    if len(columns) > 1:
+        others = pyarrow.compute.coalesce(*columns[1:])
+        full = end - others.null_count
+        only_at_end = 0 < full < end and not others[:full].null_count
+        if only_at_end and any_matches(first[full : full + 1], r".*\pL.*"):
+            yield "a footer", first[full].as_py()
+            end = full
+    figure = f"{_NUMBER_OR_DATE}|{_AMOUNT}"
+    typed = [one[:1] for one in columns if pyarrow.compute.all(matches(one[1:end], figure)).as_py()]
+    tops = [top for top in typed if not top.null_count]
+    if tops and not any(any_matches(top, figure) for top in tops):
+        yield "a row of units", ", ".join(filter(None, (one[0].as_py() for one in columns)))
+
+
+def row_warnings(files: Mapping[str, Texts]) -> tuple[str, ...]:
+    """Point out one footer and one row of units. They stay rows, as they can be real records."""
+    found: dict[str, str] = {}
+    for path, texts in files.items():
+        for kind, text in texts.odd_rows:
+            found.setdefault(kind, f"{text[:_CHARACTERS_SHOWN]!r} in {printable(path)}")
+    return tuple(
+        f"{place} looks like {kind}, but is read as a record, and any column in which it has a word"
+        " is a string. To keep such rows out, remove them from the files, or pass"
+        " on_bad_record='set_aside' and a schema= with a NOT NULL column of numbers or dates"
+        for kind, place in found.items()
+    )
 
 
 def may_lack_header(file_format: TypedFormat, path: str, texts: Texts) -> bool:
@@ -79,6 +120,12 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
     if field.type == pyarrow.bool_() and Converter(Notation()).convert(texts, field.type)[1]:
         field = as_string
     if field.type == pyarrow.string():
+        if 2 * matches(texts, _AMOUNT).true_count > len(texts):
+            return field, (
+                f"{subject} it has amounts such as {_first(columns, _AMOUNT, matching=True)}; if"
+                " all are in one currency, name it in the option currency, and declare the column"
+                " as decimal in schema="
+            )
         usual = matches(texts, _NUMBER_OR_DATE)
         if usual.true_count >= usual.false_count > 0:
             place = _first(columns, _NUMBER_OR_DATE, matching=False)

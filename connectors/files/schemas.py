@@ -130,6 +130,8 @@ class Schemas:
                 return None
             ddl = self._checked(inferred.schema)
             self._tell(f"inferred from {inferred.sample}: schema={ddl!r}")
+            for warning in inferred.warnings:
+                self._tell(warning)
         if self._adds and pieces:
             known = _parsed(ddl)
             extended = self.sampler.extend(known, pieces)
@@ -167,7 +169,7 @@ class Schemas:
         return replace(
             seek,
             end={**end, "schema": ddl, "schema_since": _bytes_at(since)},
-            notes=(f"the new schema{source} is: {ddl}",),
+            notes=(f"the new schema{source} is: {ddl}", *new.warnings),
         )
 
     def _checked(self, schema: pyarrow.Schema) -> str:

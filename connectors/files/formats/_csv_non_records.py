@@ -12,6 +12,7 @@ import pyarrow.compute
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_cells import Cells
 from connectors.files.formats._csv_layout import Layout, is_empty
+from connectors.files.formats._numbers import without_currency
 from connectors.files.formats._typed import Ambiguous, WrongColumns
 
 # Python's and Arrow's regular expressions both use this pattern, ignoring case.
@@ -41,12 +42,14 @@ class NonRecords:
         sum_row: The option `sumRow`, or None if it was not given.
         typed: The positions of the columns that cannot hold a word such as "Total".
         cells_before: Splits the file again, up to an offset.
+        currency: The option `currency`, or "".
     """
 
     layout: Layout
     sum_row: bool | None
     typed: Collection[int]
     cells_before: Callable[[int], Iterable[Cells]]
+    currency: str
 
     def find(self, cells: Cells, *, is_last: bool) -> set[int]:
         """Return the rows to leave out of a block, or raise a FileFault."""
@@ -84,6 +87,8 @@ class NonRecords:
 
     def _is_sum(self, cells: Cells, row: int, fields: list[str], is_last: bool) -> bool:
         """A customer can be called Total, so a row is only left out on evidence or on request."""
+        if self.currency:
+            fields = without_currency(pyarrow.array(fields), self.currency).fill_null("").tolist()
         label, numbers = _sum_fields(fields)
         if not numbers or self.sum_row is False:
             return False
@@ -113,7 +118,8 @@ class NonRecords:
         return subtotal[1] in [block.fields(len(block) - 1)[at] for block in blocks][-1:]
 
     def _columns_before(self, offset: int) -> Iterator[Sequence[pyarrow.Array]]:
-        return (cells.columns for cells in self.cells_before(offset))
+        for cells in self.cells_before(offset):
+            yield [without_currency(column, self.currency) for column in cells.columns]
 
 
 def _sum_fields(fields: Sequence[str]) -> tuple[int | None, dict[int, str]]:

@@ -40,6 +40,7 @@ class Notation:
     """What the user has stated. What is None is found from each file's values."""
 
     decimal: str | None = None
+    currency: str = ""
     date_format: DatePattern | None = None
     timestamp_format: DatePattern | None = None
     timestamp_ntz_format: DatePattern | None = None
@@ -57,6 +58,12 @@ def _decimal_mark(value: object) -> str:
     if value not in (".", ","):
         raise ValueError("Pass '.' for 1,234.56 or ',' for 1.234,56")
     return str(value)
+
+
+def _currency(value: object) -> str:
+    if not isinstance(value, str) or not re.fullmatch(r"[^-+\u2212()\d\s.,%\\]+\.?", value):
+        raise ValueError("Pass one sign or code as the files have it, such as '$', '€' or 'CHF'")
+    return value
 
 
 def _pattern(value: object) -> DatePattern:
@@ -92,6 +99,7 @@ def _checked(parse: OptionParser, value: object) -> object:
 # Each option's field of Notation, and its parser.
 _OPTIONS: dict[str, tuple[str, OptionParser]] = {
     "decimal": ("decimal", _decimal_mark),
+    "currency": ("currency", _currency),
     "dateFormat": ("date_format", _pattern),
     "timestampFormat": ("timestamp_format", _pattern),
     "timestampNTZFormat": ("timestamp_ntz_format", _pattern),

@@ -19,6 +19,7 @@ from connectors.files.formats._parser import (
     Shortcut,
     any_matches,
     matches,
+    trimmed,
 )
 
 # The most digits of a decimal in Spark. With more, Arrow's cast can overflow without an error.
@@ -41,6 +42,9 @@ _TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
 _SHORTENED = r"\d[.,]\d{1,5}E\+(?:1[1-9]|[2-9]\d)"
 # Codes such as 00123 and 12E4, and telephone numbers, would be altered in a numeric column.
 _IDENTIFIER = r"0\d.*|\+[\d ]{7,}|\d+E\d+"
+# A price list means 5.00 by "5,-", and a ledger means -5.
+_DASH_FOR_CENTS = r".*[.,]-"
+CURRENCY_SIGN = "[$£¥\u20a0-\u20c0]"
 
 
 def _unsigned(mark: str) -> str:
@@ -68,9 +72,35 @@ def _read(text: str, mark: str) -> Decimal | None:
     return Decimal(sign + digits.replace(",", "."))
 
 
+def without_currency(texts: pa.Array, currency: str) -> pa.Array:
+    """Remove this currency where it stands once, before or after a number."""
+    if not currency:
+        return texts
+    unit, sign = rf"[{SPACES}]*\Q{currency}\E[{SPACES}]*", "[-+\u2212(]?"
+    # The point in $.50 is a decimal mark, but that in Rs.50 is not.
+    mark = "" if currency[-1].isalpha() else "[.,]?"
+    number = rf"{sign}{mark}\d(?:.*[-)\d])?"
+    form = f"^(?:({sign}){unit}({number})|({number}){unit}([-)]?))$"
+    return pc.replace_substring_regex(trimmed(texts), form, r"\1\2\3\4")
+
+
+def _why_no_number(text: str, currency: str) -> str:
+    if currency:
+        return f"is not a number, or an amount with currency={currency!r}"
+    if sign := re.search(f"[A-Z]*{CURRENCY_SIGN}", text):
+        return (
+            "has a currency sign (if all amounts are in this currency, pass"
+            f" options={ {'currency': sign[0]} }; otherwise read the column as a string)"
+        )
+    if "%" in text:
+        return "has a unit, which a number cannot keep (read it as a string)"
+    return "is not a number"
+
+
 def looks_numeric(texts: pa.Array) -> bool:
     """Return whether all trimmed texts are numbers, and none is rather an identifier."""
-    return not matches(texts, _ANY_NUMBER).false_count and not any_matches(texts, _IDENTIFIER)
+    doubtful = f"{_IDENTIFIER}|{_DASH_FOR_CENTS}"
+    return not matches(texts, _ANY_NUMBER).false_count and not any_matches(texts, doubtful)
 
 
 def decimal_marks(texts: pa.Array) -> set[str]:
@@ -104,6 +134,7 @@ class NumberParser(Parser):
         stated_mark: The option `decimal`.
         seen_marks: Returns the decimal marks that the file is seen to use.
         point_is_usual: Whether a point is a decimal mark if nothing shows otherwise.
+        currency: The option `currency`, for messages. The caller removes it from the texts.
     """
 
     def __init__(
@@ -112,11 +143,13 @@ class NumberParser(Parser):
         stated_mark: str | None,
         seen_marks: Callable[[], set[str]],
         point_is_usual: bool,
+        currency: str = "",
     ) -> None:
         self.type = target
         self._stated_mark = stated_mark
         self._seen_marks = seen_marks
         self._point_is_usual = point_is_usual
+        self._currency = currency
 
     def parse(self, text: str) -> object:
         """Return the number, if the column's type can hold it."""
@@ -139,9 +172,9 @@ class NumberParser(Parser):
         if not readings:
             if re.fullmatch(_NOT_FINITE, text, re.ASCII):
                 return Decimal(text)
-            if re.search("[$€£¥%]", text):
-                raise BadValue("has a unit, which a number cannot keep (read it as a string)")
-            raise BadValue("is not a number")
+            raise BadValue(_why_no_number(text, self._currency))
+        if re.fullmatch(_DASH_FOR_CENTS, text):
+            raise BadValue("has a dash that can mean minus or no cents (read it as a string)")
         if self._stated_mark:
             if self._stated_mark not in readings:
                 raise BadValue(f"is not a number with decimal={self._stated_mark!r}")

@@ -20,6 +20,7 @@ from connectors.files.formats._numbers import (
     NumberParser,
     decimal_marks,
     looks_numeric,
+    without_currency,
 )
 from connectors.files.formats._parser import Parser, any_matches, matches, trimmed, without
 from connectors.files.formats._times import (
@@ -69,7 +70,8 @@ class Converter:
     ) -> None:
         self._notation = notation
         self._context = context
-        self._point_is_usual = point_is_usual
+        # An amount such as 1.200 € rarely has three decimal places.
+        self._point_is_usual = point_is_usual and not notation.currency
         self._seen_in_file: dict[_Detector, set[str]] = {}
 
     def convert(self, texts: pa.Array, target: pa.DataType) -> tuple[pa.Array, dict[int, str]]:
@@ -84,6 +86,7 @@ class Converter:
         if texts.null_count == len(texts):
             return pa.nulls(len(texts), target), {}
         if _is_number(target):
+            texts = self._bare(texts)
             return self._number_parser(texts, target).convert(texts)
         if _is_time(target):
             orders = self._evidence(texts, date_orders, _may_hold_times)
@@ -104,6 +107,7 @@ class Converter:
         time_type = TimeParser(TIMESTAMP, self._notation, lambda: {DAY_FIRST}).infer(texts)
         if time_type is not None:
             return time_type
+        texts = self._bare(texts)
         if looks_numeric(texts):
             return self._number_parser(texts, DECIMAL).infer(texts)
         return pa.string()
@@ -118,9 +122,13 @@ class Converter:
         words = pa.array([word.strip() for word in self._notation.null_values])
         return without(texts, pc.is_in(pc.utf8_trim_whitespace(texts), words))
 
+    def _bare(self, texts: pa.Array) -> pa.Array:
+        return without_currency(texts, self._notation.currency)
+
     def _number_parser(self, texts: pa.Array, target: pa.DataType) -> NumberParser:
         marks = self._evidence(texts, decimal_marks, _may_hold_numbers)
-        return NumberParser(target, self._notation.decimal, marks, self._point_is_usual)
+        stated = self._notation
+        return NumberParser(target, stated.decimal, marks, self._point_is_usual, stated.currency)
 
     def _evidence(
         self,
@@ -131,7 +139,7 @@ class Converter:
         """Return a function that looks in the column, and then in the file's columns that count."""
 
         def in_part(part: Part) -> set[str]:
-            columns = ((trimmed(self._present(column)), target) for column, target in part)
+            columns = ((trimmed(self._bare(self._present(each))), target) for each, target in part)
             return {
                 sign for each, target in columns if counts(each, target) for sign in detect(each)
             }

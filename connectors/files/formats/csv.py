@@ -265,7 +265,8 @@ class _Range:
         return self._cells(self._layout.data_start, end)
 
     def _record_cells(self, sum_row: bool | None, typed: Collection[int]) -> Iterator[Cells]:
-        non_records = NonRecords(self._layout, sum_row, typed, self._cells_before)
+        currency = self._csv.options.get("currency", "")
+        non_records = NonRecords(self._layout, sum_row, typed, self._cells_before, currency)
         for cells in self._cells(self._start, self._end):
             if cells.bad and "escape" not in self._csv.options:
                 self._check_escapes(cells.bad)

@@ -1,9 +1,11 @@
 """Exports of banks and spreadsheets, read through a pipeline."""
 
+from decimal import Decimal
+
 import pytest
 
 from connectors.files import FileInput
-from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, WrongFormat
+from connectors.files.read_errors import AmbiguousFile, BadFileRecord, ColumnsMismatch, WrongFormat
 from windowed import Pipeline
 from windowed.testing import ListSink
 from windowlog.log import WindowLog
@@ -56,3 +58,46 @@ def test_dates_that_stay_text_are_pointed_out(tmp_path, capsys, day):
     told = capsys.readouterr().err
     assert "'day' is a string because" in told
     assert "'zip'" not in told
+
+
+@pytest.mark.parametrize("schema", [None, "name string, net decimal(9,2), tax decimal(9,2)"])
+@pytest.mark.parametrize("sign", ["€", "CHF"])
+def test_amounts_are_read_in_the_stated_currency_without_their_sum(tmp_path, schema, sign):
+    text = "name;net;tax\n5 €;1.234,56 €;1.000 €\nBo;1 €;2 €\nTotal;1.235,56 €;1.002 €\n"
+    data = text.replace("€", sign).encode()
+    assert read(tmp_path, data, schema=schema, options={"currency": sign}) == [
+        {"name": f"5 {sign}", "net": Decimal("1234.56"), "tax": 1000},
+        {"name": "Bo", "net": 1, "tax": 2},
+    ]
+
+
+def test_mixed_currencies_never_become_numbers(tmp_path, capsys):
+    data, options = "id,net\n1,$5\n2,£6\n".encode(), {"currency": "$"}
+    with pytest.raises(BadFileRecord, match=r"line 3.*£6"):
+        read(tmp_path, data, schema="id int, net decimal(9,2)", options=options)
+    assert [row["net"] for row in read(tmp_path, data, options=options)] == ["$5", "£6"]
+    assert "amounts such as '$5'" in capsys.readouterr().err
+
+
+def test_the_point_in_an_amount_is_not_assumed_to_be_decimal(tmp_path):
+    with pytest.raises(AmbiguousFile, match=r"1\.200 or 1200"):
+        read(tmp_path, "id,net\n1,1.200 €\n".encode(), options={"currency": "€"})
+
+
+def test_prices_with_a_dash_for_cents_are_not_inferred_as_negative(tmp_path):
+    assert read(tmp_path, b"id;net\n1;5,-\n") == [{"id": 1, "net": "5,-"}]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"a,b\nAl,\nBo,1\nCy,\n",
+        b"a,b\n1,x\n2,\n",
+        b"a,b\n1,n/a\n2,3\n",
+        b"a,b\nAl,x\n",
+        b"a\nx\ny\n",
+    ],
+)
+def test_ordinary_rows_are_not_taken_for_footers_or_units(tmp_path, capsys, data):
+    read(tmp_path, data)
+    assert "read as a record" not in capsys.readouterr().err

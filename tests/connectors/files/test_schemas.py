@@ -1,5 +1,6 @@
 """An inferred schema: its sample, its place in the log, and the ways to change it."""
 
+import gzip
 import json
 import os
 import shlex
@@ -87,7 +88,7 @@ def test_the_schema_is_shown_once_and_outlives_its_sample(job, capsys):
     job.write("a.csv", "id, Full Name ,note\nA1,Ann,\n")
     job.run()
     assert capsys.readouterr().err == (
-        "Input orders: inferred from the first 1 MiB of a.csv (no value in 'note', so string is"
+        "Input orders: inferred from a.csv (no value in 'note', so string is"
         " assumed): schema='id string, `Full Name` string, note string'\n"
     )
     Path("in/a.csv").unlink()
@@ -426,3 +427,16 @@ def test_a_state_is_rebuilt_with_the_schema_that_each_window_had(job):
     rows = [{"id": 1}, {"id": "2"}, {"id": "3", "n": 7}, {"id": "4", "n": None}]
     assert job.sink.rows == rows
     assert job.pipeline().read_state(None)["row"].to_pylist() == list(map(str, rows))
+
+
+@pytest.mark.parametrize("name", ["a.json", "a.json.gz"])
+@pytest.mark.parametrize("layout", ["lines", "document", "multiLine"])
+def test_the_sample_of_json_is_described_as_it_was_read(job, capsys, name, layout):
+    rows = [{"id": number, "text": "x" * 2**17} for number in range(12)]
+    text = "\n".join(map(json.dumps, rows)) if layout == "lines" else json.dumps(rows, indent=1)
+    pack = gzip.compress if name.endswith(".gz") else bytes
+    Path("in", name).write_bytes(pack(text.encode()))
+    options = {"multiLine": True} if layout == "multiLine" else {}
+    assert job.run(format="json", options=options) == rows
+    part = " (first 1 MiB)" if layout == "lines" else ""
+    assert f"inferred from {name}{part}: schema" in capsys.readouterr().err

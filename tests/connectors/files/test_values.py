@@ -34,6 +34,10 @@ def convert(texts, target, options=None, **arguments):
 
 
 READINGS = [
+    (MONEY, {"currency": "$"}, Decimal("1234.5"), "$1,234.50| $ 1234.5 |1234.50$|1234.5"),
+    (MONEY, {"currency": "$"}, Decimal("-0.5"), "-$0.50|$-0.50|($0.50)|$ (0.50)|-$.50|$0.50-"),
+    (MONEY, {"currency": "€"}, Decimal("-1234.56"), "-1.234,56 €|1234,56-\u00a0€|(1234,56 €)"),
+    (INT, {"currency": "Fr."}, 1200, "Fr. 1'200|Fr.1200"),
     (INT, {}, 1234567, "1234567|+1234567| 1234567 |1.234.567|1,234,567|12,34,567|1234567.0"),
     (INT, {}, 1200, "1'200|1 200|1\u202f200|1.2e3|1200,00|01200"),
     (INT, {}, 2**63 - 1, "9223372036854775807|9223372036854775807.0"),
@@ -90,7 +94,11 @@ REFUSALS = [
     (MONEY, {"decimal": ","}, "decimal=','", "1.5"),
     (DOUBLE, {}, "outside", "1e999|1e-999|" + "9" * 400),
     (pa.float32(), {}, "outside", "1e39|" + "9" * 39),
-    (MONEY, {}, "has a unit", "12%|$5|5,00 €"),
+    (MONEY, {}, "has a unit", "12%"),
+    (MONEY, {}, "options={'currency': '€'}", "€5|5,00 €"),
+    (MONEY, {"currency": "$"}, "currency='$'", "5 €|R$5|$5 CAD|$|$ -|$5$|1$5|$$5|-$-5|($5|$5%"),
+    (MONEY, {"currency": "Rs"}, "currency='Rs'", "Rs.50"),
+    (MONEY, {"currency": "€"}, "minus or no cents", "5,-|5.-|5,- €"),
     (DATE, {}, "count of days or seconds", "46000|1798106400"),
     (BOOL, {}, "not a boolean", "2|maybe"),
     (DATE, {}, "not a valid date", "2026-02-30|31.04.2026|13/13/2026|0000-01-01"),
