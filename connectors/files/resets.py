@@ -18,6 +18,7 @@ from connectors.files.filesystems import (
     head_of,
 )
 from connectors.files.formats import Format
+from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import Entry, Index, entries_to_json, printable
 from connectors.files.locator import Locator
 from connectors.files.matching import Replacement
@@ -118,7 +119,15 @@ class Seeker:
                 raise BadArgument(argument="to", value=to, allowed=allowed)
             again, passed_over = self._count(file, offset, start), self._count(file, start, offset)
             entries = {file_id: _entry_at(file, offset)}
-            return self._answer(to, entries, again=again, passed_over=passed_over)
+            seek = self._answer(to, entries, again=again, passed_over=passed_over)
+        continues = known is None and _is_number(target) and isinstance(self.format, TypedFormat)
+        if continues and (lost := self._lost(file.path)):
+            # Many editors save a corrected file as a new one, which leaves the original unfinished.
+            old = self.index.entries[lost]
+            entries[lost] = replace(old, offset=old.size)
+            note = "this file replaces the missing, partly read file of the same name"
+            return replace(seek, end=self._answer(to, entries).end, notes=(note,))
+        return seek
 
     def _offset(self, file: OpenFile, target: str, start: int) -> int:
         if target == "beginning":

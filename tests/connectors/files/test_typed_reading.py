@@ -5,6 +5,7 @@ import pickle
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from datetime import date
 from types import SimpleNamespace
 
@@ -106,6 +107,8 @@ def logged_first(monkeypatch):
         ({"options": {"SEP": ";", "delimiter": ","}}, "'sep' is given twice"),
         ({"options": {"header": "perhaps"}}, "'perhaps'.*True or False"),
         ({"options": {"mode": "DROPMALFORMED"}}, "on_bad_record"),
+        ({"options": {"currency": ["$", "€"]}}, "one sign or code"),
+        ({"options": {"currency": "-"}}, "one sign or code"),
         ({"options": "sep=;"}, "Pass a dict"),
         ({"options": {"charset": "cp1252"}, "encoding": "utf-8"}, "only one of them"),
         ({"metadata": ["size"]}, "'path' and 'offset'"),
@@ -265,6 +268,60 @@ def test_a_file_that_is_corrected_after_its_window_was_logged_is_read_once(job, 
     job.choose(caught.value, "corrected file")
     job.run()
     assert job.ids() == list(range(50))
+
+
+@pytest.mark.usefixtures("logged_first")
+@pytest.mark.parametrize("bad", ["10", "30", "49"], ids=["first", "middle", "last window"])
+@pytest.mark.parametrize("saved_as", ["a.csv", "new.csv"])
+def test_the_five_steps_of_the_error_read_each_row_once(job, bad, saved_as):
+    good = "id,name\n" + "".join(f"{number},Al\n" for number in range(50))
+    path = job.write("a.csv", good.replace(bad, "oops"))
+    steps = r"\(1\).*skip.*\(2\) move a.csv.*\(3\).*UnreadVanished.*\(4\).*\(5\).*\n.* reset "
+    with pytest.raises(BadFileRecord, match=steps) as caught:
+        job.run(max_bytes_per_window=100)
+    assert ("bytes unchanged" in str(caught.value)) == bool(job.ids())
+    job.choose(caught.value, "out of this window")
+    path.rename(job.folder / "a.csv")
+    with suppress(UnreadVanished):
+        job.run()
+    (job.folder / saved_as).write_text(good)
+    (job.folder / saved_as).rename(path)
+    job.choose(caught.value, "corrected file")
+    job.run()
+    assert job.ids() == list(range(50))
+
+
+@pytest.mark.parametrize("pattern", ["*", "**/*.{csv,db}"])
+def test_files_of_windows_and_office_are_left_alone(job, pattern):
+    names = ["desktop.ini", "old/Desktop.ini", "Thumbs.db", "~$a.xlsx", "old/~$a.csv"]
+    strays = [job.write(name, b"\x03Bob\0\0\n") for name in names]
+    for number, name in enumerate(["a~$.csv", "desktop.ini.csv", "~$old/a.csv"]):
+        job.write(name, f"id,name\n{number},Al\n")
+    job.run(schema=None, pattern=pattern, on_committed="delete")
+    assert sorted(job.ids()) == [0, 1, 2]
+    assert all(path.exists() for path in strays)
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        ("id,kg\n1,5\n2,6\nBy Bob,\n", "'By Bob' in a.csv looks like a footer"),
+        (
+            "n,id,kg\nA,1,5\nB,2,6\n,,\nBy Bob,,\nPage 1,,\n",
+            "'By Bob' in a.csv looks like a footer",
+        ),
+        ("id,kg\n,[kg]\n1,5\n2,6\n", "'[kg]' in a.csv looks like a row of units"),
+        ("id,kg\nno.,kg\n1,5\n2,6\nBy Bob,\n", "'no., kg' in a.csv looks like a row of units"),
+    ],
+)
+def test_a_footer_or_row_of_units_is_pointed_out_with_a_remedy(job, capsys, text, told):
+    job.write("a.csv", text)
+    job.run(schema=None)
+    assert f"\nInput rows: {told}, but is read as a record" in capsys.readouterr().err
+    advised = Job(job.folder / "advised")
+    advised.write("a.csv", text)
+    advised.run(schema="id int, kg int not null", evolve="ignore_extra", on_bad_record="set_aside")
+    assert advised.ids() == [1, 2]
 
 
 def test_executors_decode_without_the_kit():
