@@ -7,6 +7,7 @@ either the same files under the same paths or the package `hdfs`.
 from __future__ import annotations
 
 import json
+import pickle
 import secrets
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pyspark.accumulators import Accumulator, AccumulatorParam
-from pyspark.cloudpickle import register_pickle_by_value
+from pyspark.cloudpickle import dumps, register_pickle_by_value
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.pandas.types import from_arrow_schema
 
@@ -84,11 +85,32 @@ class RowCounter:
         return sum(self._counts.value.get(key, 0) for key in self._keys)
 
 
+class SealedFormat:
+    """Carries a format as bytes, which only tasks unpickle.
+
+    For each window, two of Spark's planning workers unpickle the source and pickle it again. With
+    the code of a typed format in it, that would be most of their work.
+    """
+
+    def __init__(self, file_format: Format) -> None:
+        self.packed_schema = file_format.packed_schema()
+        self._format: Format | None = file_format
+        self._pickled = b""
+
+    def open(self) -> Format:
+        """Return the format."""
+        return self._format or pickle.loads(self._pickled)
+
+    def __getstate__(self) -> dict[str, Any]:
+        pickled = self._pickled or dumps(self._format)  # type: ignore[no-untyped-call]
+        return {**vars(self), "_format": None, "_pickled": pickled}
+
+
 class RangeSource(DataSource):
     """Reads the ranges in the option `tasks`. `source_for` sets the format and the opener."""
 
     format_name = "windowed"
-    file_format: Format
+    file_format: SealedFormat
     opener: Opener
 
     @classmethod
@@ -98,7 +120,7 @@ class RangeSource(DataSource):
 
     def schema(self) -> StructType:
         """Return the columns that tasks yield."""
-        return from_arrow_schema(self.file_format.packed_schema(), prefer_timestamp_ntz=True)
+        return from_arrow_schema(self.file_format.packed_schema, prefer_timestamp_ntz=True)
 
     def reader(self, schema: Any) -> RangeReader:
         """Create the reader. Spark calls this when it plans the query."""
@@ -108,7 +130,7 @@ class RangeSource(DataSource):
 class RangeReader(DataSourceReader):
     """Reads the ranges of each task in order."""
 
-    def __init__(self, tasks: list[Any], file_format: Format, opener: Opener) -> None:
+    def __init__(self, tasks: list[Any], file_format: SealedFormat, opener: Opener) -> None:
         self._tasks = tasks
         self._format = file_format
         self._opener = opener
@@ -120,10 +142,10 @@ class RangeReader(DataSourceReader):
     def read(self, partition: InputPartition) -> Iterator[Any]:
         """Yield the rows in an executor, and report their number."""
         ticket, ranges = partition.value
-        rows = 0
-        for batch in decode_ranges(self._format, self._opener, ranges):
+        file_format, rows = self._format.open(), 0
+        for batch in decode_ranges(file_format, self._opener, ranges):
             rows += len(batch)
-            yield self._format.pack(batch)
+            yield file_format.pack(batch)
         RowCounter.report(ticket, rows)
 
 
@@ -157,7 +179,8 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
     if login is not None:
         number = _login_numbers.setdefault(repr(sorted(login.items())), len(_login_numbers))
         name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
-    members = {"format_name": name, "file_format": file_format, "opener": staticmethod(opener)}
+    sealed = SealedFormat(file_format)
+    members = {"format_name": name, "file_format": sealed, "opener": staticmethod(opener)}
     return type(RangeSource.__name__, (RangeSource,), members)
 
 
@@ -170,6 +193,6 @@ def load(
     """Return a lazy frame of the rows of all tasks, with the format's columns."""
     reader = spark.read.format(register_data_source(spark, source))
     counted = list(zip(counter.expect(len(tasks)), tasks, strict=True))
-    frame = source.file_format.unpack(reader.option(_OPTION, json.dumps(counted)).load())
+    frame = source.file_format.open().unpack(reader.option(_OPTION, json.dumps(counted)).load())
     counter.remote_frame = frame if is_connect(spark) else None
     return frame

@@ -144,6 +144,6 @@ def test_executors_do_not_need_the_kit():
     pickled = cloudpickle.dumps([source_for(lines, None), source_for(lines, {"user": "somebody"})])
     code = (
         "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
-        " pickle.load(sys.stdin.buffer)"
+        " [source.file_format.open() for source in pickle.load(sys.stdin.buffer)]"
     )
     subprocess.run([sys.executable, "-c", code], input=pickled, check=True)
