@@ -15,6 +15,7 @@ import threading
 import time
 import traceback
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import duckdb
@@ -62,9 +63,10 @@ def _feed(reader: duckdb.DuckDBPyConnection, small: Path, many: Path, idle_s: fl
         arrivals_s.append(_deliver(reader, [path], _TIMED_POLL_S))
     _deliver(reader, sorted(many.iterdir()), _UNTIMED_POLL_S)
     time.sleep(idle_s / 2)  # The JVM goes on compiling for some seconds after its last job.
-    before = cpu.spent()
+    before, start_s = cpu.spent(), time.process_time()
     time.sleep(idle_s)
-    used = cpu.spent().since(before)
+    python_s = time.process_time() - start_s  # `spent` would count its own search of /proc.
+    used = replace(cpu.spent().since(before), python_s=python_s)
     shares = {"idle": used.all_s / idle_s, "idle_jvm": used.jvm_s / idle_s}
     REPORT.write_text(json.dumps({"arrivals_s": arrivals_s, **shares}))
 
