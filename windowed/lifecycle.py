@@ -426,6 +426,7 @@ def open_inputs(
                 partial(parts.log.plans_after, name),
                 skips_of=lambda at: parts.log.read(at).skips,
                 waiting=waiting,
+                in_run=not read_only,
             )
         )
 

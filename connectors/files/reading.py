@@ -43,16 +43,20 @@ DRIVER_BYTES_MAX = 2**20
 # The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
 # four, 1.8 s in eight), but a window should keep several cores busy.
 TASK_BYTES = 16 * 2**20
+# Where the cores are known, each gets one task, up to this size.
+TASK_BYTES_MAX = 64 * 2**20
 
 
-def group_for_tasks(pieces: Sequence[FileRange]) -> list[list[FileRange]]:
-    """Group consecutive ranges into tasks of similar size, at most about TASK_BYTES each.
+def group_for_tasks(pieces: Sequence[FileRange], cores: int = 0) -> list[list[FileRange]]:
+    """Group consecutive ranges into tasks of similar size. `cores` is 0 if unknown.
 
-    The number of tasks is a power of two, as core counts usually are. With seven tasks, two cores
-    would be idle for an eighth of the time.
+    The number of tasks is then a power of two, as core counts usually are. With seven tasks, two
+    cores would be idle for an eighth of the time.
     """
     total = sum(piece.length for piece in pieces)
     count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
+    if 0 < cores < count:
+        count = cores * -(-total // (cores * TASK_BYTES_MAX))
     return split_evenly(pieces, count)
 
 
@@ -254,7 +258,7 @@ class Reader:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
         from connectors.files.executors_source import load, source_for
 
-        groups = group_for_tasks(request.pieces)
+        groups = group_for_tasks(request.pieces, local_cores(spark))
         tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
         source = source_for(self._format(request), self._settings.folder.task_login())
         frame = load(spark, source, tasks, self._counter)

@@ -56,6 +56,13 @@ def test_tasks_are_of_one_size(sizes: list[int], count: int) -> None:
     assert max(read, default=0) - min(read, default=0) <= 2 * part
 
 
+@pytest.mark.parametrize(
+    ("mib", "cores", "count"), [(64, 2, 2), (64, 3, 3), (160, 2, 4), (8, 4, 1)]
+)
+def test_known_cores_get_the_same_number_of_tasks(mib, cores, count):
+    assert len(group_for_tasks(pieces(*[MIB] * mib), cores)) == count
+
+
 def test_parts_without_bytes_are_read_too() -> None:
     """An empty range is a range."""
     assert group_for_tasks(pieces(0, 0)) == [pieces(0, 0)]

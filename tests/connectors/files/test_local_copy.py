@@ -1,0 +1,138 @@
+"""A run on a local session reads large windows of lines from a temporary copy."""
+
+import errno
+import gzip
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from pyspark import SparkFiles
+
+from connectors import FileInput
+from connectors.files import local_copy, reading
+from windowed import Pipeline
+from windowed.testing import ListSink
+
+pytestmark = pytest.mark.spark
+
+# The last file is the largest, so Spark would read it first if it could.
+FILES = {
+    "a [1].txt": b"\xef\xbb\xbfone\r\nt\rwo\n\nend",
+    "b.txt": "é\nü\n".encode("utf-16"),
+    "c.gz": gzip.compress(b"packed\n"),
+    "d.txt": b"x" * 9000 + b"\n",
+}
+ROWS = [
+    ("one", "a [1].txt", 0),
+    ("t\rwo", "a [1].txt", 8),
+    ("", "a [1].txt", 13),
+    ("end", "a [1].txt", 14),
+    ("é", "b.txt", 0),
+    ("ü", "b.txt", 6),
+    ("packed", "c.gz", 0),
+    ("x" * 9000, "d.txt", 0),
+]
+
+
+@pytest.fixture(autouse=True)
+def scratch(tmp_path, monkeypatch, world):
+    """Write the files, count every window as large, and return Spark's scratch folder."""
+    for name, data in FILES.items():
+        world.write(name, data)
+    folder = tmp_path / "scratch [1] %20"
+    folder.mkdir()
+    monkeypatch.setattr(reading, "DRIVER_BYTES_MAX", 0)
+    monkeypatch.setattr(SparkFiles, "getRootDirectory", lambda: str(folder))
+    return folder
+
+
+@pytest.fixture
+def session(spark):
+    """A session whose settings a test may change."""
+    return spark.newSession()
+
+
+def pipeline_of(world, transform=lambda lines: lines, **options):
+    sink, log = ListSink(), world.folder.parent / "log"
+    inputs = {"lines": FileInput(world.folder, quiet_s=0, **options)}
+    return Pipeline("p", inputs=inputs, transform=transform, sinks={"out": sink}, log=log), sink
+
+
+def rows_of(sink):
+    return [tuple(row.values()) for row in sink.rows]
+
+
+@pytest.mark.parametrize("split_bytes", [None, 4000])
+def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split_bytes):
+    def transform(lines):
+        assert len(lines.inputFiles()) == 2
+        world.append("d.txt", "later\n")
+        (world.folder / "b.txt").rename(world.folder / "b.txt.1")
+        return lines
+
+    if split_bytes:
+        session.conf.set("spark.sql.files.maxPartitionBytes", split_bytes)
+        world.write("c.txt", "y" * 20_000 + "\nz\n")
+        world.set_time("c.txt", 60)
+    first = [("y" * 20_000, "c.txt", 0), ("z", "c.txt", 20_001)] if split_bytes else []
+    pipeline, sink = pipeline_of(world, transform)
+    assert pipeline.run(session, progress=False).records == len(first + ROWS)
+    assert rows_of(sink) == first + ROWS
+
+
+def test_a_copy_is_deleted_at_the_next_window_unless_its_frame_is_kept(spark, world, scratch):
+    kept, copies = {}, []
+
+    def transform(lines):
+        kept.setdefault("first", lines)
+        copies.append(len(list(scratch.iterdir())))
+        return lines
+
+    pipeline_of(world, transform, max_files_per_window=1)[0].run(spark, progress=False)
+    assert copies == [1, 2, 2, 2]
+    assert kept["first"].collect() == ROWS[:4]
+
+
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_bytes(b"?" * 20_000)])
+def test_a_lost_copy_fails_even_if_the_session_ignores_bad_files(session, world, scratch, damage):
+    def transform(lines):
+        damage(next(scratch.glob("*/0.parquet")))
+        return lines
+
+    session.conf.set("spark.sql.files.ignoreMissingFiles", "true")
+    session.conf.set("spark.sql.files.ignoreCorruptFiles", "true")
+    pipeline, sink = pipeline_of(world, transform)
+    with pytest.raises(Exception, match="FAILED_READ_FILE"):
+        pipeline.run(session, progress=False)
+    assert sink.rows == []
+
+
+def test_executors_read_if_the_disk_is_full(spark, world, scratch, monkeypatch, caplog):
+    def write(path, batches):
+        Path(path).touch()
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(local_copy, "_write", write)
+    pipeline, sink = pipeline_of(world)
+    assert pipeline.run(spark, progress=False).records == len(ROWS)
+    assert rows_of(sink) == ROWS
+    assert "a temporary copy failed: [Errno 28]" in caplog.text
+    assert list(scratch.iterdir()) == []
+
+
+def test_a_preview_does_not_depend_on_a_copy(spark, world):
+    assert pipeline_of(world)[0].preview(spark)["out"].inputFiles() == []
+
+
+@pytest.mark.parametrize(
+    ("master", "cores"),
+    [
+        ("local", 1),
+        ("local[12]", 12),
+        ("local[3, 2]", 3),
+        ("local-cluster[2,1,512]", 0),
+        ("yarn", 0),
+    ],
+)
+def test_only_a_local_master_shares_the_drivers_disk(master, cores):
+    assert local_copy.local_cores(SimpleNamespace(conf={"spark.master": master})) == cores
