@@ -337,8 +337,9 @@ def test_executors_decode_without_the_kit():
 import pickle, sys
 sys.modules.update(connectors=None, windowlog=None)
 files = b"id;day\n1;24.12.2026\n", b'{"id": 1, "day": "24.12.2026"}\n'
-for source, data in zip(pickle.load(sys.stdin.buffer), files):
-    [rows] = source.file_format.decode(lambda size, at: data[at : at + size], "a", 0, len(data))
+formats = [source.file_format.open() for source in pickle.load(sys.stdin.buffer)]
+for file_format, data in zip(formats, files):
+    [rows] = file_format.decode(lambda size, at: data[at : at + size], "a", 0, len(data))
     print(rows["day"][0])
 """
     found = subprocess.check_output([sys.executable, "-c", code], input=cloudpickle.dumps(sources))
