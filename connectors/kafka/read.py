@@ -441,15 +441,14 @@ class Measurer:
 
     def _measure(self, pieces: Sequence[OffsetRange], count: int) -> int | None:
         connection, settings = self._connection, self._connection.settings
+        bytes_max = min(WHOLE_BYTES_MAX, settings.max_bytes_per_window)
 
         def fetch() -> pyarrow.Table:
             timeout_s = settings.stall_timeout_s
-            return read_in_driver(
-                connection.consumer, pieces, timeout_s, lambda: None, WHOLE_BYTES_MAX
-            )
+            return read_in_driver(connection.consumer, pieces, timeout_s, lambda: None, bytes_max)
 
         # The last window's record size keeps a topic of large records from being fetched twice.
-        small = count <= WHOLE_RECORDS_MAX and count * self._record_bytes <= WHOLE_BYTES_MAX / 2
+        small = count <= WHOLE_RECORDS_MAX and count * self._record_bytes <= bytes_max / 2
         if small and settings.reader in ("auto", "driver"):
             with suppress(TooLarge):
                 rows = if_readable(connection, fetch)

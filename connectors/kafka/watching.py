@@ -49,6 +49,7 @@ class Watcher:
             # A fetch that still waits is still right: its partitions have not grown.
             for leader in self._ends.keys() - self._waiting_at.copy():
                 admin = self._connection.admin
+                admin._manager.run(_connect, admin, leader)
                 self._waiting_at.add(leader)
                 admin._manager.call_soon(self._wait, admin, leader, wake)
         except Exception as error:  # noqa: BLE001 (the next poll reports an outage)
@@ -73,9 +74,15 @@ class Watcher:
 
     def close(self) -> None:
         """Abandon the fetches. The next `watch` connects again."""
+        self._ends = {}
         self._connection.drop()
         self._waiting_at.clear()
         self._failed_s = None
+
+
+async def _connect(admin: Any, leader: int) -> None:
+    """Wait for the connection, because a client that is closed while connecting leaks a socket."""
+    await admin._manager.get_connection(leader)
 
 
 def _ends_by_leader(snapshot: Snapshot) -> dict[int, dict[str, dict[int, int]]]:

@@ -15,6 +15,7 @@ from benchmarks import (
     batch_job,
     file_sink,
     file_windows,
+    kafka_arrival,
     kafka_memory,
     kafka_readers,
     kafka_small_windows,
@@ -151,6 +152,15 @@ def test_file_windows(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.M
     assert len(found.grids[0].rows) == 5
     # Spark has believed the past that was written for it: its next batch is the 21st.
     assert (tmp_path / "old-theirs/checkpoint/commits/20").exists()
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+def test_kafka_arrival(spark, kafka, tmp_path, monkeypatch):
+    """Pipeline and stream have both counted every word that was sent."""
+    sizes = kafka_arrival.Sizes(rounds=1, arrivals=2, warm_up=1, records=40, idle_s=0.1)
+    _check(kafka_arrival.compare(kafka.bootstrap, sizes, tmp_path), tmp_path, monkeypatch)
+    assert not spark.streams.active
 
 
 @pytest.mark.soak

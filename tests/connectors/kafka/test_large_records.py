@@ -27,6 +27,12 @@ def compressed(broker: Broker, sent: list[bytes], **more) -> str:
     return topic
 
 
+@pytest.fixture(params=["whole", "sampled"])
+def measuring(request, monkeypatch):
+    if request.param == "sampled":
+        monkeypatch.setattr(read, "WHOLE_RECORDS_MAX", 0)
+
+
 @pytest.mark.parametrize(("before", "after"), [(0, 0), (1000, 0), (0, 1000)])
 def test_a_window_is_limited_by_bytes(broker: Broker, before, after) -> None:
     sent = [*numbered(before), *LARGE, *numbered(after)]
@@ -42,6 +48,7 @@ def test_a_record_above_the_limit_gets_its_own_window(broker: Broker) -> None:
         assert [values(run.window()), values(run.window())] == [LARGE[:1], LARGE[1:2]]
 
 
+@pytest.mark.usefixtures("measuring")
 @pytest.mark.parametrize("length", [10, 10_000])
 def test_the_estimate_includes_keys_and_headers(broker: Broker, length) -> None:
     topic = compressed(broker, [b"x" * length] * 200, key=b"key", headers=[("ab", b"cd")])
@@ -49,6 +56,7 @@ def test_the_estimate_includes_keys_and_headers(broker: Broker, length) -> None:
         assert run.plan().bytes == 200 * (length + 7)
 
 
+@pytest.mark.usefixtures("measuring")
 def test_unreadable_records_are_still_planned(broker: Broker) -> None:
     """Only a logged window can be skipped."""
     topic = compressed(broker, LARGE, headers=[(Latin("stra\xdfe"), b"")])

@@ -103,6 +103,7 @@ def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
         return to_chunks(records, *place)
 
     monkeypatch.setattr("connectors.kafka.read.to_chunks", kill_after_the_first)
+    monkeypatch.setattr("connectors.kafka.read.WHOLE_RECORDS_MAX", 0)
     with (
         running(mine, topic, stall_timeout_s=300, client=small) as run,
         running(mine, topic, stall_timeout_s=300) as planner,
