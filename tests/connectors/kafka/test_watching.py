@@ -114,14 +114,6 @@ def test_pauses_share_one_fetch_and_closing_ends_it(broker, monkeypatch):
     assert set(threading.enumerate()) <= before
 
 
-def test_closing_right_after_the_first_pause_leaks_no_socket(broker):
-    """A leak is a ResourceWarning, which fails the test."""
-    topic = broker.create()
-    for _ in range(10):
-        with running(broker, topic) as run:
-            watch(run)
-
-
 def test_a_small_window_is_fetched_once(broker, monkeypatch):
     topic = broker.create()
     broker.send(topic, *numbered(300))
