@@ -86,6 +86,7 @@ def take_samples(connection: Connection, pieces: Sequence[OffsetRange]) -> list[
     """Sample the ranges, or return nothing if their records are unreadable."""
 
     def sample() -> list[Sample]:
+        """Make one attempt."""
         return [one for places in _rounds(pieces) for one in _fetch(connection, places)]
 
     return if_readable(connection, sample) or []
