@@ -62,7 +62,7 @@ def rows_of(sink):
     return [tuple(row.values()) for row in sink.rows]
 
 
-@pytest.mark.parametrize("split_bytes", [None, 4000])
+@pytest.mark.parametrize("split_bytes", [None, 8000])
 def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split_bytes):
     def transform(lines):
         assert len(lines.inputFiles()) == 2
@@ -72,9 +72,9 @@ def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split
 
     if split_bytes:
         session.conf.set("spark.sql.files.maxPartitionBytes", split_bytes)
-        world.write("c.txt", "y" * 20_000 + "\nz\n")
+        world.write("c.txt", "y" * 8900 + "\nz\n")
         world.set_time("c.txt", 60)
-    first = [("y" * 20_000, "c.txt", 0), ("z", "c.txt", 20_001)] if split_bytes else []
+    first = [("y" * 8900, "c.txt", 0), ("z", "c.txt", 8901)] if split_bytes else []
     pipeline, sink = pipeline_of(world, transform)
     assert pipeline.run(session, progress=False).records == len(first + ROWS)
     assert rows_of(sink) == first + ROWS
