@@ -451,12 +451,14 @@ class _BatchMatcher:
         tails = [found.tail for i in self._unknown & wanted if (found := self._content(i))]
         twins = [*self._index.entries.packed_with_tails(tails), *self._entries.values()]
         read = {(e.offset, e.tail): e.path for e in twins}
+        begun = {seen.path: e for i, seen in self._listed.items() if (e := self._entries.get(i))}
         for new in self._unknown & wanted:
             path, content = self._listed[new].path, self._content(new)
             if content is None or not content.size:
                 continue
             olds = sorted(lost.get(path, ()), key=lambda old: -self._entries[old].offset)
-            if any(self._must_wait_or_ask(old, new, content) for old in olds):
+            undecided = any(self._must_wait_or_ask(old, new, content) for old in olds)
+            if undecided or self._awaits_rename(new, begun):
                 continue
             if new in self._prefixed:
                 self._tell_read(new, f"begins with all of {printable(self._prefixed[new])}")
@@ -464,13 +466,31 @@ class _BatchMatcher:
                 loud = content.size >= DISTINCT_BYTES or twin == path
                 self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
 
+    def _awaits_rename(self, new: FileId, begun: dict[str, Entry]) -> bool:
+        """Wait for a file such as `a.log.tmp` that extends `a.log` and may soon replace it."""
+        path = self._listed[new].path
+        for original in original_paths(path):
+            entry = begun.get(original)
+            if entry is None or entry.offset < DISTINCT_BYTES or self._are_apart(original, path):
+                continue
+            if _is_suffixed(original, path) and self._holds(new, entry):
+                self._prefixed[new] = original
+                return self._waits_until_quiet(new)
+        return False
+
+    def _waits_until_quiet(self, new: FileId) -> bool:
+        """Withhold a file that may still be written to, and tell whether it was withheld."""
+        if self._ask(new, self._is_quiet) is not False:
+            return False
+        self._withheld.add(new)
+        self._result.waiting.append(printable(self._listed[new].path))
+        return True
+
     def _must_wait_or_ask(self, old: FileId, new: FileId, content: Content) -> bool:
         entry, seen = self._entries[old], self._listed[new]
         if self._locator.find(old) is not None:
             return False
-        if content.size < entry.offset and self._ask(new, self._is_quiet) is False:
-            self._withheld.add(new)
-            self._result.waiting.append(printable(seen.path))
+        if content.size < entry.offset and self._waits_until_quiet(new):
             return True
         follows = bool(self._ask(new, lambda file: _follows(file, entry)))
         alike = follows or self._ask(new, lambda file: _begins_alike(file, entry))

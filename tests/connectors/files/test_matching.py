@@ -142,6 +142,24 @@ def test_a_restore_in_progress_is_waited_for(make_world):
     assert [row["value"] for row in world.run.drain(bounds)] == ["new"]
 
 
+def test_a_longer_version_under_a_temporary_name_is_not_repeated(make_world):
+    world = make_world(quiet_s=3600)
+    read_long_ago(world, {"a.log": BANNER})
+    upload = world.write("a.log.tmp", BANNER + "new\n")
+    bounds = world.run.input.bounds()
+    assert world.run.plan(bounds).empty
+    assert world.run.input.waiting(bounds) == ["a.log.tmp"]
+    upload.replace(world.folder / "a.log")
+    assert world.values() == ["new"]
+
+
+def test_a_longer_version_that_keeps_its_name_is_read_with_a_warning(world):
+    read_long_ago(world, {"a.log": BANNER})
+    world.write("a.log.tmp", BANNER + "new\n")
+    with pytest.warns(FileInDoubt, match="a.log.tmp begins with all of a.log"):
+        assert world.values() == [*BANNER.splitlines(), "new"]
+
+
 def test_lines_read_between_copy_and_truncate_are_not_repeated(world):
     read_long_ago(world, {"log": "one\n"})
     shutil.copy(world.folder / "log", world.folder / "log.1")
