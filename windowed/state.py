@@ -8,7 +8,8 @@ import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -18,7 +19,8 @@ from windowed.frames import frame_kind, is_frame, type_name
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
-    from pyspark.sql import Column, DataFrame
+    from pyspark.sql import Column, DataFrame, SparkSession
+    from pyspark.sql.types import DataType, StructType
 
     from windowed.facts import Facts, Restart
     from windowed.lifecycle import Parts
@@ -370,7 +372,134 @@ def check_next(given: Any, state: State | None, pipeline: str) -> None:
 
 
 # ----------------------------------------------------------------------------
+# Changes that wait in the driver
+
+# Each window sends the driver's rows to Spark. With many more, writing files is as fast.
+DRIVER_ROWS = 20_000
+# Measured as text. With the limit above, it bounds the driver's rows at about 40 MB.
+DRIVER_ROW_BYTES = 2048
+# Arrow compares these as Spark does, unlike floats (-0.0, NaN) and strings with a collation.
+_KEY_TYPES = re.compile(
+    r"string|binary|boolean|(tiny|small|big)?int|date|timestamp(_ntz)?|decimal\(.*"
+)
+_DELETED = f"{_TEMP}deleted"
+
+
+@dataclass(frozen=True)
+class Overlay:
+    """A Spark state as stored rows, `base`, and the newest change of each key since, `changes`.
+
+    A small state has no base, because all its rows are among the changes. Changes need not be
+    durable: a replay from the last checkpoint makes them again.
+    """
+
+    base: DataFrame | None
+    changes: pyarrow.Table
+    key: tuple[str, ...]
+    schema: StructType
+    spark: SparkSession
+
+    @classmethod
+    def over(cls, stored: DataFrame, key: tuple[str, ...]) -> Overlay | None:
+        """Return an overlay without changes, or None if the types are unsuitable for Arrow."""
+        schema, types = stored.schema.toNullable(), column_types(stored)
+        if not _survives_arrow(schema) or not all(_KEY_TYPES.fullmatch(types[k]) for k in key):
+            return None
+        rows = _collected(stored, schema)
+        if rows is not None:
+            return cls(None, rows, key, schema, stored.sparkSession)
+        return cls(stored, _collected(stored.limit(0), schema), key, schema, stored.sparkSession)
+
+    def after(self, put: DataFrame | None, delete: DataFrame | None) -> Overlay | None:
+        """Apply a change. Return None if it is too large, or has a duplicate key to report."""
+        from pyarrow import compute
+        from pyspark.sql.types import StructType
+
+        tables = [self.changes]
+        if delete is not None:
+            keys = _collected(delete, StructType([self.schema[k] for k in self.key]), deleted=True)
+            if keys is None:
+                return None
+            tables.append(keys)
+        if put is not None:
+            rows = _collected(put, self.schema)
+            if rows is None or len(_last_of_each_key(rows, self.key)) < len(rows):
+                return None
+            tables.append(rows)
+        changes = pyarrow.concat_tables(tables, promote_options="permissive")
+        changes = _last_of_each_key(changes, self.key)
+        if self.base is None:
+            changes = changes.filter(compute.invert(changes[_DELETED]))
+        return replace(self, changes=changes)
+
+    def written_to(self, stored: DataFrame) -> Overlay:
+        """Return the overlay to continue with, now that `stored` has all rows of this one."""
+        if self.base is None:
+            return self
+        return replace(self, base=stored, changes=self.changes.schema.empty_table())
+
+    @cached_property
+    def frame(self) -> DataFrame:
+        """The state's rows. The query plan does not grow with the number of windows."""
+        from pyspark.sql.types import StructType
+
+        if self.base is None:
+            return self._as_frame(self.schema)
+        if not len(self.changes):
+            return self.base
+        changes = self._as_frame(StructType(list(self.schema)).add(_DELETED, "boolean"))
+        rest = _without(self.base, changes.hint("broadcast"), self.key)
+        return rest.union(changes.where(f"NOT {_DELETED}").drop(_DELETED))
+
+    def _as_frame(self, schema: StructType) -> DataFrame:
+        # Spark rejects a table that has no batches.
+        table = self.changes if len(self.changes) else self.changes.schema.empty_table()
+        return self.spark.createDataFrame(table.select(schema.names), schema).coalesce(1)
+
+
+def _survives_arrow(kind: DataType) -> bool:
+    """Tell whether values of this type come back from Arrow as they were."""
+    from pyspark.sql.types import ArrayType, MapType, StructType
+
+    if isinstance(kind, StructType):
+        return all(_survives_arrow(field.dataType) for field in kind)
+    if isinstance(kind, ArrayType):
+        return _survives_arrow(kind.elementType)
+    if isinstance(kind, MapType):
+        return _survives_arrow(kind.keyType) and _survives_arrow(kind.valueType)
+    name = kind.simpleString()
+    return name in ("float", "double") or _KEY_TYPES.fullmatch(name) is not None
+
+
+def _collected(
+    frame: DataFrame, schema: StructType, *, deleted: bool = False
+) -> pyarrow.Table | None:
+    """Fetch the columns of `schema`, or return None if the rows are too many or too long."""
+    from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
+
+    row = f"struct({', '.join(map(_quoted, schema.names))})"
+    short = F.expr(f"if(octet_length(cast({row} AS string)) <= {DRIVER_ROW_BYTES}, {row}, NULL)")
+    # The cast only makes nested fields nullable, so that all tables have one Arrow schema.
+    rows = frame.select(short.cast(schema)).limit(DRIVER_ROWS + 1).toArrow().column(0)
+    if rows.null_count or len(rows) > DRIVER_ROWS:
+        return None
+    columns = [*rows.flatten(), pyarrow.repeat(deleted, len(rows))]
+    return pyarrow.table(columns, names=[*schema.names, _DELETED])
+
+
+def _last_of_each_key(table: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
+    # Numbers stand for the names, in which Arrow would take a dot for a nested field.
+    keys = {str(number): table[name] for number, name in enumerate(key)}
+    numbered = pyarrow.table({**keys, "row": pyarrow.array(range(len(table)), pyarrow.int64())})
+    last = numbered.group_by(list(keys), use_threads=False).aggregate([("row", "max")])
+    return table.take(last["row_max"])
+
+
+# ----------------------------------------------------------------------------
 # Checkpoints
+
+# After a change that the driver could not take, this many windows pass before the next attempt.
+_WINDOWS_AFTER_A_MISS = 10
 
 
 class Keeper:
@@ -380,6 +509,9 @@ class Keeper:
     least two restart points are kept, with the plans after the older one (I5), in case the newer
     one is damaged. The low-water mark is read after each save, because a driver that was paused may
     save a window that others have long passed (I8).
+
+    With Spark, small changes are not written at once. They wait in an overlay over the state that
+    was written last, until a checkpoint is saved or they become too many.
     """
 
     def __init__(self, parts: Parts, store: StateStore, facts: Facts) -> None:
@@ -396,7 +528,11 @@ class Keeper:
         self._at = points[-1].window_id
         self._digest = facts.digests[self._at]
         self._now = store.load(points[-1].checkpoint)
-        self._next: Staged | None = None
+        self._next: Staged | Overlay | None = None
+        self._overlay: Overlay | None = None
+        # The first window whose changes may wait. A run writes its first update, so that a store
+        # that cannot work fails before a commit.
+        self._overlay_from: int | None = None
         self._seen = {(one.window_id, one.attempt) for one in facts.state.checkpoints}
         # A killed driver may have left files that it was about to delete.
         self._is_tidy = False
@@ -419,34 +555,63 @@ class Keeper:
 
     def state(self) -> State:
         """Return the state for the next window's transform."""
-        return State(self._now.frame, self._store.key, self._pipeline, self._at)
+        frame = (self._overlay or self._now).frame
+        return State(frame, self._store.key, self._pipeline, self._at)
 
     def stage(self, window: Window, update: NextState) -> None:
-        """Write the state after this window. Raises WrongOutputs for a duplicate key."""
+        """Compute the state after this window. Raises WrongOutputs for a duplicate key."""
         self.abandon()
         if window.id in self._emptied:
             self._next = self._store.load(None)
         elif update.is_unchanged:
-            self._next = self._now
+            self._next = self._overlay or self._now
         else:
             try:
-                self._next = self._store.stage(window.id, self.state().after(update))
+                self._next = self._in_driver(window, update) or self._in_store(window, update)
             except Exception as error:
                 explained = explain_state_error(error, self._pipeline)
                 if explained is error:
                     raise
                 raise explained from error
 
+    def _in_driver(self, window: Window, update: NextState) -> Overlay | None:
+        """Return the overlay after an update, or None if the update must be written."""
+        stored = self._now.frame
+        if isinstance(stored, pyarrow.Table) or update.replacement is not None or self._every == 1:
+            return None
+        if self._overlay_from is None or window.id < self._overlay_from:
+            return None
+        before = self._overlay or Overlay.over(stored, self._store.key)
+        after = before.after(update.put, update.delete) if before is not None else None
+        if after is None:
+            # The next windows are probably alike, and each attempt costs Spark jobs.
+            self._overlay_from = window.id + _WINDOWS_AFTER_A_MISS
+            return None
+        return after if len(after.changes) <= DRIVER_ROWS else None
+
+    def _in_store(self, window: Window, update: NextState) -> Staged:
+        staged = self._store.stage(window.id, self.state().after(update))
+        self._overlay_from = self._overlay_from or window.id
+        return staged
+
     def abandon(self) -> None:
         """Delete the state staged for a window that was not committed."""
-        self._drop(self._next)
+        if not isinstance(self._next, Overlay):
+            self._drop(self._next)
         self._next = None
 
     def held(self, window: Window) -> None:
         """Make the staged state current, now that every sink holds its window."""
         assert self._next is not None, "stage() comes first"
-        before, self._now, self._next = self._now, self._next, None
+        following, self._next = self._next, None
         self._at, self._digest = window.id, window.digest
+        if isinstance(following, Overlay):
+            self._overlay = following
+        else:
+            self._continue_from(following, None)
+
+    def _continue_from(self, staged: Staged, overlay: Overlay | None) -> None:
+        before, self._now, self._overlay = self._now, staged, overlay
         self._drop(before)
 
     @property
@@ -467,7 +632,21 @@ class Keeper:
             self._is_tidy = True
 
     def _save(self) -> None:
-        if self._now.folder and self._now.folder == self._points[-1][1]:
+        if self._overlay is not None:
+            try:
+                staged = self._store.stage(self._at, self._overlay.frame)
+            except Exception:
+                # A service manager's SIGTERM also ends the JVM. That is still an orderly stop.
+                if _is_running(self._overlay.spark):
+                    raise
+                message = (
+                    "%s: no checkpoint was saved, because Spark has stopped; the next run"
+                    " rebuilds the state by replaying from window %d"
+                )
+                logger.warning(message, self._pipeline, self._points[-1][0] + 1)
+                return
+            self._continue_from(staged, self._overlay.written_to(staged.frame))
+        elif self._now.folder and self._now.folder == self._points[-1][1]:
             # Copy the rows, or one damaged file would ruin both checkpoints.
             self._now = self._store.stage(self._at, self._now.frame)
         saved = self._store.save(self._at, self._digest, self._now)
@@ -489,6 +668,14 @@ class Keeper:
         spared = {"", self._now.folder, *(folder for _, folder in self._points)}
         if staged is not None and staged.folder not in spared:
             self._store.drop(staged)
+
+
+def _is_running(spark: SparkSession) -> bool:
+    try:
+        spark.range(1).collect()
+    except Exception:  # noqa: BLE001 (the class depends on how Spark ended)
+        return False
+    return True
 
 
 def _folder(point: Restart) -> str:
