@@ -103,11 +103,14 @@ def _result(match: Match, sizes: Sizes, turns: Turns, phases: dict[str, list[flo
         _row(phase, [ms / 1000 for ms in taken[-sizes.windows :]])
         for phase, taken in phases.items()
     ]
-    told = "window time against foreachBatch, median of pairs"
+    told, ratio = "window time against foreachBatch, median of pairs", median(ratios)
+    if match.totals:
+        # A median would hide the checkpoints.
+        told, ratio = "mean time against foreachBatch", sum(turns.ours_s) / sum(turns.rival_s)
     return Result(
         match.name,
         f"How long does a window of {sizes.lines:,} lines take, {_what(match)} into DuckDB?",
-        [Figure(told, median(ratios), _UNIT, match.limit)],
+        [Figure(told, ratio, _UNIT, match.limit)],
         [
             Grid("time per window, ms", ("", "median", "p99"), rows),
             Grid("pipeline time by step, ms", ("step", "median", "p99"), by_step),

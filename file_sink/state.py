@@ -415,9 +415,9 @@ def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
 class FileState(StateStore):
     """Keeps the state of a pipeline as Parquet files. Pass it to `Pipeline` as `state=`.
 
-    Spark's tasks write the state after each window, so it can be larger than the driver's memory.
-    Every `checkpoint_every` windows it is synced, read back (on HDFS: checksummed) and recorded as
-    a checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
+    Spark's tasks write the state, so it can be larger than the driver's memory. Every
+    `checkpoint_every` windows it is synced, read back (on HDFS: checksummed) and recorded as a
+    checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
     before the first state is written. See docs/state.md.
 
     Args:

@@ -19,7 +19,7 @@ from windowed.frames import frame_kind, is_frame, type_name
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
-    from pyspark.sql import Column, DataFrame, SparkSession
+    from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import DataType, StructType
 
     from windowed.facts import Facts, Restart
@@ -115,11 +115,10 @@ def _without(frame: DataFrame, others: DataFrame, key: Sequence[str]) -> DataFra
     """Return the rows whose key is not in `others`. NULL keys are equal to each other."""
     from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
 
-    keys = others.select([F.col(_quoted(k)).alias(f"{_TEMP}{n}") for n, k in enumerate(key)])
-    same: Column | None = None
-    for number, name in enumerate(key):
-        equal = frame[_quoted(name)].eqNullSafe(keys[f"{_TEMP}{number}"])
-        same = equal if same is None else same & equal
+    # As SQL text, this takes far fewer calls to the JVM than with Column objects.
+    pairs = [(_quoted(name), f"{_TEMP}{number}") for number, name in enumerate(key)]
+    keys = others.selectExpr(*(f"{name} AS {alias}" for name, alias in pairs))
+    same = F.expr(" AND ".join(f"{name} <=> {alias}" for name, alias in pairs))
     return frame.join(keys, same, "left_anti")
 
 
@@ -405,27 +404,28 @@ class Overlay:
         schema, types = stored.schema.toNullable(), column_types(stored)
         if not _survives_arrow(schema) or not all(_KEY_TYPES.fullmatch(types[k]) for k in key):
             return None
-        rows = _collected(stored, schema)
+        rows = _collected(stored, schema.names)
         if rows is not None:
             return cls(None, rows, key, schema, stored.sparkSession)
-        return cls(stored, _collected(stored.limit(0), schema), key, schema, stored.sparkSession)
+        no_rows = _collected(stored.limit(0), schema.names)
+        return cls(stored, no_rows, key, schema, stored.sparkSession)
 
     def after(self, put: DataFrame | None, delete: DataFrame | None) -> Overlay | None:
         """Apply a change. Return None if it is too large, or has a duplicate key to report."""
         from pyarrow import compute
-        from pyspark.sql.types import StructType
 
         tables = [self.changes]
         if delete is not None:
-            keys = _collected(delete, StructType([self.schema[k] for k in self.key]), deleted=True)
+            keys = _collected(delete, self.key, deleted=True)
             if keys is None:
                 return None
             tables.append(keys)
         if put is not None:
-            rows = _collected(put, self.schema)
+            rows = _collected(put, self.schema.names)
             if rows is None or len(_last_of_each_key(rows, self.key)) < len(rows):
                 return None
             tables.append(rows)
+        # Deleted keys lack the other columns, and nested fields may differ in allowing NULL.
         changes = pyarrow.concat_tables(tables, promote_options="permissive")
         changes = _last_of_each_key(changes, self.key)
         if self.base is None:
@@ -472,19 +472,16 @@ def _survives_arrow(kind: DataType) -> bool:
 
 
 def _collected(
-    frame: DataFrame, schema: StructType, *, deleted: bool = False
+    frame: DataFrame, names: Sequence[str], *, deleted: bool = False
 ) -> pyarrow.Table | None:
-    """Fetch the columns of `schema`, or return None if the rows are too many or too long."""
-    from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
-
-    row = f"struct({', '.join(map(_quoted, schema.names))})"
-    short = F.expr(f"if(octet_length(cast({row} AS string)) <= {DRIVER_ROW_BYTES}, {row}, NULL)")
-    # The cast only makes nested fields nullable, so that all tables have one Arrow schema.
-    rows = frame.select(short.cast(schema)).limit(DRIVER_ROWS + 1).toArrow().column(0)
+    """Fetch these columns, or return None if the rows are too many or too long."""
+    row = f"struct({', '.join(map(_quoted, names))})"
+    short = f"if(octet_length(cast({row} AS string)) <= {DRIVER_ROW_BYTES}, {row}, NULL) AS short"
+    rows = frame.selectExpr(short).limit(DRIVER_ROWS + 1).toArrow().column(0)
     if rows.null_count or len(rows) > DRIVER_ROWS:
         return None
     columns = [*rows.flatten(), pyarrow.repeat(deleted, len(rows))]
-    return pyarrow.table(columns, names=[*schema.names, _DELETED])
+    return pyarrow.table(columns, names=[*names, _DELETED])
 
 
 def _last_of_each_key(table: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:

@@ -1,0 +1,144 @@
+"""Small changes wait in the driver until a checkpoint, and give the same state as written ones."""
+
+import pytest
+
+from file_sink import FileState
+from tests.file_sink.state.test_types import DDL, EVERY
+from tests.file_sink.state.totals import (
+    SCHEMA,
+    WINDOWS,
+    checkpoints,
+    expected,
+    held,
+    made,
+    states,
+    totals,
+)
+from tests.file_sink.variants import soak
+from windowed import state as module
+from windowed.errors import WrongOutputs
+from windowed.state import Overlay
+from windowed.testing import ListSink
+from windowlog.errors import NotHeld
+
+pytestmark = pytest.mark.spark
+
+
+def frame_of(spark, values):
+    return spark.sql(f"SELECT string(w) AS word, bigint(n) AS n FROM VALUES {values} AS t(w, n)")
+
+
+def rows_of(frame):
+    return sorted(map(tuple, frame.collect()), key=str)
+
+
+@pytest.mark.parametrize(
+    ("driver_rows", "written"),
+    [(100, [1, 1, 1, 4, 4, 4]), (3, [1, 1, 1, 4, 4, 6]), soak(1, [1, 2, 3, 4, 5, 6])],
+    ids=["small state", "large state", "large changes"],
+)
+def test_changes_are_written_at_checkpoints_or_when_many(
+    tmp_path, spark, monkeypatch, driver_rows, written
+):
+    monkeypatch.setattr(module, "DRIVER_ROWS", driver_rows)
+    steps = [
+        ({"a": 1, "b": 1, "c": 1, None: 1}, []),
+        ({"a": 2, None: 2}, ["a", "b"]),
+        ({"b": 3}, [None, None]),
+        ({}, ["a"]),
+        ({"d": 5, "e": 5}, []),
+        ({"f": 6, "c": 6}, []),
+    ]
+
+    def given(pairs):
+        return frame_of(spark, str(pairs)[1:-1].replace("None", "NULL")) if pairs else None
+
+    pipeline, wanted, newest = made(tmp_path, WINDOWS[:6], ListSink(), every=4), {}, []
+    with pipeline.open(spark) as run:
+        for put, delete in steps:
+            window = run.next()
+            update = run.state.change(
+                put=given(list(put.items())), delete=given([(key, 0) for key in delete])
+            )
+            run.hold(window, window.frames["lines"], update)
+            wanted = {key: n for key, n in wanted.items() if key not in delete} | put
+            assert rows_of(run.state.frame) == sorted(wanted.items(), key=str)
+            newest.append(int(states(tmp_path / "state")[-1].name.split(".")[0]))
+    assert newest == written
+    assert len(states(tmp_path / "state")) == 2
+    assert rows_of(pipeline.read_state(spark)) == sorted(wanted.items(), key=str)
+
+
+def test_waiting_changes_survive_a_retry_and_an_unchanged_window(tmp_path, spark):
+    failures = [NotHeld]
+
+    class Flaky(ListSink):
+        def hold(self, window):
+            if window.id == 2 and failures:
+                raise failures.pop()(sink="out", window_id=2, reason="a deadlock")
+            super().hold(window)
+
+    def transform(lines, state, window):
+        return totals(lines, state) if window.id < 3 else (state.frame, state.unchanged())
+
+    pipeline = made(tmp_path, WINDOWS[:3], Flaky(), every=9, transform=transform)
+    pipeline.run(spark)
+    assert not failures
+    assert rows_of(pipeline.read_state(spark)) == [("a", 2), ("b", 1)]
+
+
+def test_a_duplicate_key_fails_the_window(tmp_path, spark):
+    def put(lines, state):
+        return lines, state.change(put=lines.selectExpr("word", "1L AS n"))
+
+    sink = ListSink()
+    with pytest.raises(WrongOutputs, match=r'more than one row for key {"word":"c"}'):
+        made(tmp_path, ["a", "c c"], sink, every=9, transform=put).run(spark)
+    assert list(sink.store.windows) == [1]
+
+
+def test_a_checkpoint_may_fail_only_if_spark_has_stopped(tmp_path, spark, monkeypatch, caplog):
+    def fail(*_):
+        raise RuntimeError("cannot write")
+
+    class Failing(FileState):
+        def stage(self, window_id, frame):
+            return super().stage(window_id, frame) if window_id == 1 else fail()
+
+    sink, state = ListSink(), Failing(tmp_path / "state", schema=SCHEMA, key="word")
+    pipeline = made(tmp_path, WINDOWS[:2], sink, state=state, every=9)
+    with pytest.raises(RuntimeError, match="cannot write"):
+        pipeline.run(spark)
+    monkeypatch.setattr(type(spark), "range", fail)
+    pipeline.run(spark)
+    assert "Spark has stopped" in caplog.text
+    assert checkpoints(tmp_path / "state") == []
+    assert held(sink) == expected(WINDOWS[:2])
+
+
+def test_every_type_is_kept_and_can_be_deleted(spark):
+    rows = spark.createDataFrame(EVERY, DDL).withColumnRenamed("t", "t.`t")
+    overlay = Overlay.over(rows.limit(0), ("b", "i", "m", "t.`t", "x", "day", "at", "there"))
+    overlay = overlay.after(rows, rows)
+    assert overlay.frame.schema == rows.schema
+    assert rows_of(overlay.frame) == rows_of(rows)
+    assert rows_of(overlay.after(None, rows).frame) == []
+
+
+def test_nested_fields_may_differ_in_whether_they_allow_null(spark):
+    first = spark.sql("SELECT 1 k, array(named_struct('a', 1)) v, map(1, 1) m")
+    second = spark.sql("SELECT 2 k, array(named_struct('a', int(NULL))) v, map(1, int(NULL)) m")
+    overlay = Overlay.over(first, ("k",)).after(second, None)
+    assert rows_of(overlay.frame) == rows_of(first.union(second))
+
+
+@pytest.mark.parametrize(
+    "columns", ["0D AS k", "'a' COLLATE UTF8_LCASE AS k", "1 AS k, array(parse_json('1')) AS v"]
+)
+def test_types_that_arrow_treats_differently_stay_in_spark(spark, columns):
+    assert Overlay.over(spark.sql(f"SELECT {columns}"), ("k",)) is None
+
+
+def test_long_rows_stay_in_spark(spark):
+    overlay = Overlay.over(frame_of(spark, "('a', 1)"), ("word",))
+    assert overlay.after(frame_of(spark, "(repeat('x', 3000), 1)"), None) is None
