@@ -475,13 +475,19 @@ def _collected(
     frame: DataFrame, names: Sequence[str], *, deleted: bool = False
 ) -> pyarrow.Table | None:
     """Fetch these columns, or return None if the rows are too many or too long."""
-    row = f"struct({', '.join(map(_quoted, names))})"
-    short = f"if(octet_length(cast({row} AS string)) <= {DRIVER_ROW_BYTES}, {row}, NULL) AS short"
-    rows = frame.selectExpr(short).limit(DRIVER_ROWS + 1).toArrow().column(0)
-    if rows.null_count or len(rows) > DRIVER_ROWS:
+    from pyarrow import compute
+
+    columns = [_quoted(name) for name in names]
+    long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
+    # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
+    values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)
+    try:
+        rows = frame.selectExpr(*values, f"{long} AS {_TEMP}").limit(DRIVER_ROWS + 1).toArrow()
+    except pyarrow.ArrowInvalid:
+        return None  # PySpark cannot convert a NULL struct whose fields are NOT NULL.
+    if len(rows) > DRIVER_ROWS or compute.any(rows[_TEMP]).as_py():
         return None
-    columns = [*rows.flatten(), pyarrow.repeat(deleted, len(rows))]
-    return pyarrow.table(columns, names=[*names, _DELETED])
+    return rows.drop_columns(_TEMP).append_column(_DELETED, pyarrow.repeat(deleted, len(rows)))
 
 
 def _last_of_each_key(table: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
