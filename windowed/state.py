@@ -477,14 +477,15 @@ def _collected(
     """Fetch these columns, or return None if the rows are too many or too long."""
     from pyarrow import compute
 
+    # Arrow cannot convert a NULL struct whose fields are NOT NULL.
+    for field in frame.schema.toNullable():
+        if field.name in names and "struct<" in field.dataType.simpleString():
+            frame = frame.withColumn(field.name, frame[_quoted(field.name)].cast(field.dataType))
     columns = [_quoted(name) for name in names]
     long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
     # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
     values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)
-    try:
-        rows = frame.selectExpr(*values, f"{long} AS {_TEMP}").limit(DRIVER_ROWS + 1).toArrow()
-    except pyarrow.ArrowInvalid:
-        return None  # PySpark cannot convert a NULL struct whose fields are NOT NULL.
+    rows = frame.selectExpr(*values, f"{long} AS {_TEMP}").limit(DRIVER_ROWS + 1).toArrow()
     if len(rows) > DRIVER_ROWS or compute.any(rows[_TEMP]).as_py():
         return None
     return rows.drop_columns(_TEMP).append_column(_DELETED, pyarrow.repeat(deleted, len(rows)))

@@ -142,3 +142,12 @@ def test_types_that_arrow_treats_differently_stay_in_spark(spark, columns):
 def test_long_rows_stay_in_spark(spark):
     overlay = Overlay.over(frame_of(spark, "('a', 1)"), ("word",))
     assert overlay.after(frame_of(spark, "(repeat('x', 3000), 1)"), None) is None
+
+
+def test_a_null_struct_may_have_fields_that_forbid_null(spark):
+    value = "if(id = 1, NULL, named_struct('a', id, 's', named_struct('b', id))) AS `v.v`"
+    rows = spark.range(3).selectExpr("id AS k", value)
+    overlay = Overlay.over(rows, ("k",)).after(rows, spark.sql("SELECT 9L AS k"))
+    assert sorted(overlay.frame.collect()) == [(0, (0, (0,))), (1, None), (2, (2, (2,)))]
+    long = rows.selectExpr("k", "named_struct('s', repeat('x', 3000)) AS v")
+    assert Overlay.over(long, ("k",)).base is long
