@@ -24,4 +24,9 @@ def install(trap: Trap) -> None:
         trap.passed("some records fetched")
         return original(*given)
 
+    def after_rows(reading: read.Reading, *_: Any) -> None:
+        if reading._fetched is not None:
+            trap.passed("fetched rows reused")
+
+    after(read.Reading, "rows", after_rows)
     vars(read)["to_chunks"] = to_chunks

@@ -28,6 +28,7 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning"),
 ]
 MOMENTS = ("looked", "planned", "log synced", "some records fetched", "after commit")
+REUSED = "fetched rows reused"
 
 
 @pytest.fixture(scope="module")
@@ -41,15 +42,22 @@ def _world(folder: Path, topic: Topic, seed: int) -> World:
     return World(folder / "world", plain_gear.new_rng(seed), Variant("sqlite"), topic)
 
 
-@pytest.mark.parametrize("start", STARTS)
+@pytest.mark.parametrize(
+    ("start", "moment"), [*zip(STARTS, MOMENTS, strict=True), ("earliest", REUSED)]
+)
 def test_a_driver_that_reads_a_topic_is_killed(
-    quick_folder: Path, cluster: Cluster, start: str
+    quick_folder: Path, cluster: Cluster, start: str, moment: str
 ) -> None:
     """At one moment each of the way from a look to a commit; whichever way it started, each state
     equals what another consumer finds in the planned ranges, which meet from the start on."""
-    world = _world(quick_folder, Topic(cluster, start), seed=STARTS.index(start))
+    topic = Topic(cluster, start)
+    if moment == REUSED:
+        topic.records_per_window = 150  # Planning fetches only windows of over 128 offsets.
+    world = _world(quick_folder, topic, seed=STARTS.index(start))
+    if moment == REUSED:
+        world.produce(lines=450)  # One window is replayed, and two more commit reused rows.
     checker, tally = Checker(world), Tally()
-    plain_gear.one_round(world, checker, tally, MOMENTS[STARTS.index(start)])
+    plain_gear.one_round(world, checker, tally, moment)
     assert sum(tally.kills.values()) == 1
     plain_gear.drain(world)  # where "latest" is, may not have been logged before
     checker.check()

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 STARTS = ("earliest", "latest", "offsets", "time", "group")
 PARTITIONS_MAX = 6
-_RECORDS_PER_WINDOW = 40
 _WRITTEN_DOWN = "topic.json"
 # A broker that is killed comes back within it.
 _STALL_TIMEOUT_S = 60
@@ -64,6 +63,7 @@ class Topic:
         self._pinned = False
         # The broker aborts what a killed producer has left open after so long.
         self.transaction_timeout_ms = 4_000
+        self.records_per_window = 40
 
     def save(self, root: Path) -> None:
         """Make the topic, with something in it; write down where reading begins."""
@@ -78,6 +78,7 @@ class Topic:
             "start": start,
             "group": self.group,
             "reader": self._reader,
+            "records_per_window": self.records_per_window,
         }
         (root / _WRITTEN_DOWN).write_text(json.dumps(said))
 
@@ -202,7 +203,7 @@ def input_of(root: Path) -> KafkaInput | None:
         said["bootstrap"],
         said["topic"],
         start=_start(said["start"]),
-        max_records_per_window=_RECORDS_PER_WINDOW,
+        max_records_per_window=said["records_per_window"],
         group_id=said["group"],
         reader=said["reader"],
         stall_timeout_s=_STALL_TIMEOUT_S,

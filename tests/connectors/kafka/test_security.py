@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import shutil
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,7 +14,7 @@ import pytest
 from connectors import KafkaInput
 from connectors.kafka.read import can_use_spark, check_can_use_spark
 from tests.authority import Authority
-from tests.connectors.kafka.broker import Broker, numbered
+from tests.connectors.kafka.broker import SOON_S, Broker, numbered
 from tests.connectors.kafka.reading import (
     READERS,
     Row,
@@ -110,6 +111,19 @@ def test_every_protocol_gives_the_same_rows(
         run.hold(window)
     committed = broker.admin.list_group_offsets([group])[group]
     assert sorted(at.offset for at in committed.values()) == [10, 10]
+
+
+@pytest.mark.parametrize(("listener", "mechanism"), WAYS)
+def test_a_record_wakes_the_run_over_every_protocol(broker, kafka, listeners, listener, mechanism):
+    topic, woken = broker.create(), threading.Event()
+    client = listeners.client(listener, mechanism)
+    with running(broker, topic, bootstrap_servers=kafka.address(listener), client=client) as run:
+        run.input.bounds()
+        assert run.input.watch(woken.set)
+        broker.send(topic, b"a")
+        assert woken.wait(SOON_S)
+        # A failed fetch also wakes the run, but then it has to poll.
+        assert run.input.watch(woken.set)
 
 
 @readers("driver", "spark")
