@@ -394,7 +394,8 @@ def _create_client(kind: Any, given: Mapping[str, Any]) -> Any:
 _NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _INVALID_TOPIC, _REFUSED_TOPIC = 0, 3, 5, 17, 29
 # Special timestamps in a ListOffsets request.
 _EARLIEST, _LATEST = -2, -1
-_ALL, _COMMITTED = "read_uncommitted", "read_committed"
+# Its isolation levels.
+_ALL, _COMMITTED = 0, 1
 
 
 class Client:
@@ -527,12 +528,11 @@ class Client:
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
         _check_leaders(described)
         leaders = _leaders(described)
-        tps = sorted(leaders)
-        earliest = self._offsets(dict.fromkeys(tps, _EARLIEST), _ALL)
-        stable = self._offsets(dict.fromkeys(tps, _LATEST), _COMMITTED)
-        latest = self._offsets(dict.fromkeys(tps, _LATEST), _ALL)
+        earliest = self._ask_leaders(leaders, _EARLIEST, _ALL)
+        stable = self._ask_leaders(leaders, _LATEST, _COMMITTED)
+        latest = self._ask_leaders(leaders, _LATEST, _ALL)
         found: dict[str, list[PartitionSnapshot]] = {name: [] for name in described}
-        for tp in tps:
+        for tp in sorted(leaders):
             offsets = earliest[tp], min(stable[tp], latest[tp]), latest[tp]
             found[tp.topic].append(PartitionSnapshot(*offsets, leader=leaders[tp]))
         return Snapshot(
@@ -573,14 +573,41 @@ class Client:
             raise BadArgument(argument="bootstrap_servers", value=where, allowed=allowed)
         return found
 
+    def _ask_leaders(
+        self, leaders: Mapping[TopicPartition, int], timestamp: int, isolation: int
+    ) -> dict[TopicPartition, int]:
+        """Like `_offsets`, but look the leaders up again only if one of them has changed."""
+        from kafka.errors import NotLeaderForPartitionError
+
+        admin = self._connection.admin
+        found: dict[TopicPartition, int] = {}
+        for leader in set(leaders.values()):
+            wanted = {tp: timestamp for tp in leaders if leaders[tp] == leader}
+            try:
+                found |= admin._manager.run(_list_offsets, admin, leader, wanted, isolation)
+            except (NotLeaderForPartitionError, AttributeError, TypeError):
+                # The last two mean that a version of kafka-python has changed its internals.
+                found |= self._offsets(wanted, isolation)
+        return found
+
     def _offsets(
-        self, wanted: Mapping[TopicPartition, int], isolation: str
+        self, wanted: Mapping[TopicPartition, int], isolation: int
     ) -> dict[TopicPartition, int]:
         if not wanted:
             return {}
         admin = self._connection.admin
         found = admin.list_partition_offsets(dict(wanted), isolation_level=isolation)
         return {tp: at.offset for tp, at in found.items()}
+
+
+async def _list_offsets(
+    admin: Any, leader: int, wanted: Mapping[TopicPartition, int], isolation: int
+) -> dict[TopicPartition, int]:
+    """Ask one broker. kafka-python's public method always requests the metadata first."""
+    request = admin._list_partition_offsets_request(wanted, isolation)
+    response = await admin._manager.send(request, leader)
+    found = admin._list_partition_offsets_process_response(response)
+    return {tp: at.offset for tp, at in found.items()}
 
 
 def _check_leaders(described: Mapping[str, Mapping[str, Any]]) -> None:

@@ -27,7 +27,7 @@ from kafka.admin import (
     ResourceType,
 )
 from kafka.consumer.fetcher import Fetcher
-from kafka.errors import UnknownBrokerIdError
+from kafka.errors import NotLeaderForPartitionError, UnknownBrokerIdError
 
 from connectors import KafkaInput
 from connectors.kafka.client import Connection
@@ -42,7 +42,7 @@ from connectors.kafka.errors import (
 from connectors.kafka.fetch import to_chunks
 from connectors.kafka.offsets import Snapshot
 from connectors.kafka.security import Connector
-from tests.connectors.kafka.broker import Broker, numbered, until
+from tests.connectors.kafka.broker import Broker, begin, numbered, until
 from tests.connectors.kafka.pipelines import KafkaWorld
 from tests.connectors.kafka.reading import BRIEF_RETRIES, noise, running, settings_of, values
 from tests.connectors.kafka.test_losses import caught
@@ -244,6 +244,21 @@ def test_a_request_to_a_leader_that_just_left_is_retried() -> None:
         return "answer"
 
     assert Connection(settings_of(), "topic").call("a lookup", request) == "answer"
+
+
+@pytest.mark.parametrize("error", [NotLeaderForPartitionError, AttributeError])
+def test_a_lookup_survives_a_new_leader_or_client_version(broker, monkeypatch, caplog, error):
+    async def refuse(*_):
+        raise error
+
+    monkeypatch.setattr("connectors.kafka.client._list_offsets", refuse)
+    topic = broker.create()
+    broker.send(topic, b"committed")
+    with running(broker, topic) as run, broker.transactions() as producer:
+        begin(producer, topic, b"open")
+        assert run.plan().records == 1
+        producer.abort_transaction()
+    assert "a topic lookup failed" not in caplog.text
 
 
 def test_a_slow_remote_fetch_is_given_more_time(broker: Broker, monkeypatch) -> None:

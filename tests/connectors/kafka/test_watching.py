@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 
 import pytest
+from kafka import KafkaAdminClient
 
 from connectors.kafka import read, sampling, watching
 from tests.connectors.kafka.broker import SOON_S, begin, numbered, until
@@ -112,6 +113,13 @@ def test_pauses_share_one_fetch_and_closing_ends_it(broker, monkeypatch):
         until(lambda: waits)
     assert len(waits) == 1
     assert set(threading.enumerate()) <= before
+
+
+def test_a_poll_requests_the_metadata_once(broker, monkeypatch):
+    with running(broker, broker.create(2)) as run:
+        requests = calls_of(monkeypatch, KafkaAdminClient, "_get_cluster_metadata")
+        run.input.bounds()
+        assert len([topics for _, topics in requests if topics]) == 1
 
 
 def test_a_small_window_is_fetched_once(broker, monkeypatch):
