@@ -22,6 +22,7 @@ OPTIONS = ("-Wignore:unclosed <socket:ResourceWarning",)
 # Files and their tests; an empty list means all. They share one Spark session. Keep them short.
 _CORE = {
     "connectors/files/test_formats.py": ["test_both_readers_return_the_formats_rows_and_columns"],
+    "connectors/files/test_local_copy.py": [],
     "connectors/files/test_readers.py": [],
     "connectors/files/test_record_count.py": [],
     "connectors/kafka/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],

@@ -3,19 +3,23 @@
 Spark reads these without Python workers, which take time and memory, and skips the columns that
 the transform does not use. Its text reader cannot be given the input's own files instead: it has no
 offsets, and it reads past the planned end of a file that grows during the job.
+
+Only the JVM knows whether a derived frame, a view or an RDD still needs a file. So its garbage
+collector decides when the file is deleted, as it does for Spark's shuffle files.
 """
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import shutil
-import tempfile
-import weakref
+import uuid
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import reduce
-from typing import TYPE_CHECKING
+from contextlib import suppress
+from functools import cache, reduce
+from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
@@ -27,6 +31,9 @@ if TYPE_CHECKING:
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
+# Beyond this total size of copies, garbage is collected. Beyond twice as much, no copy is made.
+_COLLECT_BYTES = 2**30
+_PREFIX = "windowed-lines-"
 # Unless one of these is set, Spark splits no file up to this size if each core has an equal one.
 _UNSPLIT_BYTES_MAX = 128 * 2**20
 _SPLIT_SETTINGS = (
@@ -48,26 +55,75 @@ def local_cores(spark: SparkSession) -> int:
     return (os.cpu_count() or 1) if found[1] == "*" else int(found[1] or 1)
 
 
+def can_copy(spark: SparkSession) -> bool:
+    """Tell whether a local session can take another copy. Free unused ones if space is short."""
+    # `_Cleaner.track` knows only the plans of Spark's default Parquet reader.
+    default_reader = "parquet" in str(spark.conf.get("spark.sql.sources.useV1SourceList"))
+    return default_reader and _cleaner(spark._jvm).make_room()
+
+
 def copy_lines(
     spark: SparkSession, tasks: Sequence[Iterable[pyarrow.RecordBatch]]
 ) -> tuple[DataFrame, int]:
     """Write one file for each task in parallel. Return a frame of all rows, and their number.
 
-    The files are deleted with the frame object. If Python is killed, the JVM deletes them.
+    The JVM deletes the files once nothing can read them, at the latest when the session stops.
     """
-    from pyspark import SparkFiles
-
-    folder = tempfile.mkdtemp(prefix="windowed-lines-", dir=SparkFiles.getRootDirectory())
-    paths = [os.path.join(folder, f"{number}.parquet") for number in range(len(tasks))]
+    stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
+    paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
         with ThreadPoolExecutor(len(tasks)) as pool:
             rows = sum(pool.map(_write, paths, tasks))
-        frame = _read_in_order(spark, paths)
+        return _read_in_order(spark, paths), rows
     except BaseException:
-        shutil.rmtree(folder, ignore_errors=True)
+        for path in paths:
+            with suppress(OSError):
+                os.remove(path)
         raise
-    weakref.finalize(frame, shutil.rmtree, folder, ignore_errors=True)
-    return frame, rows
+
+
+class _Cleaner:
+    """Deletes the unused copies of one JVM, and limits the space that all its copies take."""
+
+    def __init__(self, jvm: Any) -> None:
+        self._jvm = jvm
+        self._tracker = jvm.org.apache.commons.io.FileCleaningTracker()
+        self._crowded_windows = 0
+
+    def track(self, scan: DataFrame, paths: Sequence[str]) -> None:
+        """Have the files deleted once `scan` and everything derived from it is garbage."""
+        # Each scan has its own format object, to which both its plans and its RDDs refer.
+        marker = scan._jdf.queryExecution().analyzed().relation().fileFormat()
+        for path in paths:
+            self._tracker.track(path, marker)
+
+    def make_room(self) -> bool:
+        """Collect garbage if copies pile up, and tell whether another one may be made."""
+        folder, used = _folder(), 0
+        for name in os.listdir(folder):
+            if name.startswith(_PREFIX):
+                with suppress(FileNotFoundError):
+                    used += os.path.getsize(os.path.join(folder, name))
+        limit = min(_COLLECT_BYTES, (shutil.disk_usage(folder).free + used) // 8)
+        self._crowded_windows = self._crowded_windows + 1 if used > limit else 0
+        # Py4J releases objects in the background, so it may take a second collection. After that
+        # the program probably keeps its frames, and the gaps between collections double.
+        if self._crowded_windows.bit_count() == 1:
+            self._collect()
+        return used <= 2 * limit
+
+    def _collect(self) -> None:
+        gc.collect()  # Py4J's handles are in reference cycles
+        self._jvm.java.lang.System.gc()
+
+
+_cleaner = cache(_Cleaner)
+
+
+def _folder() -> str:
+    from pyspark import SparkFiles
+
+    return SparkFiles.getRootDirectory()
 
 
 def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
@@ -84,18 +140,28 @@ def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
 
 
 def _read_in_order(spark: SparkSession, paths: Sequence[str]) -> DataFrame:
-    """Spark sorts the pieces of one scan by size, so only equal, unsplit files keep their order."""
+    """Spark sorts the pieces of one scan by size, so only equal, unsplit files keep their order.
+
+    That sort is stable, and starts from the order of the paths however Spark has listed them.
+    """
+    size = max(map(os.path.getsize, paths))
+    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
+    if tuned or size > _UNSPLIT_BYTES_MAX or len(paths) < local_cores(spark):
+        scans = [_scan(spark, [path]) for path in paths]
+        return reduce(lambda first, second: first.union(second), scans)
+    for path in paths:
+        _pad(path, size)
+    return _scan(spark, paths)
+
+
+def _scan(spark: SparkSession, paths: Sequence[str]) -> DataFrame:
     reader = spark.read.schema("value string, path string, offset bigint")
     # Whatever the session says, a lost copy must fail the job instead of giving fewer rows.
     reader = reader.options(ignoreMissingFiles=False, ignoreCorruptFiles=False)
     urls = ["file://" + re.sub(r"[][{}*?\\]", r"\\\g<0>", path) for path in paths]
-    size = max(map(os.path.getsize, paths))
-    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
-    if tuned or size > _UNSPLIT_BYTES_MAX or len(paths) < local_cores(spark):
-        return reduce(lambda first, second: first.union(second), map(reader.parquet, urls))
-    for path in paths:
-        _pad(path, size)
-    return reader.parquet(*urls)
+    scan = reader.parquet(*urls)
+    _cleaner(spark._jvm).track(scan, paths)
+    return scan
 
 
 def _pad(path: str, size: int) -> None:

@@ -20,7 +20,7 @@ from connectors.files.formats import Format
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import FileFault, TypedFormat
 from connectors.files.index import FileRange
-from connectors.files.local_copy import COPY_BYTES_MAX, copy_lines, local_cores
+from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_lines, local_cores
 from connectors.files.planning import encoding_of
 from connectors.files.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.tasks import as_dataframe, split_evenly
@@ -95,7 +95,7 @@ class Reader:
 
     Attributes:
         rejects: The records that the last read set aside.
-        in_run: Whether frames are needed only for their window, so that they can use a copy.
+        in_run: Whether a run is reading. It needs all rows, so a copy of them pays off.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -105,7 +105,6 @@ class Reader:
         self._lazy: tuple[Reporter, Checker] | None = None
         self._cached: DataFrame | None = None
         self._driver_records: int | None = 0
-        self._copy: DataFrame | None = None  # its files exist as long as this object
         self.rejects = REJECTS.empty_table()
         self.in_run = False
 
@@ -124,13 +123,12 @@ class Reader:
         """Return the rows of all ranges in order. Raise SourceChanged if a file has changed."""
         ahead = self._ahead[1] if self._ahead and self._ahead[0] == request else None
         self.release()
-        self._copy = None
         message = "Input %s: reading %d range(s) in %s"
         if spark is not None and self._in_executors(request.pieces):
-            self._copy = self._copied_frame(spark, request, checker)
-            if self._copy is not None:
+            copy = self._copied_frame(spark, request, checker)
+            if copy is not None:
                 logger.debug(message, request.name, len(request.pieces), "a temporary copy")
-                return self._copy
+                return copy
             logger.debug(message, request.name, len(request.pieces), "executors")
             self._driver_records = None
             return self._lazy_frame(spark, request, checker)
@@ -247,6 +245,8 @@ class Reader:
         tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
         batches = [decode_ranges(settings.format, local_file, task) for task in tasks]
         try:
+            if not can_copy(spark):
+                return None
             frame, self._driver_records = copy_lines(spark, batches)
         except (OSError, EOFError, RuntimeError) as error:  # a full disk, or a file just rotated
             message = "Input %s: executors read this window, because a temporary copy failed: %s"

@@ -32,7 +32,11 @@ CLASSIC_ONLY = (
     "SparkContext",
 )
 # These need what PySpark has no public call for, and have a fallback for sessions without a JVM.
-WITH_FALLBACK = (Path("jdbc_sink/arrivals.py"), Path("windowed/jobs/classic.py"))
+WITH_FALLBACK = (
+    Path("connectors/files/local_copy.py"),
+    Path("jdbc_sink/arrivals.py"),
+    Path("windowed/jobs/classic.py"),
+)
 
 # Arrows that no contract allows.
 WRONG = [

@@ -2,9 +2,12 @@
 
 import errno
 import gzip
+import time
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
+import pyarrow
 import pytest
 from pyspark import SparkFiles
 
@@ -80,23 +83,79 @@ def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split
     assert rows_of(sink) == first + ROWS
 
 
-def test_a_copy_is_deleted_at_the_next_window_unless_its_frame_is_kept(spark, world, scratch):
-    kept, copies = {}, []
+@pytest.mark.parametrize("count", [5, 40])  # Spark lists more than 32 paths in a job
+def test_many_files_keep_their_order(spark, count):
+    rows = [{"value": "x" * (n * 7 % 11 * 100), "path": "a", "offset": n} for n in range(count)]
+    tasks = [[pyarrow.RecordBatch.from_pylist([row], local_copy.SCHEMA)] for row in rows]
+    frame, _ = local_copy.copy_lines(spark, tasks)
+    assert [row.asDict() for row in frame.collect()] == rows
+
+
+def collect_until(spark, scratch, files):
+    deadline = time.monotonic() + 60
+    while len(list(scratch.iterdir())) > files:
+        assert time.monotonic() < deadline
+        local_copy._cleaner(spark._jvm)._collect()
+        time.sleep(0.3)
+
+
+def test_a_copy_stays_as_long_as_something_can_read_it(session, world, scratch):
+    kept = []
+    uses = [
+        lambda lines: kept.append(lines.select("*")),
+        lambda lines: lines.createTempView("kept"),
+        lambda lines: kept.append(lines.localCheckpoint(eager=False)),  # has an RDD but no scan
+        lambda _: None,
+    ]
 
     def transform(lines):
-        kept.setdefault("first", lines)
-        copies.append(len(list(scratch.iterdir())))
+        uses.pop(0)(lines)
         return lines
 
-    pipeline_of(world, transform, max_files_per_window=1)[0].run(spark, progress=False)
-    assert copies == [1, 2, 2, 2]
-    assert kept["first"].collect() == ROWS[:4]
+    pipeline_of(world, transform, max_files_per_window=1)[0].run(session, progress=False)
+    collect_until(session, scratch, files=3)
+    assert kept[0].union(session.table("kept")).union(kept[1]).collect() == ROWS[:7]
+    kept.clear()
+    session.catalog.dropTempView("kept")
+    collect_until(session, scratch, files=0)
+
+
+def test_executors_read_while_too_many_copies_are_kept(spark, world, monkeypatch):
+    kept = []
+
+    def transform(lines):
+        kept.append(lines.select("*"))
+        return lines
+
+    monkeypatch.setattr(local_copy, "_COLLECT_BYTES", 1)
+    pipeline, sink = pipeline_of(world, transform, max_files_per_window=2)
+    pipeline.run(spark, progress=False)
+    assert [bool(frame.inputFiles()) for frame in kept] == [True, False]
+    assert rows_of(sink) == ROWS
+
+
+@pytest.mark.parametrize(("limit", "free"), [(100, 10**9), (10**9, 700)])
+def test_collections_get_rarer_while_they_do_not_help(scratch, monkeypatch, limit, free):
+    monkeypatch.setattr(local_copy, "_COLLECT_BYTES", limit)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=free))
+    cleaner = local_copy._Cleaner(MagicMock())
+    for used, room, collections in [(150, True, 4), (300, False, 1), (90, True, 0), (150, True, 4)]:
+        cleaner._collect = MagicMock()
+        (scratch / "windowed-lines-0").write_bytes(bytes(used))
+        assert [cleaner.make_room() for _ in range(10)] == [room] * 10
+        assert cleaner._collect.call_count == collections
+
+
+def test_no_copy_is_made_for_sparks_other_parquet_reader(session):
+    assert local_copy.can_copy(session)
+    session.conf.set("spark.sql.sources.useV1SourceList", "")
+    assert not local_copy.can_copy(session)
 
 
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_bytes(b"?" * 20_000)])
 def test_a_lost_copy_fails_even_if_the_session_ignores_bad_files(session, world, scratch, damage):
     def transform(lines):
-        damage(next(scratch.glob("*/0.parquet")))
+        damage(next(scratch.glob("*-0.parquet")))
         return lines
 
     session.conf.set("spark.sql.files.ignoreMissingFiles", "true")
