@@ -74,6 +74,7 @@ def copy_lines(
     try:
         with ThreadPoolExecutor(len(tasks)) as pool:
             rows = sum(pool.map(_write, paths, tasks))
+        pyarrow.default_memory_pool().release_unused()  # it would keep 25 MB for each thread
         return _read_in_order(spark, paths), rows
     except BaseException:
         for path in paths:
@@ -131,7 +132,8 @@ def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
 
     rows = 0
     options = {"compression": "none", "use_dictionary": ["path"], "write_statistics": False}
-    with ParquetWriter(path, SCHEMA, **options) as writer:
+    pool = pyarrow.system_memory_pool()  # the default one needs 8 MB more for each thread
+    with ParquetWriter(path, SCHEMA, memory_pool=pool, **options) as writer:
         for batch in batches:
             parts = _ROW_GROUPS_PER_BATCH if batch.nbytes > 2**19 else 1
             writer.write_batch(batch, row_group_size=len(batch) // parts + 1)
