@@ -6,7 +6,7 @@ import json
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ import pyarrow
 
 from connectors.files.arguments import Settings, check_metadata
 from connectors.files.checker import Checker
-from connectors.files.file_readers import local_file
+from connectors.files.file_readers import local_file, tail_digest
 from connectors.files.filesystems import LocalFileSystem, OpenFile
 from connectors.files.formats import Format
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
@@ -45,6 +45,8 @@ DRIVER_BYTES_MAX = 2**20
 TASK_BYTES = 16 * 2**20
 # Where the cores are known, each gets one task, up to this size.
 TASK_BYTES_MAX = 64 * 2**20
+# Less than this is not worth a task of its own.
+SHARE_BYTES_MIN = 2**20
 
 
 def group_for_tasks(pieces: Sequence[FileRange], cores: int = 0) -> list[list[FileRange]]:
@@ -241,7 +243,7 @@ class Reader:
             and (cores := local_cores(spark))
         ):
             return None
-        groups = split_evenly(request.pieces, cores)
+        groups = split_evenly(self._cut_for_cores(request.pieces, cores, checker), cores)
         tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
         batches = [decode_ranges(settings.format, local_file, task) for task in tasks]
         try:
@@ -253,6 +255,34 @@ class Reader:
             logger.warning(message, request.name, error)
             return None
         return frame
+
+    def _cut_for_cores(
+        self, pieces: Sequence[FileRange], cores: int, checker: Checker
+    ) -> list[FileRange]:
+        """Cut ranges where a core's share ends, because a job waits for its largest task."""
+        share = max(sum(piece.length for piece in pieces) // cores + 1, SHARE_BYTES_MIN)
+        cut: list[FileRange] = []
+        passed = 0
+        for piece in pieces:
+            cut.append(piece)
+            for offset in range(piece.start + share - passed % share, piece.end, share):
+                if piece.compressed_size is None and offset > cut[-1].start:
+                    cut += self._cut_after(cut.pop(), offset, piece, checker)
+            passed += piece.length
+        return cut
+
+    def _cut_after(
+        self, rest: FileRange, offset: int, planned: FileRange, checker: Checker
+    ) -> list[FileRange]:
+        """Cut the rest of a planned range at the first record end after `offset`, if any."""
+        with checker.open(planned) as file:
+            file_format = self._settings.format.with_encoding(planned.encoding)
+            end = file_format.next_record_end(file.read, rest.start, offset, rest.end)
+            if end is None or end == rest.end:
+                return [rest]
+            digest = tail_digest(file.read, end)
+        first = replace(rest, end=end, before_end=digest)
+        return [first, replace(rest, start=end, before_start=digest)]
 
     def _lazy_frame(self, spark: SparkSession, request: Request, checker: Checker) -> DataFrame:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""

@@ -83,6 +83,19 @@ def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split
     assert rows_of(sink) == first + ROWS
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_the_cores_share_one_file(spark, world, monkeypatch, encoding):
+    monkeypatch.setattr(reading, "SHARE_BYTES_MIN", 1)
+    values = [f"{number:04}é" for number in range(1000)]
+    world.write("one.log", "".join(f"{value}\r\n" for value in values).encode(encoding))
+    pipeline, sink = pipeline_of(
+        world, lambda lines: lines.selectExpr("value", "spark_partition_id() task"), pattern="*.log"
+    )
+    pipeline.run(spark, progress=False)
+    assert [row["value"] for row in sink.rows] == values
+    assert sum(row["task"] for row in sink.rows) == pytest.approx(500, abs=1)
+
+
 @pytest.mark.parametrize("count", [5, 40])  # Spark lists more than 32 paths in a job
 def test_many_files_keep_their_order(spark, count):
     rows = [{"value": "x" * (n * 7 % 11 * 100), "path": "a", "offset": n} for n in range(count)]
