@@ -394,8 +394,8 @@ def _create_client(kind: Any, given: Mapping[str, Any]) -> Any:
 _NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _INVALID_TOPIC, _REFUSED_TOPIC = 0, 3, 5, 17, 29
 # Special timestamps in a ListOffsets request.
 _EARLIEST, _LATEST = -2, -1
-# Its isolation levels.
-_ALL, _COMMITTED = 0, 1
+# The isolation levels of ListOffsets and Fetch requests.
+READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 
 
 class Client:
@@ -436,7 +436,9 @@ class Client:
 
         def request() -> Offsets:
             return _by_topic(
-                self._offsets(dict.fromkeys(_all_partitions(snapshot), timestamp_ms), _ALL)
+                self._offsets(
+                    dict.fromkeys(_all_partitions(snapshot), timestamp_ms), READ_UNCOMMITTED
+                )
             )
 
         return (
@@ -528,9 +530,9 @@ class Client:
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
         _check_leaders(described)
         leaders = _leaders(described)
-        earliest = self._ask_leaders(leaders, _EARLIEST, _ALL)
-        stable = self._ask_leaders(leaders, _LATEST, _COMMITTED)
-        latest = self._ask_leaders(leaders, _LATEST, _ALL)
+        earliest = self._ask_leaders(leaders, _EARLIEST, READ_UNCOMMITTED)
+        stable = self._ask_leaders(leaders, _LATEST, READ_COMMITTED)
+        latest = self._ask_leaders(leaders, _LATEST, READ_UNCOMMITTED)
         found: dict[str, list[PartitionSnapshot]] = {name: [] for name in described}
         for tp in sorted(leaders):
             offsets = earliest[tp], min(stable[tp], latest[tp]), latest[tp]

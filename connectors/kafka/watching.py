@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from connectors.kafka.client import Connection
+from connectors.kafka.client import READ_COMMITTED, Connection
 from connectors.kafka.offsets import Offsets, Snapshot
 
 logger = logging.getLogger(__name__)
@@ -23,7 +23,6 @@ WAIT_MS = 5_000
 POLL_AFTER_FAILURE_S = 5.0
 # Later versions of the request have topic ids instead of names.
 _FETCH_VERSION_MAX = 12
-_READ_COMMITTED = 1
 
 
 class Watcher:
@@ -114,7 +113,7 @@ def _request(ends: Offsets, wait_ms: int) -> Any:
         max_wait_ms=wait_ms,
         min_bytes=1,
         max_bytes=1,
-        isolation_level=_READ_COMMITTED,
+        isolation_level=READ_COMMITTED,
         max_version=_FETCH_VERSION_MAX,
     )
 
