@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import random
 import signal
 import time
 import warnings
+from importlib import import_module
 
 # Imported before the forks, so that each driver does not import them again.
 import duckdb_sqlalchemy  # noqa: F401
@@ -19,6 +21,7 @@ import sqlalchemy.dialects.sqlite  # noqa: F401
 
 import connectors.files.input
 import file_sink.rollup_files
+import jdbc_sink.databases
 import windowed.loop
 from tests.kill.check import Checker
 from tests.kill.losses import lose_sometimes
@@ -28,8 +31,12 @@ from tests.kill.tally import Tally
 from tests.kill.traps import install_all
 from tests.kill.world import World
 from windowed import Listener
+from windowlog.discovery import module_names
 from windowlog.errors import MirrorAway
 from windowlog.window import Window
+
+for _name in module_names(jdbc_sink.databases.__path__):
+    import_module(f"jdbc_sink.databases.{_name}")
 
 RANDOM = "a random moment"
 # Purging and folding are made frequent, so that their moments come up in a short run.
@@ -107,6 +114,7 @@ class Tell(Listener):
 
 def _child(world: World, trap: Trap, writer: int) -> None:
     status = 1
+    gc.freeze()  # A collection would copy every page of the parent.
     try:
         warnings.filterwarnings("ignore", category=MirrorAway)
         windowed.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
