@@ -20,7 +20,9 @@
     ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
     ├── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
     ├── SinkUsedAlone                 WL19  a sink was called directly
-    └── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
+    ├── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
+    ├── NoCloudCredentials            WL21  no credentials for an object store were found
+    └── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 docs/errors.md gives the cause and remedy for each code.
@@ -249,6 +251,20 @@ class SinkNotPicklable(KitError, TypeError):
     was given {what}. Pass the URL of a database file or server instead."""
 
     code = "WL20"
+
+
+class NoCloudCredentials(KitError):
+    """There are no credentials for {where}: {reason}. Provide them and run again. To use the role
+    of this cloud machine or container, set WINDOWED_INSTANCE_CREDENTIALS=true or pass
+    storage_options={{"instance_credentials": True}}."""
+
+    code = "WL21"
+
+
+class ObjectStoreRefused(KitError):
+    """{where} cannot be used: {reason}. {remedy}"""
+
+    code = "WL22"
 
 
 class MirrorAway(UserWarning):

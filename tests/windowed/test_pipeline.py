@@ -106,7 +106,7 @@ def test_a_member_of_another_type_is_named(
     assert str(caught.value).startswith(f"{what} cannot be used. Pass an object such as {allowed}.")
 
 
-@pytest.mark.parametrize("log", [7, None, "s3a://bucket/log"])
+@pytest.mark.parametrize("log", [7, None, "ftp://host/log"])
 def test_a_log_that_cannot_be_one_is_named(log: Any) -> None:
     """Objects, and schemes that nothing here can keep a promise on."""
     with pytest.raises(BadArgument, match="log="):

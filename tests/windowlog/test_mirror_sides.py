@@ -238,7 +238,7 @@ def test_arguments_that_cannot_be(tmp_path: Path) -> None:
     with pytest.raises(BadArgument, match="True or False"):
         WindowLog(tmp_path, mirror="far", mirror_required="yes")  # type: ignore[arg-type]
     with pytest.raises(BadArgument, match="webhdfs"):
-        WindowLog(tmp_path, mirror="s3a://bucket/x")
+        WindowLog(tmp_path, mirror="ftp://host/x")
 
 
 def test_a_mirror_is_named_like_a_log(tmp_path: Path) -> None:

@@ -19,12 +19,15 @@ from windowlog.storage.mirrored import MirroredStorage
 if TYPE_CHECKING:
     from sqlalchemy import URL, Engine
 
+    from windowlog.storage.objects import ObjectStorage
+
 __all__ = [
     "DatabaseStorage",
     "HdfsStorage",
     "LocalStorage",
     "MemoryStorage",
     "MirroredStorage",
+    "ObjectStorage",
     "Place",
     "open_sides",
     "open_storage",
@@ -38,12 +41,21 @@ _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+._-]+):(?:[A-Za-z0-9+.-]+:)?/")
 _WITHOUT_SLASHES = ("jdbc:", "sqlite:", "duckdb:")
 
 
+def __getattr__(name: str) -> type[ObjectStorage]:
+    """Import ObjectStorage only for the programs that use it."""
+    if name != "ObjectStorage":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from windowlog.storage.objects import ObjectStorage
+
+    return ObjectStorage
+
+
 def open_storage(where: Place) -> Storage:
     """Return the storage at a location, without reading or creating anything.
 
     Args:
-        where: A local path, a URL such as `webhdfs://…` or `postgresql://…`, a SQLAlchemy
-            engine, or a Storage, which is returned as it is.
+        where: A local path, a URL such as `s3://…`, `webhdfs://…` or `postgresql://…`, a
+            SQLAlchemy engine, or a Storage, which is returned as it is.
 
     Raises:
         BadArgument: The value is none of these, or no storage supports the URL's scheme.

@@ -1,0 +1,63 @@
+"""The client of an object store, for the driver and for Spark tasks.
+
+This module is sent to the workers by value, so it must not use this kit. A login comes from
+`ObjectPlace.login` and contains secrets: send it with the code, never as a data source option,
+which Spark displays.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
+_CLASSES = {"s3": "S3Store", "gs": "GCSStore", "az": "AzureStore"}
+_SECRET_OPTION = re.compile(r"(key|secret|token|base64)$")
+# Shorter values are placeholders, and hiding them would garble ordinary words.
+_SECRET_CHARS_MIN = 6
+# A proxy may answer with a whole web page.
+_REASON_CHARS_MAX = 600
+
+
+def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
+    """Return an obstore client for the whole bucket, without making a request."""
+    import obstore.store
+
+    config = login["config"]
+    keys = None
+    if "access_key_id" in config and "AWS_SESSION_TOKEN" in os.environ:
+        # obstore would combine our keys with the environment's token, which may belong to others.
+        keys = {name: config[name] for name in ("access_key_id", "secret_access_key")}
+        keys |= {"token": config.get("session_token"), "expires_at": None}
+    patience = timedelta(seconds=login["patience_s"])
+    return getattr(obstore.store, _CLASSES[login["cloud"]])(
+        login["bucket"],
+        config=config,
+        client_options=login["client"],
+        retry_config={"max_retries": retries, "retry_timeout": patience},
+        credential_provider=keys.copy if keys else None,
+    )
+
+
+def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
+    """Return the cause of a client's error as one line without secrets."""
+    text, _, details = re.sub(r"\x1b\[\d+m|↳", "", str(error)).partition("Debug source:")
+    # A server's answer can repeat the request's token and signature.
+    before, bracket, answer = text.partition("<")
+    fields = re.findall(r"<(?:Code|Message)>([^<\n]*)", bracket + answer)
+    text = before + ": ".join(fields) if fields else text
+    # Only the details say why a connection failed.
+    cause = re.search(
+        r'message: "([^"]+)"|(failed to lookup address|InvalidCertificate|TimedOut)', details
+    )
+    if cause:
+        text = f"{text.rstrip()}: {cause[1] or cause[2]}"
+    # Azure's shared access signature is part of the URL.
+    text = re.sub(r"(https?://)(?:[^\s/]*@)?([^\s?]*)\S*", r"\1\2", text)
+    for name, value in login.get("config", {}).items():
+        if _SECRET_OPTION.search(name) and len(value) >= _SECRET_CHARS_MIN:
+            text = text.replace(value, "***")
+    text = re.sub(r"^.*Error performing (\w+ \S+) in .*? - ", r"\1: ", " ".join(text.split()))
+    return text.replace("Server returned non-2xx status code:", "HTTP")[:_REASON_CHARS_MAX]
