@@ -27,12 +27,13 @@ if TYPE_CHECKING:
         KafkaService,
         MariaDbService,
         PostgresService,
+        S3Service,
         SparkClusterService,
         SparkConnectService,
     )
     from windowed.testing.services.databases import DatabaseService
 
-_Server = TypeVar("_Server", bound="DatabaseService")
+_Server = TypeVar("_Server", bound="DatabaseService | S3Service")
 _Report = TypeVar("_Report", pytest.TestReport, pytest.CollectReport)
 
 # The same examples on every run: a red build can be repeated. The profile "soak" looks further.
@@ -48,6 +49,8 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # Spark would start its Python workers with whatever `python3` is first on the path.
 os.environ["PYSPARK_PYTHON"] = os.environ["PYSPARK_DRIVER_PYTHON"] = sys.executable
 os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
+# No client may look for credentials at a cloud's metadata address.
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 speed.tune_python()
 speed.tune_spark()
@@ -253,6 +256,25 @@ def mariadb(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MariaDbService
 
     folder = tmp_path_factory.mktemp("mariadb")
     yield from _serving(MariaDbService(folder, settings=servers.QUICK_MARIADB))
+
+
+@pytest.fixture(scope="session")
+def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Service]:
+    """One real S3 server for each worker. You may restart it, but leave it running."""
+    from windowed.testing.services import S3Service
+
+    yield from _serving(S3Service(tmp_path_factory.mktemp("s3")))
+
+
+@pytest.fixture
+def on_s3(s3: S3Service, monkeypatch: pytest.MonkeyPatch) -> str:
+    """The URL of an empty folder on the S3 server. The environment has its address and keys."""
+    # The developer's own AWS settings must not send a test to a real cloud.
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    for name, value in s3.environment().items():
+        monkeypatch.setenv(name, value)
+    return f"s3://{s3.bucket}/{secrets.token_hex(6)}"
 
 
 def _serving(service: _Server) -> Iterator[_Server]:

@@ -37,7 +37,7 @@ _SETTINGS = "WINDOWED_SERVICES_IVY_SETTINGS"
 
 
 def cache_folder() -> Path:
-    """Return the jar cache: $WINDOWED_SERVICES_CACHE, or under $XDG_CACHE_HOME or ~/.cache."""
+    """Return the download cache: $WINDOWED_SERVICES_CACHE, or in $XDG_CACHE_HOME or ~/.cache."""
     chosen = os.environ.get(_CACHE)
     if chosen:
         return Path(chosen).expanduser().absolute()

@@ -1,4 +1,4 @@
-"""Find a server's programs on this machine, or install Debian's packages for them."""
+"""Find a server's programs on this machine, or install them from Debian or conda-forge."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from windowed.testing.services.daemon import FETCH_S_MAX, cache_folder
 from windowed.testing.services.errors import ServiceUnavailable
 
 # Servers are often here, and these folders are not on an ordinary user's path.
@@ -58,6 +60,55 @@ def find_program(name: str, *, packages: Sequence[str], folders: Sequence[str] =
         remedy = f"Install it. On Debian or Ubuntu: `sudo apt-get install {' '.join(packages)}`."
         raise ServiceUnavailable(service=name, reason=reason, remedy=remedy)
     return found
+
+
+def fetch_program(name: str, *, package: str) -> Path:
+    """Return the path of a program. If it is missing, it is downloaded once from conda-forge.
+
+    Several processes may call this at once.
+
+    Args:
+        name: The program's file name. It must need no other file of its package.
+        package: The conda-forge package that provides it, with any limits on its version.
+
+    Raises:
+        ServiceUnavailable: The program is missing and cannot be downloaded.
+
+    Example:
+        >>> fetch_program("sh", package="bash").name
+        'sh'
+    """
+    folder = cache_folder() / "programs"
+    if found := _search(name, [glob.escape(str(folder))]):
+        return found
+    installer = next(filter(None, map(shutil.which, ("micromamba", "mamba", "conda"))), None)
+    if installer is None:
+        raise _not_fetched(name, "there is no micromamba, mamba or conda to download it with")
+    sys.stderr.write(f"Downloading {package} from conda-forge.\n")
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix=f".{name}-", dir=folder) as scratch:
+            command = [installer, "create", "--yes", "--quiet", "--prefix", f"{scratch}/env"]
+            command += ["--override-channels", "--channel", "conda-forge", package]
+            done = subprocess.run(
+                command, capture_output=True, errors="replace", check=False, timeout=FETCH_S_MAX
+            )
+            if done.returncode:
+                output = " | ".join((done.stdout + done.stderr).strip().splitlines()[-5:])
+                raise _not_fetched(name, f"{installer} reports: {output or 'nothing'}")
+            # Copy it first, because the installer may have linked it to its own cache.
+            os.replace(shutil.copy(f"{scratch}/env/bin/{name}", scratch), folder / name)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise _not_fetched(name, f"the download failed: {error}") from error
+    return folder / name
+
+
+def _not_fetched(name: str, reason: str) -> ServiceUnavailable:
+    return ServiceUnavailable(
+        service=name,
+        reason=f"it is not installed, and {reason}",
+        remedy=f"Put `{name}` on the path, or install micromamba and check the network.",
+    )
 
 
 def _search(name: str, patterns: Sequence[str]) -> Path | None:

@@ -17,6 +17,7 @@ from windowed.testing.services.databases import MariaDbService, PostgresService,
 from windowed.testing.services.errors import ServiceFailed
 from windowed.testing.services.hdfs import HdfsService
 from windowed.testing.services.kafka import KafkaService
+from windowed.testing.services.s3 import S3Service
 
 ENV = "env"
 _POLL_S = 0.1
@@ -38,6 +39,7 @@ SERVICES: dict[str, Callable[[Path], Service]] = {
     "kafka": lambda folder: KafkaService(folder, stays=True),
     "postgresql": lambda folder: PostgresService(folder, stays=True),
     "mariadb": lambda folder: MariaDbService(folder, stays=True),
+    "s3": lambda folder: S3Service(folder, stays=True),
 }
 
 
@@ -87,7 +89,7 @@ def _read(path: Path) -> dict[str, str]:
 
 
 def _write(path: Path, addresses: Mapping[str, str]) -> None:
-    # The URLs of the databases contain passwords.
+    # The addresses include passwords and keys.
     path.touch()
     path.chmod(0o600)
     path.write_text("".join(f"{name}={value}\n" for name, value in sorted(addresses.items())))
