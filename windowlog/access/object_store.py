@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import re
 import secrets
@@ -39,7 +40,7 @@ T = TypeVar("T")
 SCHEMES = {"s3": "s3", "s3a": "s3", "gs": "gs", "abfss": "az", "abfs": "az", "az": "az"}
 
 _BUCKET = re.compile(
-    r"(?P<bucket>[\w.-]+)(@(?P<account>\w+)\.(dfs|blob)\.core\.windows\.net)?", re.ASCII
+    r"(?P<bucket>\w[\w.-]*)(@(?P<account>\w+)\.(dfs|blob)\.core\.windows\.net)?", re.ASCII
 )
 _FORMS = {
     "s3": "s3://BUCKET/FOLDER",
@@ -51,6 +52,13 @@ _FORMS = {
 def is_object_url(value: object) -> bool:
     """Tell whether a value is a URL with the scheme of a supported object store."""
     return isinstance(value, str) and "://" in value and value.split("://")[0].lower() in SCHEMES
+
+
+def bucket_and_key(url: str) -> tuple[str, str]:
+    """Return a URL's bucket, spelled alike for all schemes and Azure accounts, and its key."""
+    scheme, _, rest = url.partition("://")
+    host, _, key = rest.partition("/")
+    return f"{SCHEMES[scheme.lower()]}://{host.partition('@')[0]}", key
 
 
 def _parse_url(url: str) -> tuple[str, re.Match[str], str]:
@@ -76,6 +84,8 @@ def _parse_url(url: str) -> tuple[str, re.Match[str], str]:
 _NO_BUCKET = "NoSuchBucket|ContainerNotFound"
 # 409 is a concurrent write to the same key. S3 reports a slow upload with 400.
 _TRANSIENT = re.compile(r"HTTP (408|409|429|5(?!01)\d\d)|RequestTimeout\b")
+# Servers close idle connections, and MinIO also one on which it has refused a PUT.
+_STALE = re.compile("Connection reset|Broken pipe|IncompleteMessage")
 # Failures that a retry cannot fix. The first match counts.
 _REFUSALS = {
     _NO_BUCKET: "Check the name of the bucket or container, or create it.",
@@ -86,12 +96,16 @@ _REFUSALS = {
     "InvalidCertificate": (
         "Check the endpoint's name. For a private certificate authority, set SSL_CERT_FILE."
     ),
+    "InvalidContentType|builder error": (
+        "Check whether the endpoint starts with http:// or https://, and leave out allow_http."
+    ),
     "HTTP 40[13]|AccessDenied|ExpiredToken|InvalidToken|invalid_grant": (
         "Check that the credentials are correct and not expired, and that they may list, read, "
         "write and delete at this location."
     ),
     r"HTTP (4\d\d|501)": "Check the URL, the endpoint and the other storage_options.",
 }
+_CORRECT = "Correct storage_options or the environment; see docs/cloud.md."
 _OUTAGE = "Check the endpoint, the network and the state of the service, then run again."
 
 
@@ -109,7 +123,14 @@ REFRESH_S = 300.0
 # obstore limits a whole request to 30 s, which a large download exceeds. We limit silence instead.
 _TIMEOUTS = {"timeout": "1h", "read_timeout": "30s"}
 _CLIENT_OPTION = re.compile(r"(allow|http[12]|pool|proxy|root|user|randomize)_.*|.*timeout")
-_ENDPOINT = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(/[\w./-]*)?", re.ASCII)
+_ENDPOINT = re.compile(
+    r"https?://(?P<host>[\w.-]+|\[[0-9a-fA-F:]+\])(:(?P<port>\d{1,5}))?(/[\w./-]*)?", re.ASCII
+)
+# These go into a request's headers or address, where obstore panics on other characters.
+_IN_REQUESTS = {
+    **dict.fromkeys(("region", "account_name"), "[A-Za-z0-9_.-]*"),
+    **dict.fromkeys(("access_key_id", "session_token", "token", "bearer_token"), "[ -~]*"),
+}
 
 
 class ObjectPlace:
@@ -208,7 +229,10 @@ class ObjectPlace:
                     raise failure
                 store, renewed = self._connect(), True
                 continue
-            if (pause_s := backoff.next_pause_s()) is None:
+            pause_s = backoff.next_pause_s()
+            if backoff.failures == 1 and _STALE.search(reason):
+                continue  # This is no outage, so it needs neither patience nor a pause.
+            if pause_s is None:
                 raise failure
             if not told and backoff.elapsed_s > TOLD_S:
                 told = True
@@ -217,24 +241,27 @@ class ObjectPlace:
 
     def create(self, key: str, data: bytes) -> bool:
         """Create an object atomically. Return False if another call has created it."""
-        creator = secrets.token_hex(16)
+        creator, doing = secrets.token_hex(16), f"creating {key}"
 
         def attempt(store: Any) -> bool:
             """Write, or find out who did: it may be an earlier attempt whose reply was lost."""
             if _put_new(store, key, data, creator):
                 return True
             try:
-                found = store.get(key, options={"head": True}).attributes
+                found = self.request(doing, lambda one: one.get(key, options={"head": True}))
             except FileNotFoundError:
                 # S3 answers 409 while another write to the key is in flight, which may still fail.
                 raise _UnsettledError("another write to this key is in progress") from None
-            return bool(found.get("creator") == creator)
+            return bool(found.attributes.get("creator") == creator)
 
-        doing = f"creating {key}"
         try:
             return self.request(doing, attempt)
         except FileNotFoundError as error:
             raise self.explain(error, doing) from None
+        except NotImplementedError:
+            reason = "conditional writes are turned off, so writers could overwrite each other"
+            remedy = "Remove conditional_put from storage_options, and unset AWS_CONDITIONAL_PUT."
+            raise ObjectStoreRefused(where=self.url, reason=reason, remedy=remedy) from None
 
     def check_exclusive(self, key: str) -> None:
         """Raise StorageUnsuitable if the server lets an object be created twice. Checks only once.
@@ -283,6 +310,10 @@ class ObjectPlace:
 
     def _find_login(self) -> dict[str, Any]:
         config = _TIMEOUTS | find_settings(self.cloud, self._options, self.url)
+        for name, pattern in _IN_REQUESTS.items():
+            if not re.fullmatch(pattern, config.get(name, "")):
+                reason = f"its {name} contains a line break or another invalid character"
+                raise ObjectStoreRefused(where=self.url, reason=reason, remedy=_CORRECT)
         if _endpoint(config).startswith("http://"):
             config.setdefault("allow_http", "true")
         client = {name: config.pop(name) for name in list(config) if _CLIENT_OPTION.fullmatch(name)}
@@ -306,17 +337,30 @@ class ObjectPlace:
                 return open_store(login, retries=0)
             except (BaseError, ValueError) as error:
                 reason = f"its settings are invalid ({reason_of(error, login)})"
-                remedy = "Correct storage_options or the environment; see docs/cloud.md."
+                remedy = _CORRECT
         raise ObjectStoreRefused(where=self.url, reason=reason, remedy=remedy)
 
 
 def _endpoint(settings: Settings) -> str:
     """Return the custom endpoint, or "". obstore panics on a malformed one."""
     endpoint = settings.get("endpoint") or settings.get("base_url", "")
-    if endpoint and not _ENDPOINT.fullmatch(endpoint):
+    if endpoint and not _is_endpoint(endpoint):
         allowed = "Write https://HOST or http://HOST:PORT, in storage_options or the variable"
         raise BadArgument(argument="endpoint", value=shown_place(endpoint), allowed=allowed)
     return endpoint
+
+
+def _is_endpoint(text: str) -> bool:
+    found = _ENDPOINT.fullmatch(text)
+    if found is None or int(found["port"] or 0) >= 2**16:
+        return False
+    # A host whose last part is a number is read as an address.
+    if re.fullmatch(r"\[.*|(.*\.)?\d+\.?", found["host"]):
+        try:
+            ipaddress.ip_address(found["host"].strip("[]"))
+        except ValueError:
+            return False
+    return True
 
 
 def _put_new(store: Any, key: str, data: bytes, creator: str) -> bool:

@@ -19,6 +19,11 @@ _SECRET_OPTION = re.compile(r"(key|secret|token|base64)$")
 _SECRET_CHARS_MIN = 6
 # A proxy may answer with a whole web page.
 _REASON_CHARS_MAX = 600
+# A key may have 1,024 bytes, and must not push the status out of the reason.
+_URL_CHARS_MAX = 200
+_CAUSES = (
+    "failed to lookup address|InvalidCertificate|InvalidContentType|IncompleteMessage|TimedOut"
+)
 
 
 def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
@@ -49,9 +54,7 @@ def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
     fields = re.findall(r"<(?:Code|Message)>([^<\n]*)", bracket + answer)
     text = before + ": ".join(fields) if fields else text
     # Only the details say why a connection failed.
-    cause = re.search(
-        r'message: "([^"]+)"|(failed to lookup address|InvalidCertificate|TimedOut)', details
-    )
+    cause = re.search(rf'message: "([^"]+)"|({_CAUSES})', details)
     if cause:
         text = f"{text.rstrip()}: {cause[1] or cause[2]}"
     # Azure's shared access signature is part of the URL.
@@ -60,4 +63,5 @@ def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
         if _SECRET_OPTION.search(name) and len(value) >= _SECRET_CHARS_MIN:
             text = text.replace(value, "***")
     text = re.sub(r"^.*Error performing (\w+ \S+) in .*? - ", r"\1: ", " ".join(text.split()))
+    text = re.sub(rf"(https?://\S{{{_URL_CHARS_MAX}}})\S+", r"\1…", text)
     return text.replace("Server returned non-2xx status code:", "HTTP")[:_REASON_CHARS_MAX]
