@@ -50,6 +50,10 @@ _PLACES = (
     "Pass a local folder, a folder that the driver and all executors have mounted, or"
     f" {WITH_STORAGE}"
 )
+_IN_BUCKETS = (
+    "To write rows to a bucket, use lake_sink.DeltaSink or lake_sink.IcebergSink. FileState takes"
+    " s3://, gs:// and abfss://"
+)
 # Spark options that are refused, each with its remedy.
 _RESERVED_OPTIONS = {
     "path": "Use FileSink's argument path= instead",
@@ -141,8 +145,10 @@ def local_path(path: str | PathLike[str]) -> str:
     rest = text[len(scheme[1]) + 1 :]
     if name == "file" and not re.match(r"//[^/]", rest):
         return _folder(path, re.sub(r"^/+", "/", rest))
-    why = f"{_OBJECT_STORES[name]} has no atomic rename. " if name in _OBJECT_STORES else ""
-    raise BadArgument(argument="path", value=shown_place(path), allowed=f"{why}{_PLACES}")
+    allowed = _PLACES
+    if name in _OBJECT_STORES:
+        allowed = f"{_OBJECT_STORES[name]} has no atomic rename. {_PLACES}. {_IN_BUCKETS}"
+    raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
 
 
 def _folder(path: Any, text: str) -> str:

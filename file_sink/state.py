@@ -1,10 +1,10 @@
-"""FileState: the state of a pipeline as Parquet files, in a local folder or on HDFS."""
+"""FileState: the state of a pipeline as Parquet files, in a folder, on HDFS or in a bucket."""
 
 from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -16,9 +16,12 @@ from file_sink.errors import FrameUnsuitable
 from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import FILES
 from file_sink.manifests import Staged as Written
+from file_sink.object_tree import ObjectTree
 from file_sink.settings import Settings, checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging, StatePlaces
-from file_sink.tree import walk
+from file_sink.tree import Tree, walk
+from windowlog.access.object_store import is_object_url
+from windowlog.access.urls import naming_argument, shown_place
 from windowlog.contracts import Checkpoint, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, staged_window
@@ -27,7 +30,6 @@ if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import DataFrame, SparkSession
 
-    from file_sink.tree import Tree
     from windowlog.contracts import Frame, StateContext
 
 logger = logging.getLogger(__name__)
@@ -285,6 +287,8 @@ class StateFiles:
         """Write a state, and return a frame that reads it back."""
         if self._context.spark is not None:
             self._columns.check_session(self._path, cast("Any", frame))
+            if isinstance(self._tree, ObjectTree):
+                frame = cast("Any", frame).toArrow()
         self._make_ready()
         written = self._staging.write(frame, window_id)
         if not written.rows:
@@ -317,6 +321,8 @@ class StateFiles:
         if spark is None:
             return Staged(folder, self._columns.cast(_table(self._tree, files)))
         schema = self._without_rows().schema
+        if isinstance(self._tree, ObjectTree):
+            return Staged(folder, spark.createDataFrame(_table(self._tree, files), schema))
         reader = spark.read.schema(schema).options(**_READING)
         return Staged(
             folder, reader.parquet(*(_escape_glob(self._tree.spark_path(f)) for f in files))
@@ -411,6 +417,26 @@ def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
 # ----------------------------------------------------------------------------
 # FileState
 
+# An object is sent in one request, which has 30 seconds by default.
+OBJECT_ROWS_MAX = 250_000
+
+
+def _tree_of(
+    path: str | PathLike[str], storage: Tree | str | None, options: Mapping[str, object] | None
+) -> tuple[str, Tree]:
+    """Like `tree_of`, but also for object stores, because a state needs no renames."""
+    if is_object_url(path) and not isinstance(storage, Tree):
+        if storage is not None:
+            allowed = "Leave it out for an object store, and pass an endpoint in storage_options"
+            raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
+        with naming_argument(url="path"):
+            tree = ObjectTree(str(path), options)
+        return tree.url, tree
+    if options is not None:
+        allowed = "Leave out storage_options, or pass a URL such as s3://BUCKET/FOLDER"
+        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+    return tree_of(path, storage)
+
 
 class FileState(StateStore):
     """Keeps the state of a pipeline as Parquet files. Pass it to `Pipeline` as `state=`.
@@ -420,14 +446,19 @@ class FileState(StateStore):
     checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
     before the first state is written. See docs/state.md.
 
+    On an object store, the driver writes and reads the files, so the state must fit in its memory.
+
     Args:
-        path: A local folder, a folder that the driver and all executors have mounted, or an HDFS
-            path as Spark sees it, such as `hdfs://namenode:8020/state`.
+        path: A local folder, a folder that the driver and all executors have mounted, an HDFS
+            path as Spark sees it, such as `hdfs://namenode:8020/state`, or a URL such as
+            `s3://bucket/state`.
         schema: The columns, as Spark DDL such as "word string, n long" or as a `pyarrow.Schema`. A
             pipeline without Spark needs a `pyarrow.Schema`.
         key: The columns that identify a row, which `state.change` needs. Default: none.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
+        storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
+            Default: those in the cloud's usual variables and files.
 
     Raises:
         BadArgument: An argument is invalid. DDL is checked when the pipeline starts.
@@ -448,11 +479,14 @@ class FileState(StateStore):
         key: str | Sequence[str] | None = None,
         compression: str | None = None,
         storage: Tree | str | None = None,
+        storage_options: Mapping[str, object] | None = None,
     ) -> None:
-        self._path, self._tree = tree_of(path, storage)
+        self._path, self._tree = _tree_of(path, storage, storage_options)
         self._columns = Columns(schema)
         self.key = key_of(key, self._columns)
         self._settings = self._columns.settings(compression)
+        if isinstance(self._tree, ObjectTree):
+            self._settings = replace(self._settings, max_records_per_file=OBJECT_ROWS_MAX)
 
     def __repr__(self) -> str:
         return f"FileState({self._path!r})"
@@ -462,7 +496,7 @@ class FileState(StateStore):
         return self._tree.place(self._path)
 
     def folders(self) -> Sequence[str]:
-        """Return the folder, as an absolute path or a WebHDFS URL."""
+        """Return the folder, as an absolute path or a URL."""
         place = self._tree.place(self._path)
         return (self._tree.url(place) if isinstance(self._tree, HdfsTree) else place,)
 

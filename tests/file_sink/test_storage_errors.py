@@ -142,4 +142,5 @@ def test_object_stores_are_refused_on_construction(path: str) -> None:
     """They have no rename in one step; the message says what works, and repeats no credentials."""
     with pytest.raises(BadArgument, match=r"(?s)has no atomic rename\. Pass a local") as caught:
         FileSink(path)
+    assert "use lake_sink.DeltaSink or lake_sink.IcebergSink" in str(caught.value)
     assert "hidden" not in str(caught.value)
