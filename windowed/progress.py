@@ -312,7 +312,7 @@ LINE_EVERY_S = 10.0
 # How long the end of a run waits for another thread's line. Afterwards the stream may be closed.
 PRINT_WAIT_S = 1.0
 # The root logger and the kit's own.
-_LOGGERS = ("", "windowed", "windowlog", "connectors", "jdbc_sink", "file_sink")
+_LOGGERS = ("", "windowed", "windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink")
 
 
 def reporter(pipeline: str, progress: bool | None) -> list[ProgressLines | ProgressBar]:

@@ -279,7 +279,7 @@ class MirrorBack(UserWarning):
 # Warnings and notices
 
 # Stack frames in these packages are not the user's code.
-_OURS = ("windowlog", "windowed", "connectors", "jdbc_sink", "file_sink", "contextlib")
+_OURS = ("windowlog", "windowed", "connectors", "jdbc_sink", "file_sink", "lake_sink", "contextlib")
 
 
 def warn(warning: Warning) -> None:

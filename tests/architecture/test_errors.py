@@ -21,6 +21,7 @@ PREFIXES = {
     "windowed": "WD",
     "jdbc_sink": "JS",
     "file_sink": "FS",
+    "lake_sink": "LS",
     "connectors.files": "FI",
     "connectors.kafka": "KF",
 }
@@ -52,7 +53,7 @@ PAGES = re.findall(r"^## ([A-Z]{2}\d+) (\w+)$", TEXT, re.MULTILINE)
 
 
 def test_every_error_has_a_code_of_its_own_package() -> None:
-    """WL windowlog, WD windowed, JS jdbc_sink, FS file_sink, FI and KF connectors."""
+    """WL windowlog, WD windowed, JS jdbc_sink, FS file_sink, LS lake_sink, FI and KF inputs."""
     assert len(KINDS) > 30, "the search found almost no errors"
     none_of(
         [
@@ -90,6 +91,7 @@ def test_every_entry_says_something() -> None:
         "windowed.errors",
         "jdbc_sink.errors",
         "file_sink.errors",
+        "lake_sink.errors",
         "connectors.kafka.errors",
     ],
 )

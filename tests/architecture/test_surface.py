@@ -22,6 +22,7 @@ PROMISED = {
     "connectors": {"FileInput", "KafkaInput"},
     "jdbc_sink": {"JdbcSink", "accumulate", "append"},
     "file_sink": {"FileSink"},
+    "lake_sink": {"DeltaSink", "IcebergSink"},
     "windowed": {
         "Listener",
         "Pipeline",

@@ -39,6 +39,8 @@ def test_the_example_prints_what_it_shows(example, tmp_path, monkeypatch):
         "file_sink.FileSink",
         "file_sink.FileState",
         "jdbc_sink.JdbcSink",
+        "lake_sink.DeltaSink",
+        "lake_sink.IcebergSink",
         "windowed.Pipeline",
         "windowed.RetryPolicy",
         "windowlog.WindowLog",

@@ -1,0 +1,119 @@
+"""DeltaSink: its arguments and its location."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+
+from lake_sink.modes import Mode, column_names
+from lake_sink.sink import LakeSink, require, text_properties
+from lake_sink.table import Table
+from windowlog.access.object_store import PATIENCE_S, ObjectPlace, is_object_url
+from windowlog.access.urls import naming_argument, shown_place
+from windowlog.contracts import SinkContext, Storage
+from windowlog.errors import BadArgument
+from windowlog.storage.local import LocalStorage
+from windowlog.storage.objects import ObjectStorage
+
+
+class DeltaSink(LakeSink):
+    """Writes each window to a Delta Lake table in one commit.
+
+    The commit also moves the table's transaction number for this sink, so each window takes effect
+    exactly once, and readers see all of its rows or none. The table is created if it is missing.
+    Other programs may write to it and compact it. Needs the extra `delta`, but no jars. See
+    docs/lake.md.
+
+    Args:
+        path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
+        mode: "append" (default) adds the rows, "upsert" replaces the row of each key, and
+            "accumulate" adds to its sums.
+        key: The columns that identify a row, for "upsert" and "accumulate".
+        order_by: For "upsert", the column whose greatest value wins. Default: the later window.
+        add: For "accumulate", the columns to add up.
+        partition_by: The partition columns of a new table. Default: none.
+        properties: The table properties of a new table. Default: a checkpoint every 20 commits.
+        load: Who writes the files of an append: "driver" or "executors". The default, "auto",
+            uses the driver if the window's input is known to be small.
+        storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
+            Default: those in the cloud's usual variables and files.
+        patience_s: Seconds for which a request is repeated during an outage. Default: 60.
+
+    Raises:
+        BadArgument: An argument is invalid.
+
+    Example:
+        >>> import pyarrow
+        >>> from deltalake import DeltaTable
+        >>> from windowed import write_once
+        >>> sinks = {"lake": DeltaSink("orders", mode="upsert", key=["id"])}
+        >>> rows = pyarrow.table({"id": [7], "state": ["paid"]})
+        >>> print(write_once(rows, "orders", run="monday", sinks=sinks))
+        orders, run monday: wrote 1 row to lake
+        >>> DeltaTable("orders").to_pyarrow_table().to_pylist()
+        [{'id': 7, 'state': 'paid'}]
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str],
+        *,
+        mode: str = "append",
+        key: Sequence[str] = (),
+        order_by: str | None = None,
+        add: Sequence[str] = (),
+        partition_by: Sequence[str] = (),
+        properties: Mapping[str, object] | None = None,
+        load: str = "auto",
+        storage_options: Mapping[str, object] | None = None,
+        patience_s: float = PATIENCE_S,
+    ) -> None:
+        self._url = _location(path, storage_options)
+        name = f"Delta table {self._url.rpartition('/')[2]}"
+        checked = Mode.from_arguments(mode, key=key, order_by=order_by, add=add)
+        super().__init__(name, f"Delta table {self._url}", checked, load, patience_s)
+        self._partition_by = column_names("partition_by", partition_by)
+        self._properties = text_properties("properties", properties)
+        self._storage_options = {"patience_s": patience_s, **(storage_options or {})}
+
+    def __repr__(self) -> str:
+        return f"DeltaSink({self._url!r}, mode={self._mode.name!r})"
+
+    def files(self) -> Sequence[str]:
+        """Return a sample path of a data file and of a commit."""
+        return f"{self._url}/part-0.snappy.parquet", f"{self._url}/_delta_log/{0:020}.json"
+
+    def folders(self) -> Sequence[str]:
+        """Return the table's folder, in which VACUUM deletes every unknown file."""
+        return (self._url,)
+
+    def _open_table(self, context: SinkContext) -> Table:
+        require(self._where, "deltalake", extra="delta")
+        from lake_sink.delta_table import Delta, DeltaPlace
+
+        bucket: ObjectPlace | None = None
+        storage: Storage
+        if is_object_url(self._url):
+            bucket = ObjectPlace(self._url, self._storage_options)
+            storage = ObjectStorage(self._url, storage_options=self._storage_options)
+        else:
+            storage = LocalStorage(self._url)
+        place = DeltaPlace(self._url, bucket, storage)
+        return Delta(context, self._mode, place, self._partition_by, self._properties)
+
+
+def _location(path: object, storage_options: Mapping[str, object] | None) -> str:
+    """Return an absolute path, or a URL in its standard spelling."""
+    text = os.fspath(path) if isinstance(path, os.PathLike) else path
+    if isinstance(text, str) and is_object_url(text):
+        with naming_argument(url="path"):
+            return ObjectPlace(text, storage_options).url
+    text = text.removeprefix("file://") if isinstance(text, str) else ""
+    if not text or re.match(r"[A-Za-z][\w+.-]+:/", text):
+        allowed = "Pass a local folder, s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://…"
+        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+    if storage_options:
+        allowed = "A local folder needs no storage_options. Remove them, or pass a URL"
+        raise BadArgument(argument="path", value=text, allowed=allowed)
+    return os.path.abspath(os.path.expanduser(text))

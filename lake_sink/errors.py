@@ -1,0 +1,40 @@
+"""The errors of DeltaSink and IcebergSink.
+
+KitError
+├── TableUnsuitable   LS1  the table, its catalog or its columns do not fit
+├── RowsUnsuitable    LS2  a window has values that the table cannot take
+├── TableUnavailable  LS3  the storage or the catalog does not answer (transient)
+└── TableRolledBack   LS4  someone has taken committed windows back during the run
+"""
+
+from __future__ import annotations
+
+from windowlog.errors import KitError
+
+
+class TableUnsuitable(KitError):
+    """{table} cannot be used: {reason}. No rows were written. {remedy}"""
+
+    code = "LS1"
+
+
+class RowsUnsuitable(KitError):
+    """{table} cannot take window {window_id}: {reason}. None of its rows were written. Correct or
+    filter these rows in the transform, then run again to replay the window."""
+
+    code = "LS2"
+
+
+class TableUnavailable(KitError):
+    """{table} is not available: {reason}. No window was partly written. Check the storage, the
+    catalog and the network, then run again."""
+
+    code = "LS3"
+    passing = True
+
+
+class TableRolledBack(KitError):
+    """{table} was rolled back, so it no longer has window {window_id} of sink {sink}. This run has
+    stopped. The next start writes the missing windows again, or lists the choices if it cannot."""
+
+    code = "LS4"

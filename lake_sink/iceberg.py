@@ -1,0 +1,145 @@
+"""IcebergSink: its arguments and its catalog."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from lake_sink.modes import Mode, column_names
+from lake_sink.sink import LakeSink, require, text_properties
+from lake_sink.table import Table
+from windowlog.access.object_store import PATIENCE_S
+from windowlog.access.urls import shown_place
+from windowlog.contracts import SinkContext
+from windowlog.errors import BadArgument, SinkNotPicklable
+
+if TYPE_CHECKING:
+    from pyiceberg.catalog import Catalog
+
+# Each commit rewrites the list of all snapshots, so its cost grows with their number.
+KEEP_SNAPSHOTS = 100
+_BY_TIME = re.compile(r"(?i)(year|month|day|hour)s?\(\s*(.+?)\s*\)")
+_BY_NUMBER = re.compile(r"(?i)(bucket|truncate)\(\s*([1-9]\d{0,8})\s*,\s*(.+?)\s*\)")
+
+
+class IcebergSink(LakeSink):
+    """Writes each window to an Apache Iceberg table in one commit.
+
+    The commit also moves this sink's ledger in the table's properties, so each window takes effect
+    exactly once, and readers see all of its rows or none. The table and its namespace are created
+    if they are missing. Other programs may write to it and compact it. Needs the extra `iceberg`,
+    but no jars. See docs/lake.md.
+
+    Args:
+        catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's
+            configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
+        table: The name with its namespace, such as "shop.orders".
+        mode: "append" (default) adds the rows, "upsert" replaces the row of each key, and
+            "accumulate" adds to its sums.
+        key: The columns that identify a row, for "upsert" and "accumulate".
+        order_by: For "upsert", the column whose greatest value wins. Default: the later window.
+        add: For "accumulate", the columns to add up.
+        partition_by: The partitioning of a new table, as columns or transforms such as "day(at)"
+            and "bucket(16, id)". Default: none.
+        properties: The table properties of a new table. Default: delete old metadata files.
+        load: Who writes the files of an append: "driver" or "executors". The default, "auto",
+            uses the driver if the window's input is known to be small.
+        keep_snapshots: How many of the kit's earlier snapshots stay available for time travel.
+            None expires none. Default: 100.
+        patience_s: Seconds for which a request is repeated during an outage. Default: 60.
+
+    Raises:
+        BadArgument: An argument is invalid.
+
+    Example:
+        >>> import pyarrow
+        >>> from windowed import write_once
+        >>> catalog = {"uri": "sqlite:///catalog.db", "warehouse": "warehouse"}
+        >>> sinks = {"lake": IcebergSink(catalog, table="shop.orders", mode="upsert", key=["id"])}
+        >>> rows = pyarrow.table({"id": [7], "state": ["paid"]})
+        >>> print(write_once(rows, "orders", run="monday", sinks=sinks))
+        orders, run monday: wrote 1 row to lake
+    """
+
+    def __init__(
+        self,
+        catalog: Mapping[str, object] | str | Catalog,
+        *,
+        table: str,
+        mode: str = "append",
+        key: Sequence[str] = (),
+        order_by: str | None = None,
+        add: Sequence[str] = (),
+        partition_by: Sequence[str] = (),
+        properties: Mapping[str, object] | None = None,
+        load: str = "auto",
+        keep_snapshots: int | None = KEEP_SNAPSHOTS,
+        patience_s: float = PATIENCE_S,
+    ) -> None:
+        _check_table(table)
+        if keep_snapshots is not None and (type(keep_snapshots) is not int or keep_snapshots < 1):
+            allowed = "Pass a whole number of 1 or more, or None to keep all"
+            raise BadArgument(argument="keep_snapshots", value=keep_snapshots, allowed=allowed)
+        checked = Mode.from_arguments(mode, key=key, order_by=order_by, add=add)
+        name = f"Iceberg table {table}"
+        super().__init__(name, name, checked, load, patience_s)
+        self._catalog = _checked_catalog(catalog)
+        self._table = table
+        self._partition_by = tuple(map(_partition, column_names("partition_by", partition_by)))
+        self._properties = text_properties("properties", properties)
+        self._keep_snapshots = keep_snapshots
+
+    def __repr__(self) -> str:
+        return f"IcebergSink(table={self._table!r}, mode={self._mode.name!r})"
+
+    def __getstate__(self) -> dict[str, Any]:
+        if not isinstance(self._catalog, dict):
+            raise SinkNotPicklable(sink=repr(self), what="a loaded catalog")
+        return super().__getstate__()
+
+    def _open_table(self, context: SinkContext) -> Table:
+        require(self._where, "pyiceberg", extra="iceberg")
+        from lake_sink.iceberg_catalog import open_catalog
+        from lake_sink.iceberg_table import Iceberg, Settings
+
+        catalog = self._catalog
+        connect = partial(open_catalog, catalog) if isinstance(catalog, dict) else lambda: catalog
+        settings = Settings(self._table, self._partition_by, self._properties, self._keep_snapshots)
+        return Iceberg(
+            context, self._mode, settings, connect, owns_catalog=isinstance(catalog, dict)
+        )
+
+
+def _check_table(table: object) -> None:
+    if not isinstance(table, str) or not re.fullmatch(r"[^./]+(\.[^./]+)+", table):
+        allowed = 'Pass the name with its namespace, such as "shop.orders"'
+        raise BadArgument(argument="table", value=shown_place(table), allowed=allowed)
+
+
+def _checked_catalog(catalog: Any) -> dict[str, str] | Catalog:
+    if isinstance(catalog, Mapping):
+        return text_properties("catalog", catalog)
+    if isinstance(catalog, str) and re.fullmatch(r"[\w.-]+", catalog):
+        return {"name": catalog}
+    if hasattr(catalog, "commit_table"):
+        loaded: Catalog = catalog
+        return loaded
+    allowed = 'Pass a dict such as {"uri": …, "warehouse": …}, a name, or a catalog of pyiceberg'
+    raise BadArgument(argument="catalog", value=shown_place(catalog), allowed=allowed)
+
+
+def _partition(text: str) -> tuple[str, str]:
+    """Return Iceberg's name of the transform, and its column."""
+    if found := _BY_TIME.fullmatch(text):
+        return found[1].lower(), found[2]
+    if found := _BY_NUMBER.fullmatch(text):
+        return f"{found[1].lower()}[{found[2]}]", found[3]
+    if "(" in text:
+        allowed = (
+            "Write a column, year(COLUMN), month(COLUMN), day(COLUMN), hour(COLUMN), "
+            "bucket(N, COLUMN) or truncate(N, COLUMN)"
+        )
+        raise BadArgument(argument="partition_by", value=text, allowed=allowed)
+    return "identity", text

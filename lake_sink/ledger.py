@@ -1,0 +1,49 @@
+"""A sink's ledger entry in a lake table, and its stored form."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from urllib.parse import quote
+
+from windowlog.errors import NewerFormat
+from windowlog.wiring import Held, SinkIdentity
+
+FORMAT = 1
+
+
+def ledger_key(pipeline: str, sink: str) -> str:
+    """Return the name of a sink's entry: Delta's application id, or Iceberg's property."""
+    return "/".join(quote(part, safe="") for part in ("windowed", pipeline, sink))
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """What a sink holds, and the Delta version or Iceberg sequence number that stored it."""
+
+    pipeline: str
+    sink: str
+    held: Held
+    version: int
+
+    @property
+    def key(self) -> str:
+        """The entry's name in the table."""
+        return ledger_key(self.pipeline, self.sink)
+
+    def encode(self) -> str:
+        """Return the stored form."""
+        return json.dumps({"format": FORMAT, **asdict(self)}, separators=(",", ":"))
+
+    @classmethod
+    def decode(cls, text: str | bytes) -> Entry:
+        """Parse the stored form. Raises ValueError if it is damaged."""
+        try:
+            body = json.loads(text)
+            if body["format"] > FORMAT:
+                name = ledger_key(body["pipeline"], body["sink"])
+                raise NewerFormat(name=name, version=body["format"], known=FORMAT)
+            held = Held(**{**body["held"], "identity": SinkIdentity(**body["held"]["identity"])})
+            return cls(body["pipeline"], body["sink"], held, body["version"])
+        except (KeyError, TypeError, ValueError) as error:
+            raise ValueError(f"a ledger entry is damaged ({error!r})") from error

@@ -1,0 +1,200 @@
+"""The write modes: how a window's rows combine with each other and with the stored ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+import pyarrow
+import pyarrow.compute as compute
+from pyarrow import types
+
+from lake_sink.columns import DECIMAL_DIGITS_MAX, BadRowsError, cast, find_field, stored_type
+from windowlog.errors import BadArgument
+
+APPEND, UPSERT, ACCUMULATE = "append", "upsert", "accumulate"
+# The arguments that each mode needs, and those that it allows.
+_ARGUMENTS = {
+    APPEND: ((), ()),
+    UPSERT: (("key",), ("key", "order_by")),
+    ACCUMULATE: (("key", "add"), ("key", "add")),
+}
+
+
+def column_names(argument: str, value: object) -> tuple[str, ...]:
+    """Check a list of column names. One name may stand alone."""
+    names = [value] if isinstance(value, str) else [] if value is None else value
+    if not isinstance(names, Sequence) or not all(isinstance(name, str) and name for name in names):
+        raise BadArgument(argument=argument, value=value, allowed='Pass names, such as ["id"]')
+    if len({name.lower() for name in names}) < len(names):
+        raise BadArgument(argument=argument, value=value, allowed="Name each column only once")
+    return tuple(names)
+
+
+@dataclass(frozen=True, slots=True)
+class Mode:
+    """A mode with its columns. `order_by` has at most one."""
+
+    name: str
+    key: tuple[str, ...] = ()
+    order_by: tuple[str, ...] = ()
+    add: tuple[str, ...] = ()
+
+    @classmethod
+    def from_arguments(cls, mode: object, **given: object) -> Mode:
+        """Check a sink's arguments."""
+        if not isinstance(mode, str) or mode not in _ARGUMENTS:
+            allowed = f"Pass one of {', '.join(map(repr, _ARGUMENTS))}, and the columns in key="
+            raise BadArgument(argument="mode", value=mode, allowed=allowed)
+        columns = {argument: column_names(argument, value) for argument, value in given.items()}
+        needed, accepted = _ARGUMENTS[mode]
+        for argument, names in columns.items():
+            if argument in needed and not names:
+                allowed = f"Name its columns in {argument}=[…]"
+                raise BadArgument(argument="mode", value=mode, allowed=allowed)
+            if names and argument not in accepted:
+                allowed = f"mode={mode!r} does not use it. Remove it, or choose another mode"
+            elif argument == "order_by" and len(names) > 1:
+                allowed = "Pass the name of one column"
+            elif argument != "key" and {*map(str.lower, names)} & {*map(str.lower, columns["key"])}:
+                allowed = "Name columns that are not in key="
+            else:
+                continue
+            raise BadArgument(argument=argument, value=given[argument], allowed=allowed)
+        return cls(mode, **columns)
+
+    def describe(self) -> str:
+        """Return the description that the ledger stores and compares. Never reword it."""
+        text = f"{self.name} by {', '.join(self.key)}" if self.key else self.name
+        text += "".join(f", the greatest {name}" for name in self.order_by)
+        return text + "".join(f", sum {name}" for name in sorted(self.add))
+
+    def spelled_as_in(self, columns: pyarrow.Schema) -> Mode:
+        """Return the mode with the table's spelling of its columns."""
+
+        def spelled(names: tuple[str, ...]) -> tuple[str, ...]:
+            return tuple(field.name for name in names if (field := find_field(columns, name)))
+
+        key, order_by, add = map(spelled, (self.key, self.order_by, self.add))
+        return replace(self, key=key, order_by=order_by, add=add)
+
+    def findings(self, frame: pyarrow.Schema) -> Iterator[str]:
+        """Yield the reasons why a frame with these columns does not suit the mode."""
+        for name in (*self.key, *self.order_by, *self.add):
+            field = find_field(frame, name)
+            if field is None:
+                yield f"the frame lacks the column {name!r}, which mode={self.name!r} uses"
+            elif name in self.add and _sum_type(field.type) is None:
+                yield f"column {name!r} in add= is {field.type}, not a number"
+            elif types.is_nested(field.type) or (
+                name in self.key and types.is_floating(field.type)
+            ):
+                yield f"column {name!r} is {field.type}, which cannot identify or order rows"
+        used = {name.lower() for name in (*self.key, *self.add)}
+        for name in frame.names if self.add else ():
+            if name.lower() not in used:
+                yield f"column {name!r} is neither in key= nor in add="
+
+    def new_columns(self, frame: pyarrow.Schema, smallest_bits: int) -> pyarrow.Schema:
+        """Return the columns of a new table for this frame. Sums get the widest type."""
+        sums = self.spelled_as_in(frame).add
+        kinds = {field.name: stored_type(field.type, smallest_bits) for field in frame}
+        return pyarrow.schema(kinds | {name: _sum_type(kinds[name]) for name in sums})
+
+    def reduce(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return one row for each key. Raises BadRowsError for NULL keys and conflicting rows."""
+        for name in (*self.key, *self.order_by):
+            if nulls := rows[name].null_count:
+                raise BadRowsError(f"column {name!r} is NULL in {nulls:,} row(s)")
+        if not self.key or rows.group_by(list(self.key)).aggregate([]).num_rows == len(rows):
+            return rows
+        return self._sums(rows) if self.add else self._newest(rows)
+
+    def _sums(self, rows: pyarrow.Table) -> pyarrow.Table:
+        wide = [*(rows[name] for name in self.key), *(_wide(rows[name]) for name in self.add)]
+        numbered = _numbered(wide)
+        keys, terms = numbered.schema.names[: len(self.key)], numbered.schema.names[len(self.key) :]
+        sums = numbered.group_by(keys, use_threads=False).aggregate([(n, "sum") for n in terms])
+        found = [sums[name] for name in (*keys, *(f"{term}_sum" for term in terms))]
+        named = dict(zip((*self.key, *self.add), found, strict=True))
+        return pyarrow.table([cast(named[f.name], f) for f in rows.schema], schema=rows.schema)
+
+    def _newest(self, rows: pyarrow.Table) -> pyarrow.Table:
+        ranked = _numbered([rows[name] for name in (*self.key, *self.order_by)])
+        order = compute.sort_indices(ranked, [(name, "ascending") for name in ranked.schema.names])
+        ranked = ranked.take(order).append_column("at", _positions(len(rows)))
+        keys = ranked.schema.names[: len(self.key)]
+        last = ranked.take(ranked.group_by(keys).aggregate([("at", "max")])["at_max"])
+        tied = ranked.join(last, ranked.schema.names[:-1], join_type="inner", right_suffix="_last")
+        tied = tied.filter(compute.not_equal(tied["at"], tied["at_last"]))
+        self._refuse_conflicts(*(rows.take(order.take(tied[name])) for name in ("at", "at_last")))
+        return rows.take(order.take(last["at"]))
+
+    def _refuse_conflicts(self, some: pyarrow.Table, others: pyarrow.Table) -> None:
+        if some.equals(others):
+            return
+        for ours, theirs in zip(_dicts(some), _dicts(others), strict=True):
+            if repr(ours) != repr(theirs):  # NaN is not equal to itself
+                key = ", ".join(f"{name}={ours[name]!r}" for name in self.key)
+                tie = f"the same {self.order_by[0]!r}" if self.order_by else "no order_by= column"
+                raise BadRowsError(f"the key {key} has different rows, and {tie} to choose by")
+
+    def matches(self, stored: pyarrow.Table, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return the positions of rows with equal keys, in the columns "stored" and "new"."""
+        old, new = (_numbered([each[name] for name in self.key]) for each in (stored, rows))
+        keys = new.schema.names
+        old = old.cast(new.schema).append_column("stored", _positions(len(old)))
+        new = new.append_column("new", _positions(len(new)))
+        return old.join(new, keys, join_type="inner").select(["stored", "new"])
+
+    def merge(
+        self, stored: pyarrow.Table, rows: pyarrow.Table, pairs: pyarrow.Table
+    ) -> pyarrow.Table:
+        """Return the stored rows after applying their `matches`. Other columns stay as they are."""
+        for name in self.order_by:
+            older = compute.less(rows[name].take(pairs["new"]), stored[name].take(pairs["stored"]))
+            pairs = pairs.filter(compute.invert(older.fill_null(False)))
+        old, new = stored.take(pairs["stored"]), rows.take(pairs["new"])
+        changed = {name: new[name] for name in new.schema.names}
+        for name in self.add:
+            ours, theirs = _wide(new[name]), _wide(old[name])
+            total = compute.coalesce(compute.add(ours, theirs), ours, theirs)
+            changed[name] = cast(total, stored.schema.field(name))
+        columns = [changed.get(name, old[name]) for name in stored.schema.names]
+        updated = pyarrow.table(columns, schema=stored.schema)
+        return pyarrow.concat_tables([without(stored, pairs["stored"]), updated])
+
+
+def without(rows: pyarrow.Table, positions: pyarrow.ChunkedArray) -> pyarrow.Table:
+    """Return the rows that are not at these positions."""
+    return rows.filter(compute.invert(compute.is_in(_positions(len(rows)), positions)))
+
+
+def _sum_type(kind: pyarrow.DataType) -> pyarrow.DataType | None:
+    if types.is_decimal(kind):
+        return pyarrow.decimal128(DECIMAL_DIGITS_MAX, kind.scale)
+    if types.is_floating(kind):
+        return pyarrow.float64()
+    return pyarrow.int64() if types.is_integer(kind) else None
+
+
+def _wide(values: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
+    """Arrow's sums wrap around silently, so exact numbers get room that no sum can exhaust."""
+    if types.is_floating(values.type):
+        return values
+    scale = values.type.scale if types.is_decimal(values.type) else 0
+    return values.cast(pyarrow.decimal256(DECIMAL_DIGITS_MAX + 20, scale))
+
+
+def _numbered(columns: Sequence[pyarrow.ChunkedArray]) -> pyarrow.Table:
+    """Name columns by position. Users' names could clash with ours, or be taken for paths."""
+    return pyarrow.table({f"c{number}": values for number, values in enumerate(columns)})
+
+
+def _positions(count: int) -> pyarrow.Array:
+    return compute.cumulative_sum(pyarrow.repeat(pyarrow.scalar(1, pyarrow.int64()), count), -1)
+
+
+def _dicts(rows: pyarrow.Table) -> Iterator[dict[str, object]]:
+    for batch in rows.to_batches(10_000):
+        yield from batch.to_pylist()

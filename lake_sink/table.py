@@ -1,0 +1,110 @@
+"""Table: what a lake sink needs from a table format."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar, TypeAlias
+
+import pyarrow
+
+from lake_sink.ledger import Entry, ledger_key
+from lake_sink.modes import Mode
+from windowlog.contracts import SinkContext
+from windowlog.errors import KitError
+from windowlog.wiring import Held
+
+# Writes rows that have the table's columns into new data files, and describes each file.
+FileWriter: TypeAlias = Callable[[pyarrow.Table], Sequence[Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What a commit applies: data files to add, or rows that the format's library must write."""
+
+    files: Sequence[Any] = ()
+    rows: pyarrow.Table | None = None
+    row_count: int = 0
+
+
+class Table(ABC):
+    """One version of a table, as one sink sees it. Only `load` and `commit` move to another.
+
+    Methods raise the errors of the format's library, which `explain` translates.
+
+    Attributes:
+        smallest_integer_bits: Narrower integers are stored with this width.
+        version: Changes with every commit by anyone.
+        entry: This sink's ledger entry, as far as its rows are in this version.
+        rolled_back: Whether a later entry was committed, and then taken back with its rows.
+        columns: The table's columns, or None until it has any.
+        layout: Equal for two versions if data files written for one are valid in the other.
+    """
+
+    smallest_integer_bits: ClassVar[int] = 8
+
+    def __init__(self, context: SinkContext, mode: Mode) -> None:
+        self.context = context
+        self.mode = mode
+        self.key = ledger_key(context.pipeline, context.sink)
+        self.version: object = None
+        self.entry: Entry | None = None
+        self.rolled_back = False
+        self.columns: pyarrow.Schema | None = None
+        self.layout: object = None
+
+    @property
+    def held(self) -> Held | None:
+        """What this sink holds."""
+        return None if self.entry is None else self.entry.held
+
+    def entry_for(self, held: Held, version: int) -> Entry:
+        """Return this sink's entry for a commit."""
+        return Entry(self.context.pipeline, self.context.sink, held, version)
+
+    @abstractmethod
+    def load(self) -> None:
+        """Move to the newest version. Creates nothing."""
+
+    @abstractmethod
+    def entries(self) -> Iterator[Entry]:
+        """Yield the ledger entries of all sinks."""
+
+    @abstractmethod
+    def row_count(self) -> int | None:
+        """Return the number of rows according to the metadata, or None if it does not say."""
+
+    @abstractmethod
+    def create(self, columns: pyarrow.Schema) -> None:
+        """Create the table, or give it its first columns. Never replace another creator's work."""
+
+    @abstractmethod
+    def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
+        """Yield the format's own reasons why rows with these columns cannot be written."""
+
+    @abstractmethod
+    def file_writer(self) -> FileWriter | None:
+        """Return a writer that also works in Spark's tasks, or None if `commit` must get rows."""
+
+    def check_files(self, files: Sequence[Any]) -> None:  # noqa: B027 (optional)
+        """Make staged files durable, and raise TableUnsuitable if the driver cannot see one."""
+
+    @abstractmethod
+    def discard(self, files: Sequence[Any]) -> None:
+        """Delete data files that were never sent in a commit."""
+
+    @abstractmethod
+    def commit(self, held: Held, change: Change) -> None:
+        """Store the entry and the change atomically, and move to that version.
+
+        It must fail if anyone has committed since this version, and never retry on a newer one.
+        """
+
+    @abstractmethod
+    def explain(self, error: Exception) -> KitError:
+        """Translate a library's error, without secrets. The result is `passing` for an outage."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Release connections."""

@@ -1,0 +1,103 @@
+"""Has Spark's tasks write a frame into data files.
+
+This module is sent to the workers by value, together with the writer's own. Each attempt of a task
+names its files at random, and only those of the attempts that Spark accepts are committed.
+"""
+
+from __future__ import annotations
+
+import pickle
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from lake_sink.columns import BadRowsError, conform
+from windowlog.access.spark import without_jvm_logs
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+    from lake_sink.table import FileWriter
+
+# Rows of this size in memory go into one data file. A task needs about twice as much memory.
+FILE_BYTES = 256 * 2**20
+_BY_VALUE = (
+    __name__,
+    "lake_sink.columns",
+    "lake_sink.delta_files",
+    "lake_sink.iceberg_files",
+    "windowlog.access.object_store_in_tasks",
+)
+# Spark returns a task's error only as text.
+_FAILURE = re.compile(r"<lake_sink (rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
+_ERRORS: dict[str, Callable[[str], Exception]] = {
+    "rows": BadRowsError,
+    "module": ImportError,
+    "files": OSError,
+}
+
+
+class TaskError(Exception):
+    """A task could not write its files. The cause has the kind and text of the task's error."""
+
+
+def write_files(
+    write: FileWriter, pieces: Iterable[pyarrow.Table]
+) -> Iterator[tuple[Sequence[Any], int]]:
+    """Join or split the pieces into files of a good size. Yield files with their row count."""
+    waiting: list[pyarrow.RecordBatch] = []
+    size_bytes = 0
+    for batch in (batch for piece in pieces for batch in piece.to_batches(100_000) if len(batch)):
+        waiting.append(batch)
+        size_bytes += batch.nbytes
+        if size_bytes >= FILE_BYTES:
+            yield write(pyarrow.Table.from_batches(waiting)), sum(map(len, waiting))
+            waiting, size_bytes = [], 0
+    if waiting:
+        yield write(pyarrow.Table.from_batches(waiting)), sum(map(len, waiting))
+
+
+def write_in_tasks(
+    frame: DataFrame, write: FileWriter, columns: pyarrow.Schema
+) -> list[tuple[Sequence[Any], int]]:
+    """Do what `write_files` does, in Spark's tasks. Errors of the frame itself pass unchanged."""
+    from pyspark.cloudpickle import register_pickle_by_value
+
+    for name in sys.modules.keys() & _BY_VALUE:
+        register_pickle_by_value(sys.modules[name])  # type: ignore[no-untyped-call]
+    names = frame.columns
+    # mapInArrow would take a name with a dot for a path.
+    numbered = frame.toDF(*(f"c{number}" for number in range(len(names))))
+    with without_jvm_logs():  # the writer contains credentials
+        results = numbered.mapInArrow(partial(_task, write, names, columns), "result binary")
+    try:
+        return [pickle.loads(row.result) for row in results.collect()]
+    except Exception as error:
+        if failure := _FAILURE.search(str(error)):
+            raise TaskError from _ERRORS[failure[1]](failure[2])
+        raise
+
+
+def _task(
+    write: FileWriter,
+    names: Sequence[str],
+    columns: pyarrow.Schema,
+    batches: Iterable[pyarrow.RecordBatch],
+) -> Iterator[pyarrow.RecordBatch]:
+    tables = (pyarrow.Table.from_batches([batch]).rename_columns(names) for batch in batches)
+    pieces = (_reporting(conform, rows, columns) for rows in tables)
+    for result in write_files(partial(_reporting, write), pieces):
+        yield pyarrow.record_batch({"result": [pickle.dumps(result)]})
+
+
+def _reporting(step: Callable[..., Any], *arguments: object) -> Any:
+    try:
+        return step(*arguments)
+    except (BadRowsError, ImportError, OSError) as error:
+        kind = "rows" if isinstance(error, BadRowsError) else "files"
+        kind = "module" if isinstance(error, ImportError) else kind
+        raise RuntimeError(f"<lake_sink {kind}>{error}</lake_sink>") from None

@@ -1,0 +1,28 @@
+"""Both sinks keep the contract of all sinks, on a local disk and on S3."""
+
+import pytest
+
+from windowed.testing import SinkContract
+
+
+class TestAppend(SinkContract):
+    @pytest.fixture
+    def place(self, lake):
+        return lake
+
+    def sink(self, place):
+        return place.sink()
+
+    def rows(self, place):
+        return place.rows()
+
+
+class TestUpsert(TestAppend):
+    def sink(self, place):
+        return place.sink(mode="upsert", key=["word"])
+
+
+class TestOnS3(TestAppend):
+    @pytest.fixture
+    def place(self, lake_on_s3):
+        return lake_on_s3
