@@ -22,6 +22,7 @@ from connectors.files.formats._columns import EVOLVE
 from connectors.files.formats._rows import METADATA
 from connectors.files.formats._typed import TypedFormat, text
 from connectors.files.hdfs_filesystem import HdfsFileSystem
+from connectors.files.object_filesystem import ObjectFileSystem
 from connectors.files.text import check_encoding
 from connectors.schema import arrow_schema
 from windowlog.access.hdfs_path import (
@@ -32,6 +33,7 @@ from windowlog.access.hdfs_path import (
     name_nodes,
     webhdfs_of,
 )
+from windowlog.access.object_store import ObjectPlace, is_object_url
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.errors import BadArgument
 
@@ -72,6 +74,8 @@ class Settings:
     max_rejects: int
 
     def __post_init__(self) -> None:
+        if self.folder.has_objects:  # an object is complete as soon as it is listed
+            object.__setattr__(self, "quiet_s", 0.0)
         if isinstance(self.format, TypedFormat):
             narrowed = re.compile(_NO_DESKTOP_FILE + self.pattern.pattern, self.pattern.flags)
             object.__setattr__(self, "pattern", narrowed)
@@ -84,7 +88,10 @@ def utc_now() -> datetime:
 
 def check_folder(path: Any) -> str:
     """Return the absolute local path, which need not exist yet, or raise BadArgument."""
-    allowed = f"Pass a local folder as a path or a file:// URL, or {WITH_STORAGE}"
+    allowed = (
+        "Pass a local folder as a path or a file:// URL, a folder in a bucket (s3://, gs://,"
+        f" abfss:// or az://), or {WITH_STORAGE}"
+    )
     try:
         text = os.fsdecode(path)
     except TypeError:
@@ -125,8 +132,23 @@ def check_seconds(argument: str, value: Any) -> float:
     return float(value)
 
 
-def filesystem_at(path: Any, storage: HdfsPlace | str | None) -> FileSystem:
-    """Return the file system for `path` and `storage` without any I/O, or raise BadArgument."""
+def filesystem_at(
+    path: Any, storage: HdfsPlace | str | None, storage_options: Mapping[str, object] | None
+) -> FileSystem:
+    """Return the file system for these arguments without any I/O, or raise BadArgument."""
+    if is_object_url(path):
+        if storage is not None:
+            allowed = "It is only for HDFS. Pass an object store's endpoint in storage_options="
+            raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
+        with naming_argument(url="path"):
+            place = ObjectPlace(path, storage_options)
+        if "*" in place.key:  # Spark's own readers take a glob here
+            allowed = "Pass the folder, and select its objects with pattern="
+            raise BadArgument(argument="path", value=place.url, allowed=allowed)
+        return ObjectFileSystem(place)
+    if storage_options is not None:
+        allowed = "It is only for a path with s3://, gs://, abfss:// or az://. Remove it"
+        raise BadArgument(argument="storage_options", value="…", allowed=allowed)
     if storage is None and not is_hdfs(path):
         return LocalFileSystem(check_folder(path))
     location = hdfs_path(path)

@@ -23,6 +23,8 @@ from connectors.files.rotation import earlier_names, name_of
 from windowlog.errors import Choice, SourceChanged, pipeline_command
 
 _NO_FILE = "no such file (deleted or replaced?)"
+_PUT_BACK = "put the file back, or a copy of it under the same name"
+_UPLOAD_AGAIN = "restore the object with its ETag; on S3, uploading the same bytes usually does"
 
 
 def _difference(piece: FileRange, file: OpenFile | None) -> str:
@@ -105,7 +107,15 @@ class Checker:
         except Gone:
             self._refuse(piece, _NO_FILE)
 
+    def check(self, pieces: Sequence[FileRange]) -> None:
+        """Raise SourceChanged for the first range that cannot be opened."""
+        for piece in pieces:
+            with self.open(piece):
+                pass
+
     def _open_copy(self, piece: FileRange, stack: ExitStack) -> OpenFile | None:
+        if self._locator.folder.has_objects:
+            return None  # another ETag may mean other bytes between the digests
         named = self._by_earlier_name.get(name_of(piece.path), [])
         for path, file_id in sorted(named, key=lambda each: (each[0] != piece.path, each)):
             with suppress(Gone, Undecodable, Unreadable), ExitStack() as attempt:
@@ -129,6 +139,7 @@ class Checker:
         choices = [(f"skip these {piece.length:,} bytes", skip)]
         if of_file := [other for other in self._correctable if other.path == piece.path]:
             choices = leaving_out(self._name, self.window, of_file)
+        restore = _UPLOAD_AGAIN if self._locator.folder.has_objects else _PUT_BACK
         raise SourceChanged(
             input=self._name,
             part=f"part {piece.id}",
@@ -136,5 +147,5 @@ class Checker:
             expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
             found=found,
             remedy="",
-            choices=[("put the file back, or a copy of it under the same name", ""), *choices],
+            choices=[(restore, ""), *choices],
         )

@@ -127,7 +127,7 @@ class InvalidText(UserWarning):
 
 
 class NothingMatches(UserWarning):
-    """No file of an input's folder matches its pattern, and it has read none yet."""
+    """An input has read no file yet, and none matches its pattern or its prefix in a bucket."""
 
 
 class Notices:

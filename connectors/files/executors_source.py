@@ -1,7 +1,7 @@
 """The `executors` reader: a Python data source whose tasks read byte ranges and yield Arrow.
 
 The code is pickled by value, so executors need no package of this kit. They need pyarrow, and
-either the same files under the same paths or the package `hdfs`.
+the same files under the same paths, or else the package `hdfs` or `obstore`.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from connectors import json_values, times
-from connectors.files import compression, file_readers, formats
+from connectors.files import compression, file_readers, formats, object_readers
 from connectors.files.compression import Decompressed
 from connectors.files.file_readers import Read, hdfs_file, local_file, tail_digest
 from connectors.files.formats import Format
-from windowlog.access import hdfs_in_tasks
+from connectors.files.object_readers import TaskObjects
+from windowlog.access import hdfs_in_tasks, object_store_in_tasks
 from windowlog.access.spark import is_connect, register_data_source
 
 if TYPE_CHECKING:
@@ -167,18 +168,21 @@ def decode_ranges(
 
 
 def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:
-    """Return the data source for a format on HDFS, or on a mounted folder if `login` is None.
+    """Return the data source for a format in a bucket, on HDFS, or without `login` in a folder.
 
     The login travels with the pickled class and not as an option, because Spark shows options.
     """
-    shipped = compression, file_readers, formats, hdfs_in_tasks, json_values, times
-    for module in (*shipped, sys.modules[__name__]):
+    readers = file_readers, hdfs_in_tasks, object_readers, object_store_in_tasks
+    for module in (*readers, compression, formats, json_values, times, sys.modules[__name__]):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     name = f"{RangeSource.format_name}_{file_format.name}"
     opener: Opener = local_file
     if login is not None:
         number = _login_numbers.setdefault(repr(sorted(login.items())), len(_login_numbers))
-        name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
+        if "bucket" in login:
+            name, opener = f"{name}_objects_{number}", TaskObjects(dict(login)).open
+        else:
+            name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
     sealed = SealedFormat(file_format)
     members = {"format_name": name, "file_format": sealed, "opener": staticmethod(opener)}
     return type(RangeSource.__name__, (RangeSource,), members)

@@ -577,10 +577,14 @@ class FileSystem(Protocol):
     Attributes:
         location: The folder as the log stores it, without secrets.
         in_tasks: Whether Spark tasks can read it.
+        has_objects: Whether a file appears whole, and never changes or moves under its id.
+        idle_pause_s: The least time between two listings of an idle run.
     """
 
     location: str
     in_tasks: bool
+    has_objects: bool = False
+    idle_pause_s: float = 0.0
 
     def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """The files whose path matches. Raises FolderMissing, Unreadable."""
@@ -597,8 +601,16 @@ class FileSystem(Protocol):
     def open(self, path: str, name: str) -> OpenFile | None:
         """The file at a path; None if there is none. Raises Unreadable."""
 
+    def prefetch(self, paths: Iterable[str], bytes_max: int) -> None:
+        """Prepare for opening these files in turn, until they add up to `bytes_max`."""
+        return
+
     def task_login(self) -> Mapping[str, Any] | None:
-        """Return the HDFS login for tasks, or None if they open files by path."""
+        """Return the login for tasks, or None if they open files by path."""
+
+    def explain(self, error: Exception) -> Exception | None:
+        """Return the storage error that stopped a task, if one did."""
+        return None
 
     def close(self) -> None:
         """Release connections. The next call reconnects."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -84,7 +85,8 @@ class FileInput(Input):
     `day=2026-12-24`. The arguments from `schema` to `metadata` are only for them.
 
     Args:
-        path: A local folder, or an HDFS folder as Spark sees it: `hdfs://namenode:8020/in`.
+        path: A local folder, an HDFS folder as Spark sees it (`hdfs://namenode:8020/in`), or a
+            folder in a bucket: `s3://bucket/in`, `gs://…`, `abfss://…` or `az://…`.
         format: "lines" (default), "csv", "json", "parquet", "orc" or "avro".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
             spans folders. A file that was begun is followed under any name. Default: all files.
@@ -107,7 +109,9 @@ class FileInput(Input):
         max_rejects: The most records that one window may set aside. Default: 100.
         metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
         on_committed: "keep" (default), "delete" or "move:FOLDER": what happens to a file that was
-            read to its end, once no replay can need it.
+            read to its end, once no replay can need it. A bucket supports only "keep".
+        storage_options: For a bucket, the endpoint, credentials and other settings; see
+            docs/cloud.md. Default: those in the cloud's usual variables and files.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -153,8 +157,9 @@ class FileInput(Input):
         max_rejects: int = MAX_REJECTS,
         metadata: Sequence[str] | Mapping[str, str] | None = None,
         on_committed: str = "keep",
+        storage_options: Mapping[str, object] | None = None,
     ) -> None:
-        folder = filesystem_at(path, storage)
+        folder = filesystem_at(path, storage, storage_options)
         file_format, encoding = configured(find_format(format), options, evolve, encoding)
         self._settings = Settings(
             folder=folder,
@@ -182,6 +187,7 @@ class FileInput(Input):
         self._committed: int | None = None
         self._folded: int | None = None
         self._tree: Tree | None = None
+        self._listed_s = self._list_again_s = 0.0
         self._planning: tuple[Bounds, Planner] | None = None
         self._last_match: tuple[int, Tree, Matches] | None = None
         self._decompressor = Decompressor()
@@ -271,11 +277,17 @@ class FileInput(Input):
     def bounds(self) -> Bounds:
         """List the files with their sizes, without reading any."""
         self._watcher.forget()
-        self._tree = self._walk()
+        if self._tree is None or time.monotonic() >= self._list_again_s:
+            self._tree = self._walk()
+            self._listed_s = time.monotonic()
         return Bounds(self._tree)
 
     def watch(self, wake: Callable[[], None]) -> bool:
-        """Wake the run when a file arrives or grows in a local folder on Linux."""
+        """Wake the run when a file arrives or grows in a local folder on Linux.
+
+        The run is idle now. Where listings cost money, its next polls use the last one.
+        """
+        self._list_again_s = self._listed_s + self._settings.folder.idle_pause_s
         return self._tree is not None and self._watcher.watch(self._tree, wake)
 
     def _walk(self) -> Tree:
@@ -407,13 +419,15 @@ class FileInput(Input):
         return self._schemas.change(to, end, held) if self._schemas else None
 
     def _warn_no_match(self) -> None:
-        """Warn once in a run, because a mistyped pattern looks just like an idle folder."""
-        settings = self._settings
-        if settings.glob != ALL_FILES and not self._warned_no_match:
-            self._warned_no_match = True
-            text = f"no file in {settings.folder.location} matches pattern={settings.glob!r} yet"
-            logger.warning("Input %s: %s", self._name, text)
-            warn(NothingMatches(f"Input {self._name}: {text}. If one should, correct the pattern."))
+        """Warn once in a run, because a mistyped pattern or prefix looks like an idle folder."""
+        folder, glob = self._settings.folder, self._settings.glob
+        if self._warned_no_match or (glob == ALL_FILES and not folder.has_objects):
+            return
+        self._warned_no_match = True
+        text = f"no file in {folder.location} matches pattern={glob!r} yet"
+        wrong = "path or the pattern" if folder.has_objects else "pattern"
+        logger.warning("Input %s: %s", self._name, text)
+        warn(NothingMatches(f"Input {self._name}: {text}. If one should, correct the {wrong}."))
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
@@ -439,7 +453,7 @@ class FileInput(Input):
         return len(self._reader.rejects)
 
     def explain(self, error: Exception) -> Exception | None:
-        """Name the bad record or faulty file that stopped a task."""
+        """Name the bad record, faulty file or failed request that stopped a task."""
         return self._reader.explain(error)
 
     def piece(self, plan: Plan, name: str) -> str | None:
@@ -449,11 +463,10 @@ class FileInput(Input):
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Check every range again. SourceChanged names the part and the command that skips it."""
+        if self._settings.folder.has_objects:
+            return  # each read was conditional on the planned ETag
         pieces = self._pieces(plan, skips)
-        checker = self._checker(pieces)
-        for piece in pieces:
-            with checker.open(piece):
-                pass
+        self._checker(pieces).check(pieces)
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[FileRange]:
         skipped = {skip.part for skip in skips if skip.input == self._name}

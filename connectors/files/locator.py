@@ -65,7 +65,7 @@ class Locator:
         decompressor: Decompressor | None = None,
     ) -> None:
         self._decompressor = decompressor or Decompressor()
-        self._folder = folder
+        self.folder = folder
         self._name = name
         self._walk = walk
         self._now: Tree | None = None
@@ -87,7 +87,7 @@ class Locator:
 
     def status(self, path: str) -> Status | None:
         """What stands at a path now; None if nothing does."""
-        return self._folder.status(path, self._name)
+        return self.folder.status(path, self._name)
 
     def now(self) -> Tree:
         """The folder as a fresh walk sees it: one walk for each Locator."""
@@ -111,7 +111,7 @@ class Locator:
         return {i[1:]: seen.path for i, seen in (now.files | now.others).items() if i.born_ns}
 
     def _try(self, path: str, file_id: FileId, head: Head | None) -> OpenFile | None:
-        file = self._folder.open(path, self._name)
+        file = self.folder.open(path, self._name)
         if file is None:
             return None
         try:

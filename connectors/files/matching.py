@@ -9,6 +9,9 @@ A file with an unknown id is one of three things:
 Equal bytes alone do not decide, because distinct files can be equal. docs/file_input.md has the
 rule as a table. The results reach the disk with the next saved index; after a crash they are
 derived again.
+
+Objects in a bucket are neither rotated nor renamed, and comparing them takes requests. An object is
+therefore compared only with the earlier objects that had its key.
 """
 
 from __future__ import annotations
@@ -142,6 +145,7 @@ class _BatchMatcher:
         self._is_quiet = matcher.is_quiet
         self._tables = matcher.tables
         self._removes = matcher.removes
+        self._objects = matcher.locator.folder.has_objects
         self._result = _Batch(tree)
         self._cached = cached
         self._unknown: set[FileId] = set()
@@ -161,6 +165,19 @@ class _BatchMatcher:
             i for i in self._listed.keys() - self._entries.keys() if self._listed[i].size
         }
         wanted = set(self._tree.files)
+        if self._objects:
+            self._match_objects(wanted)
+        else:
+            self._match_files(wanted, selects)
+        wanted = (wanted | (self._tree.others.keys() & self._entries.keys())) - self._withheld
+        if wanted != self._tree.files.keys():
+            files = {i: seen for i, seen in self._listed.items() if i in wanted}
+            others = {i: seen for i, seen in self._listed.items() if i not in wanted}
+            self._result.tree = replace(self._tree, files=files, others=others)
+        return self._result
+
+    def _match_files(self, wanted: set[FileId], selects: Callable[[str], object]) -> None:
+        """Match the unknown files, and add those outside the pattern that are `wanted` too."""
         if self._unknown:
             self._recall()
             self._find_successors()
@@ -169,12 +186,16 @@ class _BatchMatcher:
         if self._unknown:
             self._find_copies(wanted)
             self._find_doubts(wanted)
-        wanted = (wanted | (self._tree.others.keys() & self._entries.keys())) - self._withheld
-        if wanted != self._tree.files.keys():
-            files = {i: seen for i, seen in self._listed.items() if i in wanted}
-            others = {i: seen for i, seen in self._listed.items() if i not in wanted}
-            self._result.tree = replace(self._tree, files=files, others=others)
-        return self._result
+
+    def _match_objects(self, wanted: set[FileId]) -> None:
+        """Match the unknown objects that have the key of one that was read."""
+        if self._unknown and self._index.archive.rows:
+            self._index.recall_paths([self._listed[i] for i in self._unknown])
+        keys = {entry.path for entry in self._entries.values()} if self._unknown else set()
+        self._unknown = {i for i in self._unknown if self._listed[i].path in keys}
+        if self._unknown:
+            self._find_successors()
+            self._find_doubts(wanted)
 
     # Known ids
 
@@ -184,7 +205,10 @@ class _BatchMatcher:
             entry = self._entries.get(file_id)
             if entry is None or entry.is_done(seen):
                 continue
-            if entry.copy:  # it was still being written, or only began like its original
+            if self._objects:  # the same bytes, perhaps uploaded again
+                if entry.done_at or entry.offset == seen.size:
+                    self._entries[file_id] = replace(entry, done_at=(seen.size, seen.mtime_ns))
+            elif entry.copy:  # it was still being written, or only began like its original
                 del self._entries[file_id]
             elif self._holds(file_id, entry) is False:
                 # Without birth times, an id under another name is a reused inode.
@@ -244,7 +268,9 @@ class _BatchMatcher:
             rival, path = same_path.get(old, new), self._listed[new].path
             if rival != new and uncompressed(path) == path and self._is_copy(new, rival):
                 continue
-            if not self._is_certain(entry, new):
+            if self._objects:
+                self._tell_skipped(new, entry.path, entry.offset)
+            elif not self._is_certain(entry, new):
                 if not self._is_likely(entry, new, restored):
                     continue
                 self._tell_skipped(new, entry.path, entry.offset)
@@ -292,7 +318,9 @@ class _BatchMatcher:
         return [head] if distinct else [(head, mtime_ns)]
 
     def _are_apart(self, original: str, path: str) -> bool:
-        """Tell whether these are tables in different folders, such as those of two days."""
+        """Tell whether these are two keys, or tables in two folders, such as those of two days."""
+        if self._objects:
+            return original != path
         if not self._tables or original.rpartition("/")[0] == path.rpartition("/")[0]:
             return False
         return not (_is_suffixed(original, path) and is_rotation(original, path))  # `olddir`

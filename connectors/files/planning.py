@@ -262,7 +262,9 @@ class Planner:
         self._refuse_lost()
         pieces: list[FileRange] = []
         files, used = 0, 0
-        for candidate in sorted(self.candidates(), key=Candidate.order):
+        due = sorted(self.candidates(), key=Candidate.order)
+        self.locator.folder.prefetch((one.seen.path for one in due[:max_files]), max_bytes)
+        for candidate in due:
             if files >= max_files or used >= max_bytes:
                 break
             try:

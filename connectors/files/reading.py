@@ -21,6 +21,7 @@ from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with
 from connectors.files.formats._typed import FileFault, TypedFormat
 from connectors.files.index import FileRange
 from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_lines, local_cores
+from connectors.files.object_readers import CHANGED
 from connectors.files.planning import encoding_of
 from connectors.files.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.tasks import as_dataframe, split_evenly
@@ -144,15 +145,25 @@ class Reader:
         return self._counter.total() if self._driver_records is None else self._driver_records
 
     def explain(self, error: Exception) -> Exception | None:
-        """Return the error for the bad record or faulty file that stopped a task, if one did."""
+        """Return the error for the record, file or request that stopped a task, if one did."""
         if self._lazy is None:
             return None
         reporter, checker = self._lazy
         problem = Stopped.found_in(error, reporter.name)
+        if problem is None and CHANGED in str(error):
+            return self._changed_object(reporter.pieces, checker)
         if problem is None or (piece := reporter.piece_of(problem)) is None:
-            return None
+            return self._settings.folder.explain(error)
         with checker.open(piece) as file:
             return reporter.error(problem, file, self._encoding(piece, file))
+
+    def _changed_object(self, pieces: Sequence[FileRange], checker: Checker) -> Exception | None:
+        self._settings.folder.close()  # it remembers the objects as they were planned
+        try:
+            checker.check(pieces)
+        except SourceChanged as changed:
+            return changed
+        return None
 
     def release(self) -> None:
         """Free the data of the last window. Its frames read the files again if they are used."""

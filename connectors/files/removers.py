@@ -55,6 +55,12 @@ def remover_for(on_committed: Any, folder: FileSystem) -> Remover | None:
     """Return the remover that the argument asks for, None for "keep", or raise BadArgument."""
     if on_committed == "keep":
         return None
+    if folder.has_objects:
+        allowed = (
+            "Only 'keep' is supported in an object store, where a delete could remove a newer"
+            " object with the same key unread. Expire old objects with a lifecycle rule"
+        )
+        raise BadArgument(argument="on_committed", value=shown_place(on_committed), allowed=allowed)
     target = None if on_committed == "delete" else _checked_target(on_committed, folder)
     if isinstance(folder, HdfsFileSystem):
         return HdfsRemover(folder.web, target)

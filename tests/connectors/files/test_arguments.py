@@ -21,7 +21,7 @@ WRONG = [
     ("path", "a\0b"),
     ("path", "file:relative"),
     ("path", "file://host/share"),
-    ("path", "s3a://bucket/in"),
+    ("path", "ftp://host/in"),
     ("format", "xlsx"),
     ("format", None),
     ("pattern", ""),
