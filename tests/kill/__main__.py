@@ -13,10 +13,11 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.kill import plain_gear, spark_gear, trouble_gear
+from tests.kill import plain_gear, s3_gear, spark_gear, trouble_gear
 from tests.kill.clerk import Clerk
 from tests.kill.files_variant import LAYOUTS, FilesVariant
 from tests.kill.hdfs_variant import HDFS_LAYOUTS, HdfsVariant
+from tests.kill.lake_variant import FORMATS, LAKE_MODES, LakeVariant
 from tests.kill.mirror_variant import MirrorVariant
 from tests.kill.second_broker import second_broker
 from tests.kill.server_variant import ServerVariant
@@ -26,7 +27,13 @@ from tests.kill.tally import Tally
 from tests.kill.topic import STARTS, Cluster, Topic
 from tests.kill.variants import MODES, Variant
 from tests.kill.world import World
-from windowed.testing.services import HdfsService, KafkaService, MariaDbService, PostgresService
+from windowed.testing.services import (
+    HdfsService,
+    KafkaService,
+    MariaDbService,
+    PostgresService,
+    S3Service,
+)
 
 # A round with Spark takes as long as this many without it.
 PLAIN_ROUNDS_EACH = 20
@@ -40,6 +47,7 @@ class _Services:
     hdfs: HdfsService | None
     cluster: Cluster | None
     server: PostgresService | MariaDbService | None
+    s3: S3Service | None
 
 
 def main() -> int:
@@ -51,7 +59,8 @@ def main() -> int:
         cluster = _cluster(stack) if words.input == "kafka" else None
         kind = SERVERS.get(words.database)
         server = stack.enter_context(kind()) if kind else None
-        return _kill(words, _Services(hdfs, cluster, server))
+        s3 = stack.enter_context(S3Service()) if words.sink in FORMATS else None
+        return _kill(words, _Services(hdfs, cluster, server, s3))
 
 
 def _cluster(stack: ExitStack) -> Cluster:
@@ -70,6 +79,7 @@ def _kill(words: argparse.Namespace, services: _Services) -> int:
     gears = (
         (plain_gear, words.rounds),
         (trouble_gear, words.trouble_rounds),
+        (s3_gear, words.s3_rounds),
         (spark_gear, spark_rounds),
     )
     for gear, rounds in gears:
@@ -88,7 +98,8 @@ def _kill(words: argparse.Namespace, services: _Services) -> int:
                 return 1
             moments = gear.deck(world)
             _report(name, tally, time.monotonic() - start_s, moments)
-            if rounds >= ENOUGH * len(moments) and tally.never(moments):
+            enough = ENOUGH * len(moments) / (1 - s3_gear.RANDOM_SHARE if gear is s3_gear else 1)
+            if rounds >= enough and tally.never(moments):
                 return 1
     return 0
 
@@ -97,8 +108,12 @@ def _source(words: argparse.Namespace, cluster: Cluster | None) -> Topic | None:
     return Topic(cluster, words.start, words.reader) if cluster is not None else None
 
 
-def _variant(words: argparse.Namespace, services: _Services) -> Variant | FilesVariant:
+def _variant(
+    words: argparse.Namespace, services: _Services
+) -> Variant | FilesVariant | LakeVariant:
     """A new one for each gear, as its folder is."""
+    if services.s3 is not None:
+        return LakeVariant.on(services.s3, words.sink, words.mode, words.load)
     if services.server is not None:
         url = services.server.create_database()
         return ServerVariant(words.database, words.mode, words.load, url, words.log)
@@ -134,7 +149,7 @@ def _parse() -> argparse.Namespace:
     topic.add_argument(
         "--trouble-rounds", type=int, default=0, help="kills of brokers and producers, no Spark"
     )
-    parser.add_argument("--sink", choices=["jdbc", "files"], default="jdbc")
+    parser.add_argument("--sink", choices=["jdbc", "files", *FORMATS], default="jdbc")
     parser.add_argument(
         "--hdfs",
         action="store_true",
@@ -153,7 +168,10 @@ def _parse() -> argparse.Namespace:
     )
     files = parser.add_argument_group("--sink files")
     files.add_argument("--layout", choices=sorted(LAYOUTS), default="windows")
+    lake = parser.add_argument_group("--sink delta or iceberg, on a real S3; with --mode, --load")
+    lake.add_argument("--s3-rounds", type=int, default=0, help="kills of the S3 server, no Spark")
     words = parser.parse_args()
+    _refuse_odd_lake(parser, words)
     _refuse_odd(parser, words)
     return words
 
@@ -178,6 +196,16 @@ def _refuse_odd(parser: argparse.ArgumentParser, words: argparse.Namespace) -> N
         parser.error("--mirror goes with --sink jdbc, and without --hdfs")
 
 
+def _refuse_odd_lake(parser: argparse.ArgumentParser, words: argparse.Namespace) -> None:
+    if words.sink not in FORMATS:
+        if words.s3_rounds:
+            parser.error("--s3-rounds needs --sink delta or iceberg")
+    elif words.hdfs or words.mode not in LAKE_MODES:
+        parser.error(f"--sink {words.sink} has no --hdfs, and the modes {', '.join(LAKE_MODES)}")
+    elif words.load == "executors" and words.mode != "append":
+        parser.error(f"--sink {words.sink} with --load executors needs --mode append")
+
+
 def _progress(name: str, start_s: float) -> object:
     last = [start_s]
 
@@ -195,6 +223,8 @@ def _report(name: str, tally: Tally, seconds: float, moments: Sequence[str]) -> 
     print(f"{name}: {kills} kills in {seconds:.0f} s ({3600 * kills / seconds:,.0f} an hour)")
     print(f"  {tally.interrupted} of them interrupted a window; {tally.windows} windows in all;")
     print(f"  {tally.drained} more runs ended before their kill; each state was equal to its plans")
+    if tally.drivers_killed:
+        print(f"  {tally.drivers_killed} times the driver was killed too, during the outage")
     for side, count in sorted(tally.lost.items()):
         print(f"  {count} times the {side} side of the log was lost after a kill")
     for moment, count in sorted(tally.kills.items()):

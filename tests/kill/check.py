@@ -9,15 +9,14 @@ process of its own: a killed driver's lock must be gone by itself.
 from __future__ import annotations
 
 import json
-import os
 import shutil
-import traceback
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from tests.kill.forks import in_child
 from tests.kill.moments import BETWEEN_PLAN_AND_HOLD
 from tests.kill.source import Violation
 from tests.kill.world import World
@@ -130,27 +129,3 @@ class Checker:
 
 def _number(record: Path) -> int:
     return int(record.name.split(".")[0])
-
-
-def in_child(question: Any) -> Any:
-    """Ask in a forked process, which may hold files and threads that this one must not have."""
-    reader, writer = os.pipe()
-    child = os.fork()
-    if child == 0:
-        status = 1
-        try:
-            with os.fdopen(writer, "w") as stream:
-                try:
-                    json.dump(question(), stream)
-                    status = 0
-                except BaseException:  # noqa: BLE001 (a forked child must never return)
-                    stream.write(traceback.format_exc())
-        finally:
-            os._exit(status)
-    os.close(writer)
-    with os.fdopen(reader) as stream:
-        text = stream.read()
-    _, status = os.waitpid(child, 0)
-    if status != 0:
-        raise Violation(f"the sink could not be asked after the kill (status {status}): {text}")
-    return json.loads(text)

@@ -27,6 +27,10 @@ PARTS = {
     "postgresql": f"{PLAIN} --database postgresql --log database",
     "mariadb": f"{PLAIN} --database mariadb --log database",
     "hdfs": f"{PLAIN} --sink files --hdfs",
+    "delta-append": f"{PLAIN} --sink delta --mode append",
+    "delta-accumulate": f"{PLAIN} --sink delta --mode accumulate",
+    "iceberg-append": f"{PLAIN} --sink iceberg --mode append",
+    "iceberg-accumulate": f"{PLAIN} --sink iceberg --mode accumulate",
     "kafka-input": f"{PLAIN} --database sqlite --input kafka",
 }
 

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.kill.check import Checker, in_child
+from tests.kill.check import Checker
+from tests.kill.forks import in_child
 from tests.kill.mirror_variant import AWAY, MirrorVariant
 from tests.kill.pipeline import build
 from tests.kill.tally import Tally

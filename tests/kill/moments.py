@@ -145,3 +145,14 @@ def after(kind: type, method: str, told: Callable[..., None]) -> None:
         return result
 
     setattr(kind, method, wrapped)
+
+
+def before(kind: type, method: str, told: Callable[..., None]) -> None:
+    """Tell of each call of the method, before it begins, with its arguments."""
+    original = getattr(kind, method)
+
+    def wrapped(self: Any, *arguments: Any, **keywords: Any) -> Any:
+        told(self, *arguments)
+        return original(self, *arguments, **keywords)
+
+    setattr(kind, method, wrapped)

@@ -14,6 +14,7 @@ import pyarrow
 from connectors import FileInput
 from tests.kill.files_variant import FilesVariant
 from tests.kill.hdfs_variant import HdfsVariant
+from tests.kill.lake_variant import LakeVariant
 from tests.kill.mirror_variant import MirrorVariant
 from tests.kill.server_variant import ServerVariant
 from tests.kill.spool_variant import SpoolVariant
@@ -24,9 +25,10 @@ from tests.kill.variants import Variant
 from windowed import Pipeline
 
 _WORD = re.compile(r"[A-Za-z0-9_]+")
-_KINDS: Mapping[str, type[Variant | FilesVariant]] = {
+_KINDS: Mapping[str, type[Variant | FilesVariant | LakeVariant]] = {
     "files": FilesVariant,
     "hdfs": HdfsVariant,
+    "lake": LakeVariant,
     "mirror": MirrorVariant,
     "server": ServerVariant,
     "spool": SpoolVariant,
@@ -47,7 +49,7 @@ def count_words(lines: Any) -> Any:
     return pyarrow.table({"word": list(counts), "count": list(counts.values())}, schema=schema)
 
 
-def variant_of(root: Path) -> Variant | FilesVariant:
+def variant_of(root: Path) -> Variant | FilesVariant | LakeVariant:
     """As it was written down."""
     kind, *words = (root / "variant").read_text().split()
     return _KINDS[kind](*words) if kind in _KINDS else Variant(kind, *words)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
 if TYPE_CHECKING:
+    from tests.kill.moments import Trap
     from windowlog import WindowLog
 
 
@@ -29,6 +30,9 @@ class Place:
     def log(self, root: Path) -> str | WindowLog:
         """The log."""
         return str(root / "state")
+
+    def install(self, trap: Trap, archive: Path) -> None:
+        """Add the named moments whose libraries only this variant imports."""
 
     def fetch(self, root: Path) -> None:
         """Bring here what is elsewhere."""

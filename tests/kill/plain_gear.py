@@ -99,6 +99,13 @@ def was_killed(child: int) -> bool:
     return code != 0
 
 
+def stands_still(child: int) -> bool:
+    """Wait for it to stand still. False if it has ended before; AssertionError if it failed."""
+    _, status = os.waitpid(child, os.WUNTRACED)
+    assert os.WIFSTOPPED(status) or status == 0, f"the driver ended by itself: {status}"
+    return os.WIFSTOPPED(status)
+
+
 class Tell(Listener):
     """Writes to a pipe when the run has held its first window."""
 
@@ -119,7 +126,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
         warnings.filterwarnings("ignore", category=MirrorAway)
         windowed.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
         file_sink.rollup_files.LISTING_S = 0  # who looks, does so when this driver is dead
-        install_all(trap, world.archive, world.variant.side)
+        install_all(trap, world.archive, world.variant)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])
         status = 0
     except BaseException:  # noqa: BLE001 (a forked child must never return)

@@ -44,7 +44,7 @@ def main() -> None:
     root = Path(sys.argv[1])
     if len(sys.argv) > 2:
         trap = Trap(sys.argv[2], int(sys.argv[3]), group=sys.argv[4] == "group")
-        install_all(trap, root / "archive", variant_of(root).side)
+        install_all(trap, root / "archive", variant_of(root))
     jars = jars_of_spark_kafka() if reader_of(root) == "spark" else ""
     spark = (
         SparkSession.builder.master("local[2]")

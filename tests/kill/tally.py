@@ -20,6 +20,8 @@ class Tally:
     kills: Counter[str] = field(default_factory=Counter)
     interrupted: int = 0
     drained: int = 0
+    # In rounds that kill a server.
+    drivers_killed: int = 0
     windows: int = 0
     lost: Counter[str] = field(default_factory=Counter)
     misses: Counter[str] = field(default_factory=Counter)

@@ -15,15 +15,17 @@ from tests.kill import (
     state_variant,
 )
 from tests.kill.moments import Trap
+from tests.kill.place import Place
 
 
-def install_all(trap: Trap, archive: Path, side: str) -> None:
-    """Wrap everything; `side` as of `hdfs_moments`."""
+def install_all(trap: Trap, archive: Path, variant: Place) -> None:
+    """Wrap everything."""
     moments.install(trap, archive)
     file_moments.install(trap)
-    hdfs_moments.install(trap, archive, side)
+    hdfs_moments.install(trap, archive, variant.side)
     mirror_variant.install(trap)
     server_variant.install(trap, archive)
     spool_variant.install(trap)
     state_variant.install(trap)
     kafka_moments.install(trap)
+    variant.install(trap, archive)

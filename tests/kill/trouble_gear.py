@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.kill.check import Checker
 from tests.kill.moments import Trap
-from tests.kill.plain_gear import begin, drain, was_killed
+from tests.kill.plain_gear import begin, drain, stands_still, was_killed
 from tests.kill.producers import writing
 from tests.kill.tally import Tally
 from tests.kill.topic import PARTITIONS_MAX, Topic
@@ -164,7 +164,7 @@ def one_round(
     trap = Trap(moment, 1 if at else tally.occurrence(chosen, rng), stop=True)
     delay_s = rng.uniform(0, DELAY_MAX_S) if kill and rng.random() < KILL_SHARE else None
     child, told = begin(world, trap)
-    met = _stands_still(child)
+    met = stands_still(child)
     if met:
         with TROUBLES[name](world):
             os.kill(child, signal.SIGCONT)
@@ -181,13 +181,6 @@ def one_round(
     else:
         tally.missed(chosen)
     tally.windows = held
-
-
-def _stands_still(child: int) -> bool:
-    """Wait for it to stand still. False if it has ended before; AssertionError if it failed."""
-    _, status = os.waitpid(child, os.WUNTRACED)
-    assert os.WIFSTOPPED(status) or status == 0, f"the driver ended by itself: {status}"
-    return os.WIFSTOPPED(status)
 
 
 def finish(world: World, checker: Checker) -> None:

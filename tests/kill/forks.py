@@ -1,0 +1,32 @@
+"""Ask a question in a forked process."""
+
+import json
+import os
+import traceback
+from typing import Any
+
+from tests.kill.source import Violation
+
+
+def in_child(question: Any) -> Any:
+    """Ask in a forked process, which may hold files and threads that this one must not have."""
+    reader, writer = os.pipe()
+    child = os.fork()
+    if child == 0:
+        status = 1
+        try:
+            with os.fdopen(writer, "w") as stream:
+                try:
+                    json.dump(question(), stream)
+                    status = 0
+                except BaseException:  # noqa: BLE001 (a forked child must never return)
+                    stream.write(traceback.format_exc())
+        finally:
+            os._exit(status)
+    os.close(writer)
+    with os.fdopen(reader) as stream:
+        text = stream.read()
+    _, status = os.waitpid(child, 0)
+    if status != 0:
+        raise Violation(f"the sink could not be asked after the kill (status {status}): {text}")
+    return json.loads(text)
