@@ -334,7 +334,7 @@ def test_an_object_that_is_overwritten_during_a_read_gives_no_rows(bucket):
 
     def overwrite(verb):
         if bucket.recorder.seen.count("GET") == 2:
-            bucket.put("a", EDITED * 400)
+            bucket.put("a", TEXT * 100 + EDITED + TEXT * 299)
 
     bucket.recorder.fails = overwrite
     with pytest.raises(SourceChanged):
