@@ -13,14 +13,15 @@ PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 # The Python for new environments: make PYTHON=/path/to/python3.12 test. The default is the newest one installed.
 export PYTHON ?=
 
-.PHONY: help wordcount kafka-wordcount postgresql-wordcount demo test cover check kill bench oldest \
-	spark-versions server-versions soak services services-stop wheel clean
+.PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount demo test cover check \
+	kill bench oldest spark-versions server-versions soak services services-stop wheel clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
 	@echo "make demo                  kill that job repeatedly, then compare its result with an independent count"
 	@echo "make kafka-wordcount       run the same demo with input from a local Kafka broker"
 	@echo "make postgresql-wordcount  run the same demo with the counts in a local PostgreSQL"
+	@echo "make lake-wordcount        run the same demo with a Delta table and the log in a local S3 server"
 	@echo "make test                  run the tests: WORKERS=$(WORKERS)"
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
@@ -30,7 +31,7 @@ help:
 	@echo "make spark-versions        run the core tests on each supported PySpark, or on some: SPARK='4.0 4.3'"
 	@echo "make server-versions       run the database tests on the oldest and newest PostgreSQL and MySQL, from conda-forge"
 	@echo "make soak                  run the long tests too, on a real disk: all variants, large sizes, many kills"
-	@echo "make services              start HDFS, Kafka, PostgreSQL and MariaDB and write their addresses to .services/env"
+	@echo "make services              start HDFS, Kafka, PostgreSQL, MariaDB and S3 and write their addresses to .services/env"
 	@echo "make services-stop         stop them"
 	@echo "make wheel                 build the wheel into dist/"
 	@echo "make clean                 delete .venv, .run and all caches"
@@ -47,6 +48,9 @@ kafka-wordcount: .venv/ready
 
 postgresql-wordcount: .venv/ready
 	@$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server postgresql
+
+lake-wordcount: .venv/ready
+	@$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server s3
 
 test: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL)
@@ -100,6 +104,10 @@ soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.kill --mirror optional --rounds 300 --spark-rounds 12
 	$(PYTHON_WITH_JAVA) -m tests.kill --hdfs --database duckdb --rounds 0 --spark-rounds 40
 	$(PYTHON_WITH_JAVA) -m tests.kill --hdfs --database sqlite --rounds 0 --spark-rounds 20
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink delta --mode accumulate --rounds 300 --s3-rounds 30 --spark-rounds 12
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink delta --mode append --load executors --rounds 300 --s3-rounds 30 --spark-rounds 14
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink iceberg --mode accumulate --rounds 300 --s3-rounds 30 --spark-rounds 12
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink iceberg --mode append --load executors --rounds 300 --s3-rounds 30 --spark-rounds 14
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --rounds 800 --trouble-rounds 150 --spark-rounds 10
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start latest --rounds 200 --spark-rounds 0
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start group --database sqlite --rounds 200 --spark-rounds 0
@@ -112,6 +120,7 @@ soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark --rollup 3
 	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo
 	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server postgresql
+	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server s3
 	$(PYTHON_WITH_JAVA) -m samples.wordcount.kafka_demo --lines 400000 --shares 12
 
 services: .venv/ready

@@ -1,8 +1,9 @@
-"""Count words from files or Kafka into a database, exactly once.
+"""Count words from files or Kafka into a database or a Delta table, exactly once.
 
 job.py                                 the job itself: one file to copy
 words.py, topics.py                    the same pipeline with options, for files and for Kafka
 __main__.py, arguments.py, report.py   the command `python -m samples.wordcount`
+database.py, delta.py                  reading the counts back
 demo.py, kafka_demo.py, killing.py     demos that kill the command and verify its result
 stdlib.py                              sample text
 """

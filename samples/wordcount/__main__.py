@@ -39,8 +39,8 @@ def _count(options: argparse.Namespace) -> int:
         summary = pipeline.run(spark, until=until, listeners=[report])
     finally:
         spark.stop()
-    report.show(summary, options.database)
-    print(f"Counts: {without_password(options.database)}")
+    report.show(summary, options.database, options.delta)
+    print(f"Counts: {options.delta or without_password(options.database)}")
     print(f"Window log: {without_password(options.state)}")
     if options.files:
         print(f"Counts of each window: {options.files}")
@@ -69,6 +69,7 @@ def _pipeline(options: argparse.Namespace) -> Pipeline:
         options.pattern or "*",
         options.files,
         options.storage,
+        options.delta,
     )
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import re
 
 from samples.session import add_spark_options
 from samples.wordcount.database import is_server
+from samples.wordcount.delta import log_beside
 from samples.wordcount.topics import TOPICS_HOME, WINDOW_RECORDS
 from samples.wordcount.words import HOME, WINDOW_BYTES
 
@@ -29,11 +31,23 @@ def parse(words: list[str] | None, about: str | None) -> argparse.Namespace:
         parser.error("--kafka requires either --topic TOPIC or --pattern PATTERN, but not both")
     if options.kafka is not None and (options.files or options.storage):
         parser.error("--files and --storage cannot be used with --kafka")
+    if options.delta:
+        _complete_delta(parser, options)
+        return options
     home = HOME if options.kafka is None else TOPICS_HOME
     options.database = options.database or f"duckdb:///{home}/counts.duckdb"
     if not options.state:
         options.state = options.database if is_server(options.database) else f"{home}/state"
     return options
+
+
+def _complete_delta(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    if options.database or options.kafka is not None:
+        parser.error("--delta cannot be used with --database or --kafka")
+    if not options.state and re.fullmatch(r"\w+://[^/]+/*", options.delta):
+        parser.error(f"--delta needs a folder in the bucket: {options.delta.rstrip('/')}/counts")
+    options.database = ""
+    options.state = options.state or log_beside(options.delta)
 
 
 def _add_common(parser: argparse.ArgumentParser) -> None:
@@ -44,10 +58,16 @@ def _add_common(parser: argparse.ArgumentParser) -> None:
         f" (default: duckdb:///{HOME}/counts.duckdb, or {TOPICS_HOME}/…)",
     )
     parser.add_argument(
+        "--delta",
+        metavar="TABLE",
+        default="",
+        help="keep the counts in a Delta table instead: a folder, or s3://BUCKET/FOLDER",
+    )
+    parser.add_argument(
         "--state",
         metavar="LOCATION",
-        help="the folder or database URL of the window log"
-        f" (default: --database if it is a server, else {HOME}/state or {TOPICS_HOME}/state)",
+        help="the folder or URL of the window log (default: --database if it is a server,"
+        f" TABLE.state with --delta, else {HOME}/state or {TOPICS_HOME}/state)",
     )
     parser.add_argument(
         "--follow",

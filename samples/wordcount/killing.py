@@ -1,4 +1,4 @@
-"""Shared by both demos: run the word count, kill it at a random moment, and verify the result."""
+"""Shared by the demos: run the word count, kill it at a random moment, and verify the result."""
 
 from __future__ import annotations
 
@@ -124,9 +124,11 @@ class KillDemo:
     def _database(self) -> Path:
         return self.home / "counts.duckdb"
 
+    def _plan_names(self) -> list[str]:
+        return [path.name for path in (self._state / "windows").glob("[0-9]*.json")]
+
     def _newest_plan(self) -> int:
-        names = [path.name.split(".")[0] for path in (self._state / "windows").glob("[0-9]*.json")]
-        return max(map(int, names), default=0)
+        return max((int(name.split(".")[0]) for name in self._plan_names()), default=0)
 
     def _positions(self) -> tuple[int, int]:
         rows = self._query("SELECT window_id FROM window_ledger")

@@ -9,6 +9,7 @@ from rich.console import Console
 from rich.table import Table
 
 from samples.wordcount.database import fetch
+from samples.wordcount.delta import open_table, select
 from samples.wordcount.job import TABLE
 from samples.wordcount.topics import REJECTS
 from windowed import Listener, Summary
@@ -29,12 +30,12 @@ class Report(Listener):
         """Record the window."""
         self.windows.append((window, replay))
 
-    def show(self, summary: Summary, database: str) -> None:
-        """Print the windows, the most frequent words and the summary."""
+    def show(self, summary: Summary, database: str, delta: str = "") -> None:
+        """Print the windows, the most frequent words and the summary. `delta` is as in `build`."""
         if self.windows:
             self._show_windows()
-        self._show_words(database)
-        bad = rejects(database)
+        self._show_words(top_words(database, delta))
+        bad = 0 if delta else rejects(database)
         if bad:
             self.console.print(f"{bad:,} records are not UTF-8. They are in table {REJECTS}.")
         end = "." if summary.windows_run or summary.stopped else ", so nothing was counted twice."
@@ -57,18 +58,19 @@ class Report(Listener):
             table.add_row(*cells, *(["yes"] if replay else []))
         self.console.print(table)
 
-    def _show_words(self, database: str) -> None:
+    def _show_words(self, words: list[tuple[str, int]]) -> None:
         table = Table("word", "count")
         table.columns[1].justify = "right"
-        for word, count in top_words(database):
+        for word, count in words:
             table.add_row(word, f"{count:,}")
         self.console.print(table)
 
 
-def top_words(database: str) -> list[tuple[str, int]]:
+def top_words(database: str, delta: str = "") -> list[tuple[str, int]]:
     """Query the most frequent words. The list is empty if the table does not exist yet."""
     query = f"SELECT word, count FROM {TABLE} ORDER BY count DESC, word LIMIT {WORDS_SHOWN}"
-    return [(row[0], row[1]) for row in fetch(database, TABLE, query)]
+    rows = select(open_table(delta), query) if delta else fetch(database, TABLE, query)
+    return [(row[0], row[1]) for row in rows]
 
 
 def rejects(database: str) -> int:

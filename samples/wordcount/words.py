@@ -1,4 +1,4 @@
-"""The pipeline of job.py with options: other paths, HDFS, and Parquet files as a second sink."""
+"""The pipeline of job.py with options: other paths, HDFS, Delta, and Parquet as a second sink."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
+from lake_sink import DeltaSink
 from samples.wordcount.database import without_password
 from samples.wordcount.job import TABLE, count_words
 from windowed import Pipeline
@@ -34,25 +35,28 @@ def build(
     pattern: str = "*",
     files: str = "",
     storage: str = "",
+    delta: str = "",
 ) -> Pipeline:
     """Build the word count over files. Nothing is read or written until it runs.
 
     Args:
         folder: The input folder, local or `hdfs://...`.
         database: The URL of the database for the totals.
-        state: The folder or database URL of the window log.
+        state: The folder or URL of the window log.
         window_bytes: The maximum input per window, in bytes.
         pattern: A glob for the names of the input files.
         files: An optional folder for each window's own counts, as Parquet.
         storage: The WebHDFS URL through which the driver reaches `hdfs://` folders.
+        delta: The folder or URL of a Delta table that gets the totals instead of `database`.
     """
-    optional = [files, storage] if storage else [files] if files else []
+    optional = [files, storage, delta]
+    while optional and not optional[-1]:
+        optional.pop()
     locations = [without_password(database), without_password(state)]
     arguments = [folder, *locations, window_bytes, pattern, *optional]
     # Errors print the locator in shell commands. JSON's double quotes need no escaping there.
     as_json = json.dumps(arguments, ensure_ascii=False)
-    counts = JdbcSink(database, table=TABLE, mode=accumulate(key=["word"], add=["count"]))
-    sinks: dict[str, JdbcSink | FileSink] = {"counts": counts}
+    sinks: dict[str, JdbcSink | DeltaSink | FileSink] = {"counts": _totals(database, delta)}
     if files:
         sinks["files"] = FileSink(files, storage=_storage(files, storage))
     return Pipeline(
@@ -71,6 +75,12 @@ def build(
         log=state,
         locator=f"samples.wordcount:build({as_json[1:-1]})",
     )
+
+
+def _totals(database: str, delta: str) -> JdbcSink | DeltaSink:
+    if delta:
+        return DeltaSink(delta, mode="accumulate", key=["word"], add=["count"])
+    return JdbcSink(database, table=TABLE, mode=accumulate(key=["word"], add=["count"]))
 
 
 def _storage(path: str, storage: str) -> str | None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 SAMPLES = Path(__file__).parents[2] / "samples"
-PACKAGES = {"connectors", "file_sink", "jdbc_sink", "windowed", "windowlog"}
+PACKAGES = {"connectors", "file_sink", "jdbc_sink", "lake_sink", "windowed", "windowlog"}
 
 
 def _imports(source):
