@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING
 from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
-from lake_sink import DeltaSink
 from samples.wordcount.database import without_password
 from samples.wordcount.job import TABLE, count_words
 from windowed import Pipeline
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
+
+    from lake_sink import DeltaSink
 
 HOME = Path(".run/wordcount")
 WINDOW_BYTES = 16 * 2**20
@@ -79,6 +80,9 @@ def build(
 
 def _totals(database: str, delta: str) -> JdbcSink | DeltaSink:
     if delta:
+        # Imported here, because a job that is sent to a cluster may bring only the other packages.
+        from lake_sink import DeltaSink
+
         return DeltaSink(delta, mode="accumulate", key=["word"], add=["count"])
     return JdbcSink(database, table=TABLE, mode=accumulate(key=["word"], add=["count"]))
 
