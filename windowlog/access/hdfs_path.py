@@ -255,7 +255,7 @@ def _parsed(url: object, given: Mapping[str, object]) -> HdfsPlace:
 def contains_folder(folder: str, other: str) -> bool:
     """Return whether `other` is `folder` or lies in it, following symbolic links.
 
-    Returns False unless both are absolute paths or WebHDFS URLs.
+    Returns False unless both are absolute paths, or URLs of WebHDFS or an object store.
     """
     outer, inner = _parsed_folder(folder), _parsed_folder(other)
     if outer is None or inner is None:
@@ -274,6 +274,12 @@ def folders_overlap(one: str, other: str) -> bool:
 def _parsed_folder(folder: str) -> tuple[frozenset[str], str] | None:
     if os.path.isabs(folder):
         return frozenset(), os.path.realpath(folder)
+    # Imported here, so that programs with only local folders start faster.
+    from windowlog.access.object_store import bucket_and_key, is_object_url
+
+    if is_object_url(folder):
+        bucket, key = bucket_and_key(folder)
+        return frozenset({bucket}), f"/{key}"
     try:
         place = parse_place(folder, {})
     except BadArgument:
