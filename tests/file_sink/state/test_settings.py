@@ -33,7 +33,7 @@ ARROW = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
         ({"key": ["nobody"]}, "key"),
         ({"key": 3}, "key"),
         ({"compression": "bzip2"}, "compression"),
-        ({"path": "s3a://there/state"}, "path"),
+        ({"path": "oss://there/state"}, "path"),
         ({"path": ""}, "path"),
         ({"storage": 3}, "storage"),
     ],
