@@ -31,6 +31,8 @@ from windowlog.errors import (
 )
 from windowlog.retry import Backoff
 
+__all__ = ["ObjectPlace", "is_object_url"]
+
 T = TypeVar("T")
 
 # ----------------------------------------------------------------------------
