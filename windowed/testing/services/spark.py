@@ -44,7 +44,7 @@ appender.stderr.target = SYSTEM_ERR
 appender.stderr.layout.type = PatternLayout
 appender.stderr.layout.pattern = %d{{ISO8601}} %p %c{{1}}: %m%n%ex
 """
-_KIT = ("windowlog", "connectors", "jdbc_sink", "file_sink", "windowed")
+_KIT = ("windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink", "windowed")
 
 
 class _SparkService(LocalService):
