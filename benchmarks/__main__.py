@@ -32,6 +32,7 @@ NAMES = (
     "small_windows",
     "log",
     "log_hdfs",
+    "log_s3",
     "csv_throughput",
     "csv_small_windows",
     "jdbc_load",
