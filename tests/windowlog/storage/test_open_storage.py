@@ -40,7 +40,7 @@ def test_a_url_is_refused_without_its_secrets(scheme: str, slashes: str) -> None
     with pytest.raises(BadArgument) as refusal:
         open_storage(f"{scheme}:{slashes}user:pa55@host/state")
     assert f"'{scheme}:/" in str(refusal.value)
-    assert "folder" in str(refusal.value)
+    assert "folder" in str(refusal.value).lower()
     assert "pa55" not in str(refusal.value)
 
 
