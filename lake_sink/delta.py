@@ -51,7 +51,7 @@ class DeltaSink(LakeSink):
         >>> rows = pyarrow.table({"id": [7], "state": ["paid"]})
         >>> print(write_once(rows, "orders", run="monday", sinks=sinks))
         orders, run monday: wrote 1 row to lake
-        >>> DeltaTable("orders").to_pyarrow_table().to_pylist()
+        >>> pyarrow.table(DeltaTable("orders").scan()).to_pylist()
         [{'id': 7, 'state': 'paid'}]
     """
 

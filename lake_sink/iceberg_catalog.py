@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from typing import Any
 
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.utils.config import Config
@@ -42,11 +43,11 @@ def open_catalog(settings: Mapping[str, str]) -> Catalog:
     """Load the catalog `settings["name"]`. Other settings override pyiceberg's configuration."""
     config, given = Config(), dict(settings)
     name = given.pop("name", None) or config.get_default_catalog_name()
-    known = {**(config.get_catalog_config(name) or {}), **given}
+    known: dict[str, Any] = {**(config.get_catalog_config(name) or {}), **given}
     # A REST catalog knows the warehouse by a name of its own, and hands out credentials itself.
     if known.get("type") != "rest" and not str(known.get("uri")).startswith("http"):
-        given |= _for_warehouse(str(known.get("warehouse", "")), known)
-    return load_catalog(name, **given)
+        known |= _for_warehouse(str(known.get("warehouse", "")), known)
+    return load_catalog(name, **known)
 
 
 def _for_warehouse(warehouse: str, known: Mapping[str, object]) -> dict[str, str]:

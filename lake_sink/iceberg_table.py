@@ -35,7 +35,7 @@ from pyiceberg.table.update import AssertRefSnapshotId, AssertTableUUID, RemoveS
 
 from lake_sink.columns import conform, find_field, stored_type
 from lake_sink.errors import TableUnavailable, TableUnsuitable
-from lake_sink.iceberg_files import IcebergFiles
+from lake_sink.iceberg_files import IcebergFiles, keep_null_collections
 from lake_sink.ledger import Entry
 from lake_sink.modes import Mode, without
 from lake_sink.table import Change, FileWriter, Table
@@ -223,6 +223,7 @@ class Iceberg(Table):
         assert columns is not None
         mode, schema = self.mode.spelled_as_in(columns), table.schema()
         found = [pyarrow.array([], pyarrow.int64())]
+        keep_null_collections()
         keys = ArrowScan(table.metadata, table.io, schema.select(*mode.key), AlwaysTrue())
         whole = ArrowScan(table.metadata, table.io, schema, AlwaysTrue())
         for task in table.scan(_key_range(rows, mode.key)).plan_files():

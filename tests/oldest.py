@@ -54,6 +54,8 @@ tests/jdbc_sink/postgresql/test_types.py
 tests/file_sink/test_writers.py
 tests/file_sink/test_partitions.py
 tests/file_sink/state/test_types.py
+tests/lake_sink/test_columns.py
+tests/lake_sink/test_modes.py
 tests/connectors/files/test_lines.py
 tests/connectors/kafka/test_batches.py
 tests/connectors/kafka/test_decoding.py::test_columns_are_the_same_by_each_reader

@@ -41,6 +41,10 @@ _CORE = {
     ],
     "file_sink/state/test_types.py": ["test_every_type_is_kept"],
     "file_sink/state/test_spark.py": ["test_totals_go_on_over_several_runs"],
+    "lake_sink/test_spark.py": [
+        "test_both_loads_store_the_same_values",
+        "test_a_variant_is_refused_instead_of_stored_as_bytes",
+    ],
     "windowed/jobs/test_batch_spark.py": [],
     "windowed/jobs/test_stream_spark.py": [
         "test_every_kind_of_sink_gets_each_batch_once",

@@ -44,7 +44,7 @@ class DeltaLake(Lake):
         if "://" not in self.url and not self.folder.exists():
             return None
         try:
-            query = QueryBuilder().register("t", DeltaTable(self.url))
+            query = QueryBuilder().register("t", DeltaTable(self.url, None, {"allow_http": "true"}))
         except TableNotFoundError:
             return None
         return pyarrow.table(query.execute("SELECT * FROM t").read_all())

@@ -64,4 +64,5 @@ def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
             text = text.replace(value, "***")
     text = re.sub(r"^.*Error performing (\w+ \S+) in .*? - ", r"\1: ", " ".join(text.split()))
     text = re.sub(rf"(https?://\S{{{_URL_CHARS_MAX}}})\S+", r"\1…", text)
-    return text.replace("Server returned non-2xx status code:", "HTTP")[:_REASON_CHARS_MAX]
+    # deltalake breaks the line in place of the colon.
+    return re.sub("Server returned non-2xx status code:?", "HTTP", text)[:_REASON_CHARS_MAX]

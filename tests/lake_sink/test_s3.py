@@ -1,0 +1,63 @@
+"""Outages, lost replies and refusals of a real S3 server."""
+
+import secrets
+
+import pytest
+
+from lake_sink import DeltaSink
+from tests.lake_sink.lakes import DeltaLake
+from tests.windowlog.storage.s3_proxy import S3Proxy
+from windowed import RetryPolicy, write_once
+from windowed.testing.sink_story import frame
+from windowlog.errors import KitError, NoCloudCredentials
+
+SUMS = {"mode": "accumulate", "key": ["word"], "add": ["n"]}
+SLOW_DOWN = 503, "<Error><Code>SlowDown</Code></Error>"
+
+
+@pytest.fixture
+def proxy(s3):
+    with S3Proxy(s3) as proxy:
+        yield proxy
+
+
+@pytest.mark.parametrize("options", [{}, SUMS], ids=["append", "accumulate"])
+@pytest.mark.parametrize("faults", [["lose reply"], ["lose request"], [SLOW_DOWN] * 3], ids=str)
+def test_a_delta_commit_counts_once_whatever_is_lost(tmp_path, on_s3, proxy, options, faults):
+    lake = DeltaLake(tmp_path, on_s3)
+    for version in range(3):
+        proxy.spoil("PUT", f"_delta_log/{version:020}.json", *faults)
+    sinks = {"out": lake.sink(storage_options=proxy.options(), **options)}
+    for run in (1, 2):
+        write_once(frame(("a", run)), "job", run=run, sinks=sinks, retry=RetryPolicy(max_pause_s=0))
+    assert proxy.faults == []
+    assert sum(n for _, n in lake.rows()) == 3
+
+
+def test_a_data_file_is_written_again_during_an_outage(tmp_path, on_s3, proxy):
+    lake = DeltaLake(tmp_path, on_s3)
+    proxy.spoil("PUT", ".snappy.parquet", *[SLOW_DOWN] * 5)
+    lake.write(frame(("a", 1)), storage_options=proxy.options())
+    assert (proxy.faults, lake.rows()) == ([], [("a", 1)])
+
+
+def test_a_wrong_key_is_refused_at_once_and_not_shown(lake_on_s3, monkeypatch):
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", wrong := secrets.token_hex(16))
+    with pytest.raises(KitError, match=r"credentials|permissions") as caught:
+        lake_on_s3.write(frame(("a", 1)), patience_s=60)
+    assert not caught.value.passing
+    assert wrong not in str(caught.value)
+
+
+def test_without_credentials_no_request_is_made(lake_on_s3, monkeypatch, tmp_path):
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):
+        monkeypatch.setenv(name, str(tmp_path / "none"))
+    with pytest.raises(NoCloudCredentials):
+        lake_on_s3.write(frame(("a", 1)))
+
+
+def test_a_missing_bucket_is_refused_at_once(on_s3):
+    sinks = {"out": DeltaSink("s3://no-such-bucket/orders", patience_s=60)}
+    with pytest.raises(KitError, match="name of the bucket"):
+        write_once(frame(("a", 1)), "job", run=1, sinks=sinks)
