@@ -14,12 +14,13 @@ import typer
 from connectors import FileInput, KafkaInput
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
+from lake_sink import DeltaSink, IcebergSink
 from tests.docs.blocks import DOCS
 from windowed import Pipeline, RetryPolicy, exactly_once, write_once
 from windowed.commands.app import app
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowlog import WindowLog
-from windowlog.storage import DatabaseStorage, HdfsStorage
+from windowlog.storage import DatabaseStorage, HdfsStorage, ObjectStorage
 
 TEXT = (DOCS / "options.md").read_text()
 REQUIRED = "required"
@@ -39,6 +40,8 @@ CALLED: dict[str, Callable[..., Any]] = {
     "KafkaInput": KafkaInput,
     "JdbcSink": JdbcSink,
     "FileSink": FileSink,
+    "DeltaSink": DeltaSink,
+    "IcebergSink": IcebergSink,
     "FileState": FileState,
     "accumulate": accumulate,
     "upsert": upsert,
@@ -46,6 +49,7 @@ CALLED: dict[str, Callable[..., Any]] = {
     "WindowLog": WindowLog,
     "DatabaseStorage": DatabaseStorage,
     "HdfsStorage": HdfsStorage,
+    "ObjectStorage": ObjectStorage,
 }
 
 
