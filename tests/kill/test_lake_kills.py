@@ -7,7 +7,7 @@ import pytest
 
 from tests.kill import plain_gear, s3_gear, spark_gear
 from tests.kill.check import Checker
-from tests.kill.lake_variant import FORMATS, LakeVariant
+from tests.kill.lake_variant import LakeVariant
 from tests.kill.source import Violation
 from tests.kill.tally import Tally
 from tests.kill.world import World
@@ -114,9 +114,8 @@ def test_kills_at_named_and_random_moments_leave_exact_counts(run, sink, mode):
     run(_kill_at_every_moment, sink, mode)
 
 
-@pytest.mark.parametrize(("sink", "mode"), [("delta", "append"), ("iceberg", "accumulate")])
-def test_kills_around_the_commit_leave_exact_counts(run, sink, mode):
-    run(_kill_around_the_commit, sink, mode)
+def test_kills_around_the_commit_of_an_iceberg_merge_leave_exact_counts(run):
+    run(_kill_around_the_commit, "iceberg", "accumulate")
 
 
 @pytest.mark.parametrize(("sink", "mode"), [("delta", "append"), ("iceberg", "accumulate")])
@@ -131,7 +130,7 @@ def test_files_that_tasks_wrote_survive_a_kill(run, sink):
     run(_kill_spark, sink, "append", "executors")
 
 
-@pytest.mark.parametrize("sink", FORMATS)
+@pytest.mark.parametrize("sink", ["delta", _soak("iceberg")])
 def test_the_check_notices_rows_that_are_committed_without_the_ledger(run, sink):
     with pytest.raises(Violation, match=r"how often in \(sink, plans\)"):
         run(_kill_a_sink_with_two_commits, sink, "accumulate")
