@@ -11,6 +11,7 @@ import pickle
 import subprocess
 import sys
 import tempfile
+import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import metadata
@@ -165,8 +166,8 @@ def _answer(
 ) -> tuple[object, str | None]:
     try:
         return function(spark, *arguments), None
-    except Exception as error:  # noqa: BLE001 (Java's errors cannot be pickled)
-        return None, f"{type(error).__name__}: {str(error)[:3000]}"
+    except Exception:  # noqa: BLE001 (Java's errors cannot be pickled)
+        return None, traceback.format_exc()
 
 
 if __name__ == "__main__":
