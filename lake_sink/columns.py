@@ -121,12 +121,17 @@ def conform(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     converted = []
     for field in columns:
         found = find_field(rows.schema, field.name)
-        values = pyarrow.nulls(len(rows), field.type) if found is None else rows[found.name]
+        values = _nulls(len(rows), field.type) if found is None else cast(rows[found.name], field)
         if values.null_count and not field.nullable:
             reason = f"the NOT NULL column {field.name!r} is NULL in {values.null_count:,} row(s)"
             raise BadRowsError(reason)
-        converted.append(cast(values, field))
+        converted.append(values)
     return pyarrow.table(converted, schema=columns)
+
+
+def _nulls(count: int, kind: pyarrow.DataType) -> pyarrow.Array:
+    """Make NULLs whose children, unlike those of `pyarrow.nulls`, suit NOT NULL fields."""
+    return pyarrow.array([None] * count, kind) if kind.num_fields else pyarrow.nulls(count, kind)
 
 
 def cast(values: pyarrow.ChunkedArray, field: pyarrow.Field) -> pyarrow.ChunkedArray:

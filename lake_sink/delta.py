@@ -106,6 +106,9 @@ class DeltaSink(LakeSink):
 def _location(path: object, storage_options: Mapping[str, object] | None) -> str:
     """Return an absolute path, or a URL in its standard spelling."""
     text = os.fspath(path) if isinstance(path, os.PathLike) else path
+    if isinstance(text, str) and re.search("%[0-9A-Fa-f]{2}", text):
+        allowed = "deltalake cannot open a path with percent-encoding. Write the characters plainly"
+        raise BadArgument(argument="path", value=shown_place(text), allowed=allowed)
     if isinstance(text, str) and is_object_url(text):
         with naming_argument(url="path"):
             return ObjectPlace(text, storage_options).url

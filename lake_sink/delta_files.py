@@ -56,7 +56,9 @@ class DeltaFiles:
             folders = [_folder(name, text) for name, text in values.items()]
             path = "/".join([*folders, f"part-{uuid.uuid4()}.snappy.parquet"])
             stream = pyarrow.BufferOutputStream()
-            write_table(part, stream, dictionary_pagesize_limit=_DICTIONARY_BYTES)
+            indexed = [name for name in part.schema.names if not _has_nan(part[name])]
+            options = {"write_statistics": indexed, "dictionary_pagesize_limit": _DICTIONARY_BYTES}
+            write_table(part, stream, **options)
             data = stream.getvalue()
             self._put(path, data)
             action = {"path": path, "size": data.size, "partition_values": values}
@@ -70,7 +72,7 @@ class DeltaFiles:
         if not self.partition_by:
             yield {}, rows
             return
-        refuse_empty_partitions(rows, self.partition_by)
+        check_partition_values(rows, self.partition_by)
         texts = {f"c{n}": rows[name].cast("string") for n, name in enumerate(self.partition_by)}
         numbered = pyarrow.table(texts | {"at": pyarrow.array(range(len(rows)))})
         groups = numbered.group_by(list(texts), use_threads=False).aggregate([("at", "list")])
@@ -95,13 +97,17 @@ class DeltaFiles:
             raise OSError(reason_of(error, self.login)) from None
 
 
-def refuse_empty_partitions(rows: pyarrow.Table, partition_by: Sequence[str]) -> None:
-    """Raise BadRowsError for an empty string as a partition value, which Delta reads as NULL."""
-    for name in rows.schema.names:
-        is_text = name in partition_by and rows[name].type == "string"
-        if is_text and compute.any(compute.equal(rows[name], "")).as_py():
-            reason = f"the partition column {name!r} has an empty string, which would become NULL"
-            raise BadRowsError(reason)
+def check_partition_values(rows: pyarrow.Table, partition_by: Sequence[str]) -> None:
+    """Raise BadRowsError for a partition value that would not be read back."""
+    for name in set(partition_by).intersection(rows.schema.names):
+        values = rows[name]
+        if values.type == "string" and compute.any(compute.equal(values, "")).as_py():
+            problem = "an empty string, which would become NULL"
+        elif values.type == "date32" and values.drop_null() and _time_bounds(values) is None:
+            problem = "a date outside the years 1 to 9999"
+        else:
+            continue
+        raise BadRowsError(f"the partition column {name!r} has {problem}")
 
 
 def _folder(name: str, text: str | None) -> str:
@@ -137,9 +143,13 @@ def _bounds(values: pyarrow.ChunkedArray) -> tuple[object, object] | None:
         if rest.startswith("\U0010ffff"):
             return None
         return low[:_INDEXED_CHARS], high[:_INDEXED_CHARS] + ("\U0010ffff" if rest else "")
-    # Arrow ignores NaN, which Spark sorts after all numbers.
-    has_nan = types.is_floating(kind) and compute.any(compute.is_nan(values)).as_py()
-    return (low, high) if math.isfinite(low) and math.isfinite(high) and not has_nan else None
+    is_finite = math.isfinite(low) and math.isfinite(high)
+    return (low, high) if is_finite and not _has_nan(values) else None
+
+
+def _has_nan(values: pyarrow.ChunkedArray) -> bool:
+    """Arrow's bounds ignore NaN, which Spark sorts after all numbers and would then not find."""
+    return bool(types.is_floating(values.type) and compute.any(compute.is_nan(values)).as_py())
 
 
 def _time_bounds(values: pyarrow.ChunkedArray) -> tuple[str, str] | None:

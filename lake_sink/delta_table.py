@@ -10,12 +10,19 @@ from dataclasses import dataclass
 from typing import Any
 
 import pyarrow
-from deltalake import CommitProperties, DeltaTable, PostCommitHookProperties, write_deltalake
+from deltalake import (
+    ColumnProperties,
+    CommitProperties,
+    DeltaTable,
+    PostCommitHookProperties,
+    WriterProperties,
+    write_deltalake,
+)
 from deltalake.exceptions import CommitFailedError, TableNotFoundError
 from deltalake.transaction import AddAction
 
 from lake_sink.columns import BadRowsError, find_field
-from lake_sink.delta_files import DeltaFiles, can_partition, refuse_empty_partitions
+from lake_sink.delta_files import DeltaFiles, can_partition, check_partition_values
 from lake_sink.delta_ledger import FOLDER, DeltaLedger, after_restores
 from lake_sink.errors import TableUnavailable, TableUnsuitable
 from lake_sink.ledger import Entry
@@ -155,7 +162,10 @@ class Delta(Table):
         if _RETENTION in (self._properties if about is None else about.configuration):
             yield f"its property {_RETENTION} would let the ledger expire, so unset that"
         wanted = [name.lower() for name in self._partition_by]
-        if about is not None:
+        if about is not None and self.columns is not None:
+            for name in about.partition_columns:
+                if self.columns.field(name).type == "binary":
+                    yield f"deltalake would change the values of its binary partition {name!r}"
             if wanted and wanted != [name.lower() for name in about.partition_columns]:
                 found = about.partition_columns
                 yield f"it is partitioned by {found}, not by {list(self._partition_by)}"
@@ -249,8 +259,9 @@ class Delta(Table):
 
     def _write_rows(self, table: DeltaTable, rows: pyarrow.Table, how: Mapping[str, Any]) -> None:
         assert self.columns is not None
-        refuse_empty_partitions(rows, table.metadata().partition_columns)
+        check_partition_values(rows, table.metadata().partition_columns)
         before = self._local_files(table)
+        how = {**how, "writer_properties": _writer_properties(self.columns)}
         try:
             if self.mode.key:
                 _merge(table, rows, self.mode.spelled_as_in(self.columns), how)
@@ -282,6 +293,13 @@ class Delta(Table):
         """Drop the table and its connections."""
         self._table = None
         self._ledger.close()
+
+
+def _writer_properties(columns: pyarrow.Schema) -> WriterProperties:
+    """Leave out the bounds of floats. They ignore NaN, which Spark's filters would then miss."""
+    floats = [field.name for field in columns if pyarrow.types.is_floating(field.type)]
+    unindexed = dict.fromkeys(floats, ColumnProperties(statistics_enabled="NONE"))
+    return WriterProperties(compression="SNAPPY", column_properties=unindexed)
 
 
 def _merge(table: DeltaTable, rows: pyarrow.Table, mode: Mode, how: Mapping[str, Any]) -> None:

@@ -13,6 +13,8 @@ from typing import Any
 import pyarrow
 from pyarrow.compute import if_else
 
+from lake_sink.columns import BadRowsError
+
 
 @dataclass(frozen=True)
 class IcebergFiles:
@@ -30,7 +32,10 @@ class IcebergFiles:
         keep_null_collections()
         metadata = TableMetadataUtil.parse_raw(self.metadata)
         io = load_file_io(dict(self.io_properties), metadata.location)
-        return list(_dataframe_to_data_files(metadata, rows, io))
+        files = list(_dataframe_to_data_files(metadata, rows, io))
+        if (written := sum(file.record_count for file in files)) != len(rows):
+            raise BadRowsError(f"pyiceberg made {written:,} rows out of {len(rows):,}")
+        return files
 
 
 def keep_null_collections() -> None:

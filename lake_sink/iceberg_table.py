@@ -54,6 +54,8 @@ _MERGING = {
     "commit.manifest.min-count-to-merge": "20",
     "commit.manifest.target-size-bytes": str(2**16),
 }
+# The greatest width of a partition transform that `partition_by` takes.
+_WIDTH_MAX = 10**9
 _OUTAGES = (
     OSError,
     exceptions.CommitFailedException,
@@ -185,6 +187,9 @@ class Iceberg(Table):
             found = [
                 f"{f.transform}({schema.find_column_name(f.source_id)})".lower() for f in fields
             ]
+            for source in (schema.find_field(field.source_id) for field in fields):
+                if str(source.field_type) in ("float", "double"):
+                    yield f"pyiceberg cannot partition by its floating-point column {source.name!r}"
             if wanted and wanted != found:
                 yield f"it is partitioned by {found}, not by {wanted}"
             return
@@ -251,6 +256,10 @@ class Iceberg(Table):
         transaction = self._view().transaction()
         if replaced:
             with transaction.update_snapshot(ledger).overwrite() as overwrite:
+                # pyiceberg would narrow the search to the files' partitions, with a term for each.
+                # That takes minutes for some hundred partitions.
+                vars(overwrite)["_build_delete_files_partition_predicate"] = lambda: None
+                overwrite.delete_by_predicate(AlwaysTrue())
                 for file in replaced:
                     overwrite.delete_data_file(file)
                 while files:
@@ -298,6 +307,12 @@ class Iceberg(Table):
         if is_outage and not is_refusal:
             return TableUnavailable(table=self._name, reason=reason)
         remedy = "Check the catalog's settings, the table's files, and the permissions on both."
+        if isinstance(error, FileNotFoundError):
+            remedy = (
+                "Restore the file. If the table is gone for good, drop it from the catalog too."
+            )
+        elif "No default path is set" in reason:
+            remedy = 'Add a "warehouse" to the catalog\'s properties, or create the table yourself.'
         return TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
 
     def close(self) -> None:
@@ -358,7 +373,7 @@ def _can_partition(how: str, field: pyarrow.Field) -> bool:
     except TypeError:
         return False
     kind = Catalog._convert_schema_if_needed(columns).fields[0].field_type
-    # pyiceberg drops the rows whose partition value is NaN.
+    # pyiceberg fails on NaN as a partition value, and writes 0.0 and -0.0 twice.
     is_exact = not pyarrow.types.is_floating(field.type)
     return is_exact and bool(transforms.parse_transform(how).can_transform(kind))
 
@@ -369,6 +384,9 @@ def _key_range(rows: pyarrow.Table, key: Sequence[str]) -> BooleanExpression:
     for name in key:
         if pyarrow.types.is_integer(rows[name].type) or rows[name].type == "string":
             low, high = (bound.as_py() for bound in compute.min_max(rows[name]).values())
+            # Near the lowest integer, `truncate` wraps around, and the key's file would be skipped.
+            if isinstance(low, int) and low < _WIDTH_MAX - 2 ** (rows[name].type.bit_width - 1):
+                continue
             found &= GreaterThanOrEqual(term=Reference(name), value=literal(low))
             found &= LessThanOrEqual(term=Reference(name), value=literal(high))
     return found

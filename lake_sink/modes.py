@@ -50,9 +50,8 @@ class Mode:
         needed, accepted = _ARGUMENTS[mode]
         for argument, names in columns.items():
             if argument in needed and not names:
-                allowed = f"Name its columns in {argument}=[…]"
-                raise BadArgument(argument="mode", value=mode, allowed=allowed)
-            if names and argument not in accepted:
+                allowed = f"Name at least one column, which mode={mode!r} needs"
+            elif names and argument not in accepted:
                 allowed = f"mode={mode!r} does not use it. Remove it, or choose another mode"
             elif argument == "order_by" and len(names) > 1:
                 allowed = "Pass the name of one column"
@@ -106,6 +105,8 @@ class Mode:
         for name in (*self.key, *self.order_by):
             if nulls := rows[name].null_count:
                 raise BadRowsError(f"column {name!r} is NULL in {nulls:,} row(s)")
+            if types.is_floating(rows[name].type) and compute.any(rows[name].is_nan()).as_py():
+                raise BadRowsError(f"column {name!r} has a NaN, which is neither older nor newer")
         if not self.key or rows.group_by(list(self.key)).aggregate([]).num_rows == len(rows):
             return rows
         return self._sums(rows) if self.add else self._newest(rows)
@@ -136,8 +137,9 @@ class Mode:
         for ours, theirs in zip(_dicts(some), _dicts(others), strict=True):
             if repr(ours) != repr(theirs):  # NaN is not equal to itself
                 key = ", ".join(f"{name}={ours[name]!r}" for name in self.key)
-                tie = f"the same {self.order_by[0]!r}" if self.order_by else "no order_by= column"
-                raise BadRowsError(f"the key {key} has different rows, and {tie} to choose by")
+                tie = "(pass order_by= with a column that says which is newer)"
+                tie = f"with the same {self.order_by[0]!r}" if self.order_by else tie
+                raise BadRowsError(f"the key {key} has different rows {tie}")
 
     def matches(self, stored: pyarrow.Table, rows: pyarrow.Table) -> pyarrow.Table:
         """Return the positions of rows with equal keys, in the columns "stored" and "new"."""

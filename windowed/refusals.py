@@ -268,7 +268,8 @@ class LedgerLost(Refused):
         """Restore the ledger, or state what the target contains (the likelier case first)."""
         newest, oldest = problem.facts.log.newest, problem.facts.oldest_begin
         for ledger in dict.fromkeys(location.memory for location in problem.locations):
-            yield f"Restore {ledger} from a backup, or move it back", ""
+            yield f"Restore {ledger} from a backup, move it back, or correct the sink's path", ""
+        loss = " (earlier windows are lost to it)" if oldest > problem.facts.header.first else ""
         for sink in problem.sinks:
             if only := _after_published(problem, sink.name):
                 yield only
@@ -279,7 +280,7 @@ class LedgerLost(Refused):
                 problem.adopt(sink.name, "--from", "now"),
             )
             replay = (
-                f"{target} is missing or empty, replay from window {oldest}",
+                f"{target} is missing or empty, replay from window {oldest}{loss}",
                 problem.adopt(sink.name, "--from", "oldest"),
             )
             yield from (keep, replay) if sink.target.exists else (replay, keep)

@@ -107,7 +107,8 @@ def test_a_lost_memory_is_named_and_only_what_can_work_is_offered(place: Place) 
     assert "table" not in said
     staging = f"the folder {place.root}/out.staging"
     assert f"there is no record of that in {staging}" in said
-    assert caught.value.choices[0] == (f"Restore {staging} from a backup, or move it back", "")
+    restore = f"Restore {staging} from a backup, move it back, or correct the sink's path"
+    assert caught.value.choices[0] == (restore, "")
     assert [command[-len("--from now") :] for _, command in caught.value.choices[1:]] == [
         "--from now"
     ]

@@ -17,8 +17,8 @@ from windowlog.errors import BadArgument, SinkNotPicklable, SinkUsedAlone
     [
         ({"mode": "overwrite"}, "Pass one of 'append', 'upsert', 'accumulate'"),
         ({"mode": upsert(key=["id"])}, "the columns in key="),
-        ({"mode": "upsert"}, "Name its columns in key="),
-        ({"mode": "accumulate", "key": ["id"]}, "Name its columns in add="),
+        ({"mode": "upsert"}, "key=.* Name at least one column"),
+        ({"mode": "accumulate", "key": ["id"]}, "add=.* Name at least one column"),
         ({"key": ["id"]}, "mode='append' does not use it"),
         ({"mode": "upsert", "key": ["id", "ID"]}, "only once"),
         ({"mode": "upsert", "key": [1]}, "Pass names"),
@@ -36,7 +36,7 @@ def test_an_option_of_both_sinks(lake, options, remedy):
 
 
 @pytest.mark.parametrize(
-    "path", ["", None, "hdfs://nn/t", "dbfs:/t", "s3:/bucket/t", "s3://b/../t"]
+    "path", ["", None, "hdfs://nn/t", "dbfs:/t", "a%20b", "s3:/bucket/t", "s3://b/../t"]
 )
 def test_a_location_that_delta_cannot_use(path):
     with pytest.raises(BadArgument, match="path="):

@@ -101,3 +101,11 @@ def test_another_partitioning_than_the_tables_is_refused(lake):
     with pytest.raises(TableUnsuitable, match="is partitioned by"):
         lake.write({"a": [5], "b": [6]}, partition_by=["b"])
     assert lake.rows() == [(1, 2), (3, 4)]
+
+
+@pytest.mark.parametrize("options", [{}, {"mode": "upsert", "key": ["id"]}])
+def test_a_missing_struct_with_a_required_field_is_null(lake, options):
+    required = pyarrow.struct([pyarrow.field("a", "int64", nullable=False)])
+    lake.create(pyarrow.schema({"id": "int64", "s": required}))
+    lake.write({"id": [1]}, **options)
+    assert lake.rows() == [(1, None)]

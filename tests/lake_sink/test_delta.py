@@ -134,3 +134,16 @@ def test_a_file_in_place_of_the_folder_is_refused_at_once(tmp_path):
             pyarrow.table({"n": [1]}), "job", run=1, sinks={"o": DeltaSink(tmp_path / "orders")}
         )
     assert (tmp_path / "orders").read_text() == "mine"
+
+
+def test_a_partition_date_that_would_make_the_table_unreadable_is_refused(delta):
+    days = pyarrow.array([3_000_000], "date32")
+    with pytest.raises(RowsUnsuitable, match="outside the years 1 to 9999"):
+        delta.write({"n": [1], "day": days}, partition_by=["day"])
+    assert delta.rows() == []
+
+
+def test_a_binary_partition_column_is_refused(delta):
+    DeltaTable.create(delta.url, pyarrow.schema({"n": "int64", "p": "binary"}), partition_by="p")
+    with pytest.raises(TableUnsuitable, match="binary partition 'p'"):
+        delta.write({"n": [1], "p": [b"ab"]})

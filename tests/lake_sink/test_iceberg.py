@@ -1,5 +1,6 @@
 """What only Iceberg has: catalogs, snapshots, manifests and partition transforms."""
 
+import shutil
 from datetime import UTC, datetime
 
 import pytest
@@ -133,8 +134,44 @@ def test_an_unknown_catalog_is_refused_at_once():
         write_once(frame(), "job", run=1, sinks={"out": IcebergSink("nowhere", table="a.b")})
 
 
+def test_a_missing_warehouse_is_named(iceberg):
+    del iceberg.settings["warehouse"]
+    with pytest.raises(TableUnsuitable, match='Add a "warehouse"'):
+        iceberg.write(frame(("a", 1)))
+
+
+def test_a_table_whose_files_were_deleted_is_refused(iceberg):
+    iceberg.write(frame(("a", 1)))
+    shutil.rmtree(iceberg.folder)
+    with pytest.raises(TableUnsuitable, match="drop it from the catalog"):
+        iceberg.write(frame(("a", 1)))
+
+
 def test_a_catalog_in_postgresql(iceberg, postgresql_url):
     url = sqlalchemy.make_url(postgresql_url).set(drivername="postgresql+psycopg")
     iceberg.settings["uri"] = url.render_as_string(hide_password=False)
     hold_windows(iceberg.sink(**SUMS), 2)
     assert iceberg.rows() == [("a", 2)]
+
+
+def test_a_table_that_is_partitioned_by_floats_is_refused(iceberg):
+    iceberg.write({"x": [1.0]})
+    with iceberg.table() as table:
+        table.update_spec().add_identity("x").commit()
+    with pytest.raises(TableUnsuitable, match="floating-point column 'x'"):
+        iceberg.write({"x": [0.0, -0.0]})
+
+
+def test_the_lowest_key_is_found_in_a_truncated_partition(iceberg):
+    options = {"mode": "upsert", "key": "id", "partition_by": ["truncate(10, id)"]}
+    iceberg.write({"id": [-(2**63), 5], "n": [0, 0]}, **options)
+    iceberg.write({"id": [-(2**63)], "n": [1]}, **options)
+    assert iceberg.rows() == [(-(2**63), 1), (5, 0)]
+
+
+def test_an_upsert_rewrites_files_of_a_partitioning_that_was_dropped(iceberg):
+    iceberg.write({"id": [1], "n": [0], "p": ["a"]}, mode="upsert", key="id", partition_by="p")
+    with iceberg.table() as table:
+        table.update_spec().remove_field("p").commit()
+    iceberg.write({"id": [1], "n": [1]}, mode="upsert", key="id")
+    assert iceberg.rows() == [(1, 1, "a")]

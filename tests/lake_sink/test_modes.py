@@ -75,8 +75,9 @@ def test_repeated_rows_count_once_even_with_nan_and_lists(lake):
 @pytest.mark.parametrize(
     ("rows", "options", "message"),
     [
-        ({"id": [7, 7], "n": [1, 2]}, UPSERT, "id=7 has different rows, and no order_by="),
+        ({"id": [7, 7], "n": [1, 2]}, UPSERT, "id=7 has different rows .pass order_by="),
         ({"id": [7, 7], "n": [1, 1], "x": [1, 2]}, UPSERT | {"order_by": "n"}, "the same 'n'"),
+        ({"id": [7], "n": [float("nan")]}, UPSERT | {"order_by": "n"}, "'n' has a NaN"),
         ({"id": [7, None], "n": [1, 2]}, UPSERT, "'id' is NULL in 1 row"),
         ({"id": [7, 7], "n": [2**62, 2**62]}, SUMS, "does not fit column 'n'"),
     ],
