@@ -1,0 +1,39 @@
+"""IcebergSink keeps the contract of sinks with Iceberg's own REST catalog."""
+
+import secrets
+from contextlib import closing
+
+import pytest
+from pyiceberg.catalog import load_catalog
+
+from lake_sink import IcebergSink
+from tests.lake_sink.rest_catalog import rest_catalog
+from tests.machine import need_java
+from windowed.testing import SinkContract
+
+# The catalog is a JVM of its own.
+pytestmark = pytest.mark.soak
+
+
+@pytest.fixture(scope="module")
+def catalog(tmp_path_factory):
+    need_java()
+    with rest_catalog(tmp_path_factory.mktemp("rest")) as url:
+        yield {"name": "rest", "type": "rest", "uri": url}
+
+
+class TestRestCatalog(SinkContract):
+    @pytest.fixture
+    def place(self, catalog):
+        return catalog, f"shop_{secrets.token_hex(4)}.words"
+
+    def sink(self, place):
+        return IcebergSink(place[0], table=place[1])
+
+    def rows(self, place):
+        with closing(load_catalog(**place[0])) as catalog:
+            if not catalog.table_exists(place[1]):
+                return []
+            table = catalog.load_table(place[1])
+        rows = table.scan().to_arrow().to_pylist() if table.schema().fields else []
+        return [(row["word"], row["n"]) for row in rows]
