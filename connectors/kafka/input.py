@@ -384,12 +384,18 @@ class KafkaInput(Input):
             if window_id == self._last_committed and plan.end is not None:
                 self._position = position_from_json(plan.end)
         if self._settings.group_id is not None and self._position is not None:
-            offsets = {
-                name: dict(enumerate(topic.offsets))
-                for name, topic in self._position.topics.items()
-                if name in self._topics(self._position)
-            }
-            self._client.commit(self._settings.group_id, offsets)
+            self._client.commit(self._settings.group_id, self._offsets(self._position))
+
+    def group_offsets(self, end: Json) -> tuple[str, str, Offsets] | None:
+        """Return the cluster, the group and its offsets at a plan's end, for KafkaSink."""
+        if self._settings.group_id is None or end is None:
+            return None
+        position = position_from_json(end)
+        return position.cluster, self._settings.group_id, self._offsets(position)
+
+    def _offsets(self, position: Position) -> Offsets:
+        read = position.topics.keys() & self._topics(position)
+        return {name: dict(enumerate(position.topics[name].offsets)) for name in sorted(read)}
 
     def folded(self) -> int | None:
         """Return the newest committed window. Its end offsets are the whole position."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias
 from zoneinfo import ZoneInfo
@@ -160,8 +160,8 @@ def check_client(value: Any) -> dict[str, Any]:
     reserved = sorted(_RESERVED_OPTIONS & value.keys())
     if reserved:
         allowed = (
-            "Remove these options. The input sets them itself, because its guarantees depend on"
-            " them"
+            "Remove these options. The connector sets them itself, because its guarantees depend"
+            " on them"
         )
         raise BadArgument(argument="client", value=reserved, allowed=allowed)
     return dict(value)
@@ -391,6 +391,16 @@ def checked_settings(
         client=_client(client, reads_by, protocols),
         decoding=decoding,
     )
+
+
+def connection_settings(bootstrap_servers: Any, client: Any, stall_timeout_s: Any) -> Settings:
+    """Validate the arguments of a connection that reads no topic of the user's, as a sink's."""
+    settings = checked_settings(
+        bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
+        topics="none", pattern=None, group_id=None, reader="driver", decoding=Decoding(),
+        start="earliest", fallback="earliest", stop_at=None, max_records_per_window=1,
+    )  # fmt: skip
+    return replace(settings, topics=())
 
 
 def _limit(unit: str, value: Any, high: int) -> int:
