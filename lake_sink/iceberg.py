@@ -18,8 +18,8 @@ from windowlog.errors import BadArgument, SinkNotPicklable
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog
 
-# Each commit rewrites the list of all snapshots, so its cost grows with their number.
-KEEP_SNAPSHOTS = 100
+# Each commit rewrites the list of all snapshots, so 100 of them double its cost.
+KEEP_SNAPSHOTS = 20
 _BY_TIME = re.compile(r"(?i)(year|month|day|hour)s?\(\s*(.+?)\s*\)")
 _BY_NUMBER = re.compile(r"(?i)(bucket|truncate)\(\s*([1-9]\d{0,8})\s*,\s*(.+?)\s*\)")
 
@@ -47,7 +47,7 @@ class IcebergSink(LakeSink):
         load: Who writes the files of an append: "driver" or "executors". The default, "auto",
             uses the driver if the window's input is known to be small.
         keep_snapshots: How many of the kit's earlier snapshots stay available for time travel.
-            None expires none. Default: 100.
+            None expires none. Default: 20.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
 
     Raises:

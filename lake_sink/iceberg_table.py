@@ -47,9 +47,15 @@ from windowlog.wiring import Held
 
 _LEDGER = re.compile(r"windowed/[^/]+/[^/]+")
 # Each commit writes the whole metadata into a new file.
-_NEW_PROPERTIES = {"write.metadata.delete-after-commit.enabled": "true"}
-# Without merging, each commit lists one manifest more. Small ones keep a merge in Python short.
-_MERGING = {
+_NEW_PROPERTIES = {
+    "write.metadata.delete-after-commit.enabled": "true",
+    "write.metadata.previous-versions-max": "20",
+}
+# The sink writes with these unless the table sets them.
+_DEFAULTS = {
+    # A larger dictionary wastes time on unique values.
+    "write.parquet.dict-size-bytes": str(2**16),
+    # Without merging, each commit lists one manifest more. Small ones keep a merge in Python short.
     "commit.manifest-merge.enabled": "true",
     "commit.manifest.min-count-to-merge": "20",
     "commit.manifest.target-size-bytes": str(2**16),
@@ -289,7 +295,7 @@ class Iceberg(Table):
         present = {
             "snapshots": [current] if current else [],
             "refs": {name: ref for name, ref in table.refs().items() if name == "main"},
-            "properties": _MERGING | properties,
+            "properties": _DEFAULTS | properties,
             "snapshot_log": [],
             "metadata_log": [],
         }

@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from urllib.parse import quote
 
 from windowlog.errors import NewerFormat
-from windowlog.wiring import Held, SinkIdentity
+from windowlog.wiring import Held, held_from_json
 
 FORMAT = 1
 
@@ -43,7 +43,7 @@ class Entry:
             if body["format"] > FORMAT:
                 name = ledger_key(body["pipeline"], body["sink"])
                 raise NewerFormat(name=name, version=body["format"], known=FORMAT)
-            held = Held(**{**body["held"], "identity": SinkIdentity(**body["held"]["identity"])})
+            held = held_from_json(body["held"])
             return cls(body["pipeline"], body["sink"], held, body["version"])
         except (KeyError, TypeError, ValueError) as error:
             raise ValueError(f"a ledger entry is damaged ({error!r})") from error

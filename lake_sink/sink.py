@@ -12,7 +12,6 @@ import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from importlib.util import find_spec
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
@@ -354,12 +353,9 @@ class _Run:
     def hold(self, window: Window, identity: SinkIdentity) -> None:
         change, context = self._staged, self.table.context
         assert change is not None, "stage comes before hold"
-        expected = window.log_id, window.id - 1, window.previous, identity
-        after = Held(window.log_id, window.id, window.digest, context.run_id, identity)
-        after = replace(after, positions=window.positions, skips=len(window.skips))
 
         def follows(found: Held | None) -> bool:
-            if found and (found.log_id, found.window_id, found.digest, found.identity) == expected:
+            if window.follows(found, identity):
                 if self.table.layout != self._layout:
                     reason = "the table's columns or settings were changed in the meantime"
                     raise NotHeld(sink=context.sink, window_id=window.id, reason=reason)
@@ -369,7 +365,7 @@ class _Run:
             return False
 
         with self._naming(window):
-            self.commit(follows, after, change, is_window=True)
+            self.commit(follows, window.held_by(identity, context.run_id), change, is_window=True)
         self._staged, self.row_count = None, change.row_count
 
     def commit(

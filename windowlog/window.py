@@ -9,7 +9,7 @@ from typing import Any
 
 from windowlog.codec import format_time, parse_time
 from windowlog.values import Json, Part, Plan, Skip
-from windowlog.wiring import InputIdentity, SinkIdentity
+from windowlog.wiring import Held, InputIdentity, SinkIdentity
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +52,16 @@ class Window:
     def positions(self) -> dict[str, Json]:
         """Each input's end after this window."""
         return {name: plan.end for name, plan in self.plans.items()}
+
+    def follows(self, held: Held | None, identity: SinkIdentity) -> bool:
+        """Tell whether a sink with this ledger entry and identity may commit this window (I3)."""
+        found = held and (held.log_id, held.window_id, held.digest, held.identity)
+        return found == (self.log_id, self.id - 1, self.previous, identity)
+
+    def held_by(self, identity: SinkIdentity, run_id: str) -> Held:
+        """Return the ledger entry of a sink that has committed this window in this run."""
+        entry = self.log_id, self.id, self.digest, run_id, identity
+        return Held(*entry, self.positions, len(self.skips))
 
 
 def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -> dict[str, Json]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from windowlog.values import Json
 
@@ -42,6 +43,11 @@ class Held:
     identity: SinkIdentity
     positions: Mapping[str, Json] = field(default_factory=dict)
     skips: int = 0
+
+
+def held_from_json(body: Any) -> Held:
+    """Return the entry of which `dataclasses.asdict` made this. Raises KeyError or TypeError."""
+    return Held(**{**body, "identity": SinkIdentity(**body["identity"])})
 
 
 @dataclass(frozen=True, slots=True)
