@@ -12,6 +12,7 @@ from jdbc_sink.statements import (
     Terms,
     accumulate_statements,
     ambiguous_key_sql,
+    delete_keys_sql,
     delete_window_sql,
     insert_sql,
     insert_window_sql,
@@ -45,6 +46,11 @@ class Mode:
         """Whether the sink creates and checks the table."""
         return True
 
+    @property
+    def flag(self) -> str | None:
+        """The frame's boolean column that marks deletes. The table does not store it."""
+        return None
+
     def describe(self) -> str:
         """Return the description that the ledger stores and compares. Never reword it."""
         return "append"
@@ -69,6 +75,13 @@ class Mode:
         """Return the statements that run once, before any rows are written."""
         return []
 
+    def delete_statements(self, terms: Terms) -> list[str]:
+        """Return the statements that apply the whole window's deletes.
+
+        They run first, so that another key can take over a deleted row's unique values.
+        """
+        return []
+
     def statements(self, terms: Terms) -> list[str]:
         """Return the statements that apply the source, which may be only part of the window."""
         return [insert_sql(terms)]
@@ -76,27 +89,40 @@ class Mode:
 
 @dataclass(frozen=True, slots=True)
 class Upsert(Mode):
-    """Keeps the newest row of each key."""
+    """Keeps the newest row of each key, or deletes the key if that row's `delete` is true."""
 
     order_by: str | None = None
+    delete: str | None = None
+
+    @property
+    def flag(self) -> str | None:
+        """The column given in `delete`."""
+        return self.delete
 
     def describe(self) -> str:
         """Return the description that the ledger stores."""
         order = "" if self.order_by is None else f", the greatest {self.order_by}"
-        return f"upsert by {', '.join(self.key)}{order}"
+        delete = "" if self.delete is None else f", delete if {self.delete}"
+        return f"upsert by {', '.join(self.key)}{order}{delete}"
 
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
         """Report columns that are missing or cannot be ordered."""
-        yield from _missing(kinds, (*self.key, *_given(self.order_by)))
+        yield from _missing(kinds, (*self.key, *_given(self.order_by), *_given(self.delete)))
         yield from _unordered(kinds, database, _given(self.order_by))
 
     def ambiguity_queries(self, terms: Terms) -> list[str]:
         """Find a key whose newest rows differ."""
-        return [ambiguous_key_sql(terms, self.key, self.order_by, terms.columns)]
+        return [ambiguous_key_sql(terms, self.key, self.order_by, terms.columns, self.delete)]
+
+    def delete_statements(self, terms: Terms) -> list[str]:
+        """Delete the keys whose newest row says so, unless the stored row is newer."""
+        if self.delete is None:
+            return []
+        return [delete_keys_sql(terms, self.key, self.order_by, self.delete)]
 
     def statements(self, terms: Terms) -> list[str]:
         """Insert, or overwrite what is not newer."""
-        return upsert_statements(terms, self.key, self.order_by)
+        return upsert_statements(terms, self.key, self.order_by, self.delete)
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,8 +228,8 @@ def append() -> Mode:
     return Mode()
 
 
-def upsert(key: Sequence[str], *, order_by: str | None = None) -> Mode:
-    """Keep the newest row of each key.
+def upsert(key: Sequence[str], *, order_by: str | None = None, delete: str | None = None) -> Mode:
+    """Keep the newest row of each key, or delete the key if that row says so.
 
     Identical rows count as one. A window fails with AmbiguousKey if different rows tie for the
     newest of a key, and with BadValue if a key is NULL.
@@ -212,16 +238,25 @@ def upsert(key: Sequence[str], *, order_by: str | None = None) -> Mode:
         key: The key columns.
         order_by: The column whose greatest value marks the newest row, within and across windows.
             NULL is the smallest value. On a tie, and by default, the later window wins.
+        delete: A boolean column of the frame, which the table does not store. A row in which it is
+            true deletes its key, and needs no values besides the key and `order_by`. NULL counts
+            as false. Default: no row deletes.
 
     Raises:
-        BadArgument: `key` is not a list of distinct columns, or it contains `order_by`.
+        BadArgument: `key` is not a list of columns, or the arguments name a column twice.
 
     Example:
         >>> upsert(["account"], order_by="changed_at").describe()
         'upsert by account, the greatest changed_at'
+        >>> upsert(["id"], order_by="version", delete="deleted").describe()
+        'upsert by id, the greatest version, delete if deleted'
     """
     keys = _keys(key)
-    return Upsert(keys, _order(order_by, keys))
+    order = _order(order_by, keys)
+    if delete is not None and not _is_other_column(delete, (*keys, *_given(order))):
+        allowed = "Pass the name of a boolean column that is not in key= or order_by=, or None"
+        raise BadArgument(argument="delete", value=delete, allowed=allowed)
+    return Upsert(keys, order, delete)
 
 
 def accumulate(
@@ -311,14 +346,14 @@ def _names(argument: str, columns: Sequence[str]) -> tuple[str, ...]:
 
 
 def _order(order_by: str | None, keys: tuple[str, ...]) -> str | None:
-    if order_by is None:
-        return None
-    given: Any = order_by
-    folded = [fold(key) for key in keys]
-    if not isinstance(given, str) or not given or fold(given) in folded:
+    if order_by is not None and not _is_other_column(order_by, keys):
         allowed = "Pass the name of a column that is not in the key, or None"
         raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
     return order_by
+
+
+def _is_other_column(name: object, taken: Sequence[str]) -> bool:
+    return isinstance(name, str) and bool(name) and fold(name) not in map(fold, taken)
 
 
 # ----------------------------------------------------------------------------

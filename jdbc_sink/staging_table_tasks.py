@@ -16,6 +16,7 @@ from uuid import uuid4
 import pyarrow
 
 from jdbc_sink.conversion import Changed, convert
+from jdbc_sink.values import has_null
 
 if TYPE_CHECKING:
     from jdbc_sink.databases.base import ValueCheck
@@ -54,10 +55,13 @@ def unpacked(parts: Iterable[bytes], schema: pyarrow.Schema) -> pyarrow.Table:
 
 @dataclass(frozen=True)
 class RowRules:
-    """The conversions and checks of a table's Writer, in a form that a task can receive."""
+    """The conversions and checks of a table's Writer, in a form that a task can receive.
+
+    `never_null` pairs each column with the flag of the rows that are exempt, or with None.
+    """
 
     types: Mapping[str, pyarrow.DataType]
-    never_null: Sequence[str]
+    never_null: Mapping[str, str | None]
     checks: Sequence[tuple[str, ValueCheck]]
 
     def sort(self, rows: pyarrow.Table) -> Iterator[tuple[bool, pyarrow.Table]]:
@@ -78,7 +82,7 @@ class RowRules:
             except Changed:
                 return None
             rows = rows.set_column(rows.schema.get_field_index(name), name, column)
-        if any(rows[name].null_count for name in self.never_null):
+        if any(has_null(rows, name, flag) for name, flag in self.never_null.items()):
             return None
         return None if any(check(rows[name]) for name, check in self.checks) else rows
 

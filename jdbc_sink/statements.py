@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from jdbc_sink.databases.base import Database, Merge
+from jdbc_sink.databases.base import Column, Database, Deletion, Merge, fold
 
 # A helper column. Frames must not use this name.
 RANK = "windowed_rank"
@@ -19,13 +19,15 @@ class Terms:
     """The inputs for building a statement.
 
     `table` and `source` are SQL for relations. `columns` are the frame's unquoted columns, and
-    `kinds` their SQL types. `repeats` is true if rows of the source may share a key.
+    `kinds` their SQL types. `stored` has the table's columns by lower-case name. `repeats` is true
+    if rows of the source may share a key.
     """
 
     table: str
     source: str
     columns: tuple[str, ...]
     kinds: Mapping[str, str]
+    stored: Mapping[str, Column]
     quote: Callable[[str], str]
     database: Database
     window_id: int
@@ -92,37 +94,76 @@ def _ranked(terms: Terms, keys: Sequence[str], order_by: str | None, function: s
     return f"(SELECT {terms.names(terms.columns)}, {rank} FROM {terms.source}) ranked"
 
 
+def _newest(terms: Terms, keys: Sequence[str], order_by: str | None) -> str:
+    """What follows FROM to select the newest row of each key. It ends in a WHERE clause."""
+    if terms.repeats:
+        return f"{_ranked(terms, keys, order_by, 'row_number()')} WHERE {RANK} = 1"
+    # Without WHERE, SQLite would take the ON of ON CONFLICT for that of a join.
+    return f"{terms.source} WHERE 1 = 1"
+
+
+def _is_delete(terms: Terms, flag: str) -> str:
+    """1 if the flag is true, and 0 if it is false or NULL."""
+    return f"CASE WHEN {terms.quote(flag)} THEN 1 ELSE 0 END"
+
+
 def ambiguous_key_sql(
-    terms: Terms, keys: Sequence[str], order_by: str | None, columns: Sequence[str]
+    terms: Terms,
+    keys: Sequence[str],
+    order_by: str | None,
+    columns: Sequence[str],
+    flag: str | None = None,
 ) -> str:
-    """Build a query that returns a key whose newest rows differ in `columns`."""
+    """Build a query that returns a key whose newest rows differ in `columns`, unless all delete."""
     source = terms.source
     if order_by is not None:
         source = f"{_ranked(terms, keys, order_by, 'rank()')} WHERE {RANK} = 1"
     names = terms.names(keys)
     others = {terms.quote(column): terms.kinds[column] for column in columns if column not in keys}
-    exact = (
-        f"{terms.database.distinct_sql(name, kind)} AS {name}" for name, kind in others.items()
-    )
-    different = ", ".join((names, *exact))
+    exact = {name: terms.database.distinct_sql(name, kind) for name, kind in others.items()}
+    conflict = "count(*) > 1"
+    if flag is not None:
+        exact[terms.quote(flag)] = _is_delete(terms, flag)
+        conflict += f" AND min({terms.quote(flag)}) = 0"
+    different = ", ".join((names, *(f"{value} AS {name}" for name, value in exact.items())))
     return terms.database.first_row_sql(
         f"SELECT {names} FROM (SELECT DISTINCT {different} FROM {source}) rows_of_key"
-        f" GROUP BY {names} HAVING count(*) > 1"
+        f" GROUP BY {names} HAVING {conflict}"
     )
 
 
-def upsert_statements(terms: Terms, keys: Sequence[str], order_by: str | None) -> list[str]:
-    """Insert, or overwrite a row that is not newer."""
-    # Without WHERE, SQLite would take the ON of ON CONFLICT for that of a join.
-    source = f"{terms.source} WHERE 1 = 1"
-    if terms.repeats:
-        source = f"{_ranked(terms, keys, order_by, 'row_number()')} WHERE {RANK} = 1"
-    others = [terms.quote(column) for column in terms.columns if column not in keys]
+def delete_keys_sql(terms: Terms, keys: Sequence[str], order_by: str | None, flag: str) -> str:
+    """Build the statement that deletes each key whose newest row has the flag and is not late."""
+    conditions = []
+    for key in keys:
+        old, new = f"target.{terms.quote(key)}", f"gone.{terms.quote(key)}"
+        conditions.append(f"{old} = {terms.database.lookup_sql(new, terms.stored[fold(key)])}")
+        if terms.ordered("target", key) != old:
+            # The column's collation may take another key for this one.
+            conditions.append(f"{terms.ordered('target', key)} = {terms.ordered('gone', key)}")
+    if order_by is not None:
+        conditions.append(_not_older(terms, order_by, "target", "gone"))
+    names = terms.names(keys if order_by is None else (*keys, order_by))
+    rows = f"SELECT {names} FROM {_newest(terms, keys, order_by)} AND {_is_delete(terms, flag)} = 1"
+    key_names = tuple(map(terms.quote, keys))
+    condition = " AND ".join(conditions)
+    return terms.database.delete_sql(Deletion(terms.table, key_names, rows, condition))
+
+
+def upsert_statements(
+    terms: Terms, keys: Sequence[str], order_by: str | None, flag: str | None
+) -> list[str]:
+    """Insert, or overwrite a row that is not newer. Skip keys whose newest row has the flag."""
+    source = _newest(terms, keys, order_by)
+    if flag is not None:
+        source += f" AND {_is_delete(terms, flag)} = 0"
+    columns = [column for column in terms.columns if column != flag]
+    others = [terms.quote(column) for column in columns if column not in keys]
     merge = Merge(
         table=terms.table,
-        columns=tuple(map(terms.quote, terms.columns)),
+        columns=tuple(map(terms.quote, columns)),
         key=tuple(map(terms.quote, keys)),
-        rows=f"SELECT {terms.names(terms.columns)} FROM {source}",
+        rows=f"SELECT {terms.names(columns)} FROM {source}",
         updates=lambda old, new: {name: f"{new}.{name}" for name in others},
         condition=lambda old, new: order_by and _not_older(terms, order_by, old, new),
     )

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import pyarrow
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.conversion import Changed, Unrelated, advice, convert
@@ -22,7 +23,7 @@ from jdbc_sink.staging_table_tasks import RowRules
 from jdbc_sink.staging_tables import ServerRows
 from jdbc_sink.statements import Terms, repeated_key_sql
 from jdbc_sink.target import Conversion, TargetTable, converted_schema
-from jdbc_sink.values import findings_by_column
+from jdbc_sink.values import findings_by_column, has_null, is_delete
 from windowlog.errors import Choice, pipeline_command
 from windowlog.wiring import SinkIdentity
 
@@ -173,8 +174,12 @@ class Writer:
     def _findings(self, rows: Rows, *, thorough: bool) -> list[tuple[str, str, str]]:
         empty = [
             (column, "NULL", self.never_null[fold(column)])
-            for column in rows.schema.names
-            if fold(column) in self.never_null and count_nulls(rows, column)
+            for column, flag in self._required(rows.schema.names).items()
+            if count_nulls(rows, column)
+            and (
+                flag is None
+                or any(has_null(piece, column, flag) for piece in pieces_of(rows, [column, flag]))
+            )
         ]
         # The checks of single columns may rely on valid values.
         return empty + self.target.database.bad_values(rows, thorough=thorough) or [
@@ -183,12 +188,21 @@ class Writer:
             for finding in findings_by_column(rows, [column], check)
         ]
 
+    def _required(self, columns: Iterable[str]) -> dict[str, str | None]:
+        """Return the columns that must not be NULL, each with the flag that exempts a row."""
+        mode = self.target.mode
+        return {
+            column: None if column in mode.key else mode.flag
+            for column in columns
+            if fold(column) in self.never_null and column != mode.flag
+        }
+
     def rules(self) -> RowRules:
         """Return the same conversions and checks for Spark's tasks."""
         general = [(column, self.target.database.bad_value) for column in self.kinds]
         return RowRules(
             types={column: each.type for column, each in self.conversions.items()},
-            never_null=[column for column in self.kinds if fold(column) in self.never_null],
+            never_null=self._required(self.kinds),
             checks=[*general, *self.checks.items()],
         )
 
@@ -242,17 +256,32 @@ class Writer:
                 repeats = not distinct and self._repeats(connection, source, window)
                 self._apply(connection, source, window, repeats=repeats)
         else:
-            repeats = True
-            if mode.ambiguity_queries(self._terms(connection, "", window)):
-                with database.relation(connection, rows) as source:
-                    repeats = self._repeats(connection, source, window)
-            for part in split:
-                with database.relation(connection, part) as source:
-                    self._apply(connection, source, window, repeats=repeats)
+            self._apply_split(connection, rows, split, window)
+
+    def _apply_split(
+        self, connection: Connection, rows: Rows, parts: Sequence[Rows], window: Window
+    ) -> None:
+        database, mode = self.target.database, self.target.mode
+        repeats = True
+        if mode.ambiguity_queries(self._terms(connection, "", window)):
+            with database.relation(connection, rows) as source:
+                repeats = self._repeats(connection, source, window)
+                if repeats and mode.flag is not None:
+                    # A deleted row leaves no order_by behind, so another part could restore it.
+                    self._apply(connection, source, window, repeats=True)
+                    return
+                terms = self._terms(connection, source, window, repeats=repeats)
+                for statement in mode.delete_statements(terms):
+                    execute(connection, statement)
+        for part in parts:
+            with database.relation(connection, part) as source:
+                terms = self._terms(connection, source, window, repeats=repeats)
+                for statement in mode.statements(terms):
+                    execute(connection, statement)
 
     def _apply(self, connection: Connection, source: str, window: Window, *, repeats: bool) -> None:
-        terms = replace(self._terms(connection, source, window), repeats=repeats)
-        for statement in self.target.mode.statements(terms):
+        mode, terms = self.target.mode, self._terms(connection, source, window, repeats=repeats)
+        for statement in (*mode.delete_statements(terms), *mode.statements(terms)):
             execute(connection, statement)
 
     def _has_distinct_keys(self, connection: Connection, rows: Rows, window: Window) -> bool:
@@ -297,8 +326,11 @@ class Writer:
         ]
         return AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
 
-    def _terms(self, connection: Connection, source: str, window: Window) -> Terms:
-        return self.target.terms(connection, self.kinds, source, window.id)
+    def _terms(
+        self, connection: Connection, source: str, window: Window, *, repeats: bool = True
+    ) -> Terms:
+        terms = self.target.terms(connection, self.kinds, source, window.id)
+        return replace(terms, repeats=repeats)
 
     def _call(
         self, connection: Connection, mode: OwnFunction, rows: pyarrow.Table, window: Window
@@ -522,6 +554,18 @@ class Tables:
             staged[key] = fetched if isinstance(fetched, ServerRows) else rows
         early.wait()
         return Staged(window.id, staged, tuple(rejects))
+
+    def deletes_first(self, staged: Staged) -> Staged:
+        """Order the rows for trial writes. A row may be valid only after a later row's delete."""
+        ordered = dict(staged.rows)
+        for key, rows in staged.rows.items():
+            flag = self._targets[key].mode.flag
+            if flag is not None and rows.num_rows:
+                table = as_table(rows)
+                deletes = is_delete(table, flag)
+                halves = table.filter(deletes), table.filter(compute.invert(deletes))
+                ordered[key] = pyarrow.concat_tables(halves)
+        return replace(staged, rows=ordered)
 
     def explain(self, staged: Mapping[str, Rows], window: Window) -> None:
         """After a database error, raise BadValue if a spooled value caused it.

@@ -98,6 +98,7 @@ class TargetTable:
             source=source,
             columns=tuple(kinds),
             kinds={**kinds, **{column: self.stored[fold(column)].type for column in casts}},
+            stored=self.stored,
             quote=spelled,
             database=self.database,
             window_id=window_id,
@@ -120,7 +121,21 @@ class TargetTable:
         }
 
     def _stored_for(self, kinds: Mapping[str, str]) -> dict[str, Column]:
-        return {name: self.stored[fold(name)] for name in kinds if fold(name) in self.stored}
+        names = self._without_flag(kinds)
+        return {name: self.stored[fold(name)] for name in names if fold(name) in self.stored}
+
+    def _without_flag(self, kinds: Mapping[str, str]) -> dict[str, str]:
+        return {name: kind for name, kind in kinds.items() if name != self.mode.flag}
+
+    def _flag_conversions(self, schema: pyarrow.Schema) -> dict[str, Conversion]:
+        """Refuse a delete flag that is not boolean. One that has only NULLs is converted."""
+        flag = self.mode.flag
+        if flag is None or flag not in schema.names or schema.field(flag).type == pyarrow.bool_():
+            return {}
+        finding = f"column {flag} is {schema.field(flag).type}, but delete= needs a boolean"
+        if schema.field(flag).type != pyarrow.null():
+            self.refuse([f"{finding}: compute one in the transform, such as op = 'd'"])
+        return {flag: Conversion(pyarrow.bool_(), finding)}
 
     def _check_names(self, names: Sequence[str]) -> None:
         """Refuse the reserved column name, and names that differ only in letter case."""
@@ -149,14 +164,14 @@ class TargetTable:
             )
             for field in schema
             if not kinds.get(field.name) and coarser(field.type) != field.type
-        }
+        } | self._flag_conversions(schema)
         if conversions:
             schema = converted_schema(schema, conversions)
             kinds, findings = self.database.column_types(schema)
         if self.mode.makes_table and self.database.is_table(connection, self.name):
             if not findings:
                 self._replace_placeholders(connection, schema)
-            conversions |= self._conversions(connection, kinds)
+            conversions |= self._conversions(connection, self._without_flag(kinds))
             if conversions:
                 kinds, findings = self.database.column_types(converted_schema(schema, conversions))
         remarks = [each.remark(schema.field(name).type) for name, each in conversions.items()]
@@ -184,7 +199,7 @@ class TargetTable:
         database, placeholder = self.database, self.database.placeholder_type
         found, typed = database.columns(connection, self.name), []
         for field in schema:
-            there = found.get(fold(field.name))
+            there = None if field.name == self.mode.flag else found.get(fold(field.name))
             if there is not None and placeholder is not None and placeholder in there.type:
                 old = database.arrow_type(there.type)
                 if there.type == placeholder or shape_of(old):
@@ -219,7 +234,8 @@ class TargetTable:
         findings = [*findings, *self.mode.findings(kinds, self.database)]
         if database.is_view(connection, self.name):
             self.refuse([*findings, "it is a view, not a table"])
-        kinds = {**kinds, **dict.fromkeys(self.mode.added(), database.window_id_type)}
+        added = dict.fromkeys(self.mode.added(), database.window_id_type)
+        kinds = self._without_flag(kinds) | added
         if database.is_table(connection, self.name):
             new = self._new_columns(connection, kinds)
             there = {column: kind for column, kind in kinds.items() if column not in new}

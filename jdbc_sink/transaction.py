@@ -199,7 +199,7 @@ class Committer:
     def _sifted(self, window: Window, staged: Staged) -> Staged:
         """Separate accepted from rejected rows by trial writes that are rolled back."""
         assert self.letters is not None
-        trial = partial(self._trial, window)
+        staged, trial = self.tables.deletes_first(staged), partial(self._trial, window)
         return sift_window(staged, trial, self.tables.name, self.letters.most, self.context.sink)
 
     def _trial(self, window: Window, rows: Mapping[str, Rows], deferred: bool) -> str | None:

@@ -216,6 +216,19 @@ def findings_by_column(
     return [(name, *fault) for name, fault in found.items()]
 
 
+def is_delete(rows: pyarrow.Table, flag: str) -> pyarrow.ChunkedArray:
+    """Return for each row whether it deletes its key. NULL counts as false."""
+    return rows[flag].cast(pyarrow.bool_()).fill_null(False)
+
+
+def has_null(rows: pyarrow.Table, column: str, flag: str | None) -> bool:
+    """Return whether the column has a NULL. With a `flag`, rows that delete do not count."""
+    if flag is None:
+        return bool(rows[column].null_count)
+    missing = compute.and_not(rows[column].is_null(), is_delete(rows, flag))
+    return bool(compute.any(missing).as_py())
+
+
 def broken_text(array: pyarrow.Array) -> tuple[str, str] | None:
     """Return (value, reason) for the first invalid UTF-8. Spark casts any bytes to a string."""
     if not is_text(array.type) or _is_utf8(array):

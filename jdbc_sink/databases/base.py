@@ -59,12 +59,14 @@ class Column:
     Attributes:
         optional: An INSERT may omit it.
         generated: An INSERT must omit it.
+        collation: The collation of a text, if the database's `lookup_sql` needs it.
     """
 
     name: str
     type: str
     optional: bool
     generated: bool = False
+    collation: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,21 @@ class Merge:
     rows: str
     updates: Callable[[str, str], Mapping[str, str]]
     condition: Callable[[str, str], str | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """Stored rows to delete. All names are quoted.
+
+    Attributes:
+        rows: A SELECT with one row for each key. It reads the window's rows once.
+        condition: When the row `target` of the table is deleted by the row `gone` of `rows`.
+    """
+
+    table: str
+    key: tuple[str, ...]
+    rows: str
+    condition: str
 
 
 class Database:
@@ -380,6 +397,17 @@ class Database:
             action = f"UPDATE SET {assignments}" + (f" WHERE {condition}" if condition else "")
         insert = f"INSERT INTO {merge.table} AS target ({', '.join(merge.columns)}) {merge.rows}"
         return [f"{insert} ON CONFLICT ({', '.join(merge.key)}) DO {action}"]
+
+    def delete_sql(self, deletion: Deletion) -> str:
+        """Return the statement that deletes the stored rows that match the window's deletes."""
+        return (
+            f"DELETE FROM {deletion.table} AS target USING ({deletion.rows}) gone"
+            f" WHERE {deletion.condition}"
+        )
+
+    def lookup_sql(self, value: str, column: Column) -> str:
+        """Return SQL for a value that the index of this key column can search for."""
+        return value
 
     def window_column_statements(self, table: str, column: str) -> list[str]:
         """Return what prepares a new table for the DELETE by window id in each window."""

@@ -2,7 +2,8 @@
 
 For a mode with a key, the driver first combines the window's rows of each key. Then, batch by
 batch, it looks up which keys are stored, updates those rows and inserts the others. The UPDATE
-computes from the stored values, so a change by another transaction is not lost.
+computes from the stored values, so a change by another transaction is not lost. An upsert's deletes
+take a pass of their own before that.
 """
 
 from __future__ import annotations
@@ -13,12 +14,14 @@ from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.databases.base import ROWS_PER_BATCH, TableName, fold
 from jdbc_sink.databases.generic_types import plain_type
 from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
+from jdbc_sink.values import is_delete
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from jdbc_sink.staging import Rows
 
 Row = dict[str, Any]
+Key = tuple[Any, ...]
 # Oracle allows 1,000 values in a list, and SQL Server 2,100 parameters in a statement.
 _PARAMETERS_PER_LOOKUP = 500
 _AGGREGATES: Mapping[str, Callable[[list[Any]], Any]] = {"sum": sum, "min": min, "max": max}
@@ -64,12 +68,16 @@ class Target:
         if isinstance(mode, Accumulate):
             combine = dict(mode.combine)
         else:
-            combine = {name: "last" for name in rows.schema.names if name not in mode.key}
-        update = self._update(mode, combine)
-        ordered = self._python_rows(_sorted(rows, mode.key))
-        groups = groupby(ordered, lambda row: tuple(row[name] for name in mode.key))
-        combined = ((key, _combined(list(same), combine, mode.order_by)) for key, same in groups)
-        for batch in _batches(combined, _PARAMETERS_PER_LOOKUP // len(mode.key)):
+            others = (name for name in rows.schema.names if name not in (*mode.key, mode.flag))
+            combine = dict.fromkeys(others, "last")
+        update, ordered = self._update(mode, combine), _sorted(rows, mode.key)
+        size = _PARAMETERS_PER_LOOKUP // len(mode.key)
+        if mode.flag is not None and compute.any(is_delete(ordered, mode.flag)).as_py():
+            changes = self._changes(ordered, mode, combine)
+            for deletes in _batches(((key, row) for key, row, gone in changes if gone), size):
+                self._delete(connection, mode, deletes)
+        changes = self._changes(ordered, mode, combine)
+        for batch in _batches(((key, row) for key, row, gone in changes if not gone), size):
             for key, row in batch:
                 if row is None:
                     return tuple(key)
@@ -79,6 +87,39 @@ class Target:
                 connection.execute(update, self._parameters(known, "new_"))
             self._insert(connection, [row for key, row in batch if key not in stored])
         return None
+
+    def _changes(
+        self, ordered: pyarrow.Table, mode: Upsert | Accumulate, combine: Mapping[str, str]
+    ) -> Iterator[tuple[Key, Row | None, bool]]:
+        """Yield each key, its combined row or None if it is ambiguous, and whether that deletes."""
+        rows = self._python_rows(ordered, mode.flag)
+        for key, group in groupby(rows, lambda row: tuple(row[name] for name in mode.key)):
+            same, flags = list(group), {False}
+            if mode.flag is not None:
+                same = _newest(same, mode.order_by)
+                flags = {bool(row.pop(mode.flag)) for row in same}
+            if flags == {False}:
+                yield key, _combined(same, combine, mode.order_by), False
+            else:
+                yield (key, same[0], True) if flags == {True} else (key, None, False)
+
+    def _delete(
+        self, connection: Connection, mode: Upsert | Accumulate, deletes: list[tuple[Key, Row]]
+    ) -> None:
+        stored = self._stored_keys(connection, mode.key, [key for key, _ in deletes])
+        conditions = [self._old(key) == self._new(key) for key in mode.key]
+        names = list(mode.key)
+        if mode.order_by is not None:
+            conditions.append(self._not_older(mode.order_by))
+            names.append(mode.order_by)
+        known = [{name: row[name] for name in names} for key, row in deletes if key in stored]
+        if known:
+            delete = self._table.delete().where(*conditions)
+            connection.execute(delete, self._parameters(known, "new_"))
+
+    def _not_older(self, order_by: str) -> sql.ColumnElement[bool]:
+        old = self._old(order_by)
+        return old.is_(None) | (self._new(order_by) >= old)
 
     def _stored_keys(
         self, connection: Connection, names: Sequence[str], keys: list[tuple[Any, ...]]
@@ -104,8 +145,7 @@ class Target:
         update = self._table.update().where(*(self._old(key) == self._new(key) for key in mode.key))
         newer = None
         if mode.order_by is not None:
-            old = self._old(mode.order_by)
-            newer = old.is_(None) | (self._new(mode.order_by) >= old)
+            newer = self._not_older(mode.order_by)
             if isinstance(mode, Upsert):
                 update, newer = update.where(newer), None
         values = {self._old(name): self._merged(name, how, newer) for name, how in combine.items()}
@@ -137,8 +177,11 @@ class Target:
         keys = {name: prefix + self._old(name).key for name in rows[0]}
         return [{key: row[name] for name, key in keys.items()} for row in rows]
 
-    def _python_rows(self, rows: Rows) -> Iterator[Row]:
-        schema = pyarrow.schema((field.name, self._bound_type(field)) for field in rows.schema)
+    def _python_rows(self, rows: Rows, flag: str | None = None) -> Iterator[Row]:
+        schema = pyarrow.schema(
+            (field.name, field.type if field.name == flag else self._bound_type(field))
+            for field in rows.schema
+        )
         for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
             yield from batch.cast(schema).to_pylist()
 
@@ -162,10 +205,7 @@ def _combined(rows: list[Row], combine: Mapping[str, str], order_by: str | None)
     """Combine the rows of one key. Return None if the newest ones differ in a `last` column."""
     if len(rows) == 1:
         return rows[0]
-    newest = rows
-    if order_by is not None:
-        greatest = _aggregate(rows, order_by, "max")
-        newest = [row for row in rows if row[order_by] == greatest]
+    newest = _newest(rows, order_by)
     result = dict(newest[0])
     for name, how in combine.items():
         if how != "last":
@@ -173,6 +213,13 @@ def _combined(rows: list[Row], combine: Mapping[str, str], order_by: str | None)
         elif any(row[name] != result[name] for row in newest):
             return None
     return result
+
+
+def _newest(rows: list[Row], order_by: str | None) -> list[Row]:
+    if order_by is None or len(rows) == 1:
+        return rows
+    greatest = _aggregate(rows, order_by, "max")
+    return [row for row in rows if row[order_by] == greatest]
 
 
 def _aggregate(rows: list[Row], name: str, how: str) -> Any:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.databases.base import Merge, TableName, ValueCheck
+    from jdbc_sink.databases.base import Deletion, Merge, TableName, ValueCheck
     from jdbc_sink.staging import Rows
     from windowlog.access.servers import Password
 
@@ -172,11 +172,14 @@ class MySql(Database):
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns of an existing table by lower-case name."""
         found = {}
-        for name, declared, nullable, _, default, extra in _show(connection, "COLUMNS", table):
+        for row in _show(connection, "FULL COLUMNS", table):
+            name, declared, collation, nullable, _, default, extra = row[:7]
             generated = bool(re.search("(VIRTUAL|STORED) GENERATED", extra))
             filled = generated or default is not None or "auto_increment" in extra
             kind = mysql_types.normalized(declared, nullable=nullable == "YES")
-            found[fold(name)] = Column(name, kind, filled or nullable == "YES", generated)
+            found[fold(name)] = Column(
+                name, kind, filled or nullable == "YES", generated, collation
+            )
         return found
 
     def numbered_column(self, connection: Connection, table: TableName) -> str | None:
@@ -278,6 +281,20 @@ class MySql(Database):
             updates = updates.replace(f"{new}.{column}", f"VALUES({old}.{column})")
         insert = f"INSERT INTO {old} ({', '.join(merge.columns)}) {merge.rows}"
         return [f"{insert} ON DUPLICATE KEY UPDATE {updates}"]
+
+    def delete_sql(self, deletion: Deletion) -> str:
+        """Start from the window's rows. Scanning the table instead would lock all of its rows."""
+        return (
+            f"DELETE target FROM ({deletion.rows}) gone STRAIGHT_JOIN {deletion.table} AS target"
+            f" ON {deletion.condition}"
+        )
+
+    def lookup_sql(self, value: str, column: Column) -> str:
+        """Give a text the column's collation. With another, the index cannot be used."""
+        if column.collation in (None, "binary"):
+            return value
+        charset = str(column.collation).partition("_")[0]
+        return f"CONVERT({value} USING {charset}) COLLATE {column.collation}"
 
     def staging_table_sql(self, table: str, columns: str) -> str:
         """Return the statement that creates a staging table."""

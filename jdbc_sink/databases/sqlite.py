@@ -23,6 +23,7 @@ from jdbc_sink.databases.base import (
     ROWS_PER_BATCH,
     Column,
     Database,
+    Deletion,
     TableName,
     fold,
     process_name,
@@ -272,6 +273,16 @@ class Sqlite(Database):
         if decimal is not None:
             return f"DECIMAL_TEXT(38,{decimal[2]})"
         return summand if summand in ("", "INTEGER", "REAL", "INTERVAL_MICROSECONDS") else None
+
+    def delete_sql(self, deletion: Deletion) -> str:
+        """Find the keys in a subquery, since DELETE takes no join. EXISTS would scan the table."""
+        # A column's collation may be looser than that of its key's index.
+        found = ", ".join(f"target.{name} COLLATE BINARY" for name in deletion.key)
+        return (
+            f"DELETE FROM {deletion.table} WHERE ({', '.join(deletion.key)}) IN"
+            f" (SELECT {found} FROM ({deletion.rows}) gone"
+            f" CROSS JOIN {deletion.table} AS target WHERE {deletion.condition})"
+        )
 
     def sum_sql(self, column: str, kind: str) -> str:
         """Build a sum that fails on overflow and on inf + -inf."""
