@@ -359,7 +359,8 @@ def open_and_read(
     """Open the log, the sinks and the state store, and read the facts. Creates nothing."""
     header = parts.log.open(parts.pipeline, run_id)
     for name, sink in parts.sinks.items():
-        sink.open(SinkContext(parts.pipeline, name, header.log_id, run_id, observes))
+        names = parts.pipeline, name, header.log_id, run_id
+        sink.open(SinkContext(*names, observes, inputs=parts.inputs))
     if parts.store is not None:
         parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))
     return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)

@@ -372,6 +372,8 @@ class SinkContext:
 
     `batch_run` is None unless `write_once` opens a sink that `keeps_runs`. It is then "" for the
     job's own ledger entry, or the key of one run: up to 100 ASCII letters, digits and `_.-`.
+
+    `inputs` are a pipeline's inputs by name, for a sink that commits their positions to the source.
     """
 
     pipeline: str
@@ -380,6 +382,7 @@ class SinkContext:
     run_id: str
     observes: bool = False
     batch_run: str | None = None
+    inputs: Mapping[str, Input] = field(default_factory=dict, compare=False, repr=False)
 
 
 class Sink(_Interface):

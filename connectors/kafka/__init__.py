@@ -1,5 +1,6 @@
-"""Kafka topics as an input, planned by offsets. See docs/kafka.md."""
+"""Kafka topics as an input and as a sink. See docs/kafka.md and docs/kafka_sink.md."""
 
 from connectors.kafka.input import KafkaInput
+from connectors.kafka.sink import KafkaSink
 
-__all__ = ["KafkaInput"]
+__all__ = ["KafkaInput", "KafkaSink"]

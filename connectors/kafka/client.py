@@ -114,8 +114,8 @@ def _hidden(name: str, value: Any) -> Any:
 class Outage:
     """Reports the start and the end of a broker outage once, however many calls fail during it."""
 
-    def __init__(self, name: str, servers: str) -> None:
-        self._input, self._kafka = f"input {name}", f"Kafka at {servers}"
+    def __init__(self, name: str, servers: str, role: str = "input") -> None:
+        self._owner, self._kafka = f"{role} {name}", f"Kafka at {servers}"
         self._since_s: float | None = None
         self._lock = threading.Lock()
 
@@ -124,7 +124,7 @@ class Outage:
         with self._lock:
             reported, self._since_s = self._since_s is not None, self._since_s or since_s
         if not reported:
-            line = f"{self._input}: waiting up to {timeout_s:g} s for {self._kafka}: {why}"
+            line = f"{self._owner}: waiting up to {timeout_s:g} s for {self._kafka}: {why}"
             tell(line)
             logger.warning(line)
 
@@ -132,7 +132,7 @@ class Outage:
         """Report that the brokers answer again, if an outage was reported."""
         if self._since_s is not None:
             seconds, self._since_s = time.monotonic() - self._since_s, None
-            line = f"{self._input}: {self._kafka} is available again after {seconds:.0f} s"
+            line = f"{self._owner}: {self._kafka} is available again after {seconds:.0f} s"
             tell(line)
             logger.info(line)
 
@@ -188,14 +188,16 @@ A_READ = "a read"
 
 
 class Connection:
-    """The clients of one open input, created on demand and again after each failure."""
+    """The clients of one open input or sink, created on demand and again after each failure."""
+
+    role = "input"
 
     def __init__(self, settings: Settings, name: str) -> None:
         self.settings = settings
         self.name = name
         self._admin: KafkaAdminClient | None = None
         self._consumer: KafkaConsumer | None = None
-        self._outage = Outage(name, settings.where)
+        self._outage = Outage(name, settings.where, self.role)
         self._preflight_passed = False
         # The server that last passed the pre-flight check, and the brokers that it could not reach.
         self._server: str | None = None
@@ -207,7 +209,7 @@ class Connection:
         if self._admin is None:
             from kafka import KafkaAdminClient
 
-            self._admin = self._connect(KafkaAdminClient, common_options(self.settings))
+            self._admin = self.connect(KafkaAdminClient, common_options(self.settings))
         return self._admin
 
     @property
@@ -216,11 +218,11 @@ class Connection:
         if self._consumer is None:
             from kafka import KafkaConsumer
 
-            self._consumer = self._connect(KafkaConsumer, consumer_options(self.settings))
+            self._consumer = self.connect(KafkaConsumer, consumer_options(self.settings))
             keep_batches(self._consumer)
         return self._consumer
 
-    def _connect(self, kind: Any, given: Mapping[str, Any]) -> Any:
+    def connect(self, kind: Any, given: Mapping[str, Any]) -> Any:
         """Create a client for the one server that passed the pre-flight check.
 
         Given several servers, kafka-python picks any, and spends its whole timeout on a hung one.
@@ -235,7 +237,8 @@ class Connection:
                 servers, prepared, timeout_s, has_certificate=has_certificate
             )
             self._preflight_passed = True
-            logger.debug("input %s: connecting through %s", self.name, self._server or "a proxy")
+            through = self._server or "a proxy"
+            logger.debug("%s %s: connecting through %s", self.role, self.name, through)
         if self._server is not None:
             prepared["bootstrap_servers"] = [self._server]
         return _create_client(kind, prepared)
@@ -279,11 +282,15 @@ class Connection:
                     pause_s = backoff.next_pause_s()
                     if pause_s is None or not _is_transient(error):
                         tried = _attempts_text(error, backoff.failures, backoff.elapsed_s)
-                        raise self._translate(what, error, tried) from None
+                        raise self.reworded(self._translate(what, error, tried)) from None
                     waiting.failed(error)
-                    message = "input %s: %s failed, retrying in %.2f s: %r"
-                    logger.warning(message, self.name, what, pause_s, error)
+                    message = "%s %s: %s failed, retrying in %.2f s: %r"
+                    logger.warning(message, self.role, self.name, what, pause_s, error)
                 time.sleep(pause_s)
+
+    def reworded(self, error: Exception) -> Exception:
+        """Return the error as this connection's owner reports it."""
+        return error
 
     def _translate(self, what: str, error: Exception, tried: str) -> Exception:
         """Translate a client error into one of the kit's. Return any other error unchanged."""
@@ -347,7 +354,7 @@ class Connection:
                 warnings.simplefilter("ignore", DeprecationWarning)
                 import kafka  # noqa: F401
         except ImportError as error:
-            raise ClientMissing(input=self.name) from error
+            raise self.reworded(ClientMissing(input=self.name)) from error
 
 
 def _is_transient(error: Exception) -> bool:
@@ -418,7 +425,7 @@ class Client:
         names = sorted(set(topics))
 
         def request() -> Snapshot:
-            return self._look_at(self._describe(names))
+            return self._look_at(self.describe(names))
 
         return self._connection.call("a topic lookup", request)
 
@@ -427,7 +434,7 @@ class Client:
         names = sorted(set(topics))
 
         def request() -> dict[str, str]:
-            return {name: topic["topic_id"] for name, topic in self._describe(names).items()}
+            return {name: topic["topic_id"] for name, topic in self.describe(names).items()}
 
         return self._connection.call("a topic lookup", request)
 
@@ -516,7 +523,7 @@ class Client:
 
     def _look(self, known: Collection[str]) -> Snapshot:
         pattern = self._settings.pattern
-        described = self._describe(None if pattern is not None else list(self._settings.topics))
+        described = self.describe(None if pattern is not None else list(self._settings.topics))
         if pattern is not None:
             described = {
                 name: topic
@@ -524,7 +531,7 @@ class Client:
                 if pattern.fullmatch(name) and not topic["is_internal"]
             }
             if unlisted := sorted(set(known) - described.keys()):
-                described |= self._describe(unlisted)
+                described |= self.describe(unlisted)
         return self._look_at(described)
 
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
@@ -553,8 +560,8 @@ class Client:
             # the cluster id with the topic metadata.
             return str(self._connection.admin._manager.cluster.cluster_id)
 
-    def _describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
-        """Describe the named topics that exist, or all topics if `names` is None."""
+    def describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
+        """Describe the named topics that exist, or all if `names` is None. Use it inside `call`."""
         from kafka.errors import TopicAuthorizationFailedError, for_code
 
         topics = self._connection.admin.describe_topics(names)

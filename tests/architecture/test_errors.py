@@ -93,6 +93,7 @@ def test_every_entry_says_something() -> None:
         "file_sink.errors",
         "lake_sink.errors",
         "connectors.kafka.errors",
+        "connectors.kafka.sink_errors",
     ],
 )
 def test_the_tree_at_the_top_of_a_module_is_complete(module: str) -> None:

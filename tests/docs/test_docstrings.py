@@ -36,6 +36,7 @@ def test_the_example_prints_what_it_shows(example, tmp_path, monkeypatch):
     [
         "connectors.FileInput",
         "connectors.KafkaInput",
+        "connectors.KafkaSink",
         "file_sink.FileSink",
         "file_sink.FileState",
         "jdbc_sink.JdbcSink",

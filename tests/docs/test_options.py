@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import typer
 
-from connectors import FileInput, KafkaInput
+from connectors import FileInput, KafkaInput, KafkaSink
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
 from lake_sink import DeltaSink, IcebergSink
@@ -38,6 +38,7 @@ CALLED: dict[str, Callable[..., Any]] = {
     "Pipeline.open": Pipeline.open,
     "FileInput": FileInput,
     "KafkaInput": KafkaInput,
+    "KafkaSink": KafkaSink,
     "JdbcSink": JdbcSink,
     "FileSink": FileSink,
     "DeltaSink": DeltaSink,

@@ -1,0 +1,428 @@
+"""KafkaSink, which writes each window in one transaction."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import pyarrow
+
+from connectors.kafka import json_text
+from connectors.kafka.encode import BadRecordError, Encoder, Records
+from connectors.kafka.input import KafkaInput
+from connectors.kafka.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
+from connectors.kafka.offsets import Offsets
+from connectors.kafka.producers import (
+    FAST,
+    PLAIN,
+    FastProducer,
+    PlainProducer,
+    ProducerError,
+    Tuning,
+    why_not_fast,
+)
+from connectors.kafka.settings import (
+    BYTES,
+    JSON,
+    Settings,
+    check_choice,
+    check_number,
+    connection_settings,
+)
+from connectors.kafka.sink_connection import GRANT, SinkConnection, Topic
+from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable
+from connectors.kafka.transaction import Move, Transactions
+from windowlog.contracts import Sink, SinkContext
+from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone
+from windowlog.sink_place import SinkPlace
+from windowlog.wiring import Held, SinkIdentity, TargetState
+
+if TYPE_CHECKING:
+    from windowlog.contracts import Frame
+    from windowlog.window import Window
+
+AVRO = "avro"
+# A killed driver's transaction holds consumers back until it times out or the driver is restarted.
+# So only large windows get the brokers' default limit. kafka-python sends 5,000 records a second.
+SHORT_TIMEOUT_S, LONG_TIMEOUT_S = 60, 900
+_SHORT_RECORDS_MAX, _SHORT_BYTES_MAX = 20_000, 16 * 2**20
+_BATCH_BYTES = 2**18
+_CORRECT = "Correct or filter these rows in the transform"
+_ENLARGE = "Shorten or filter such rows in the transform, or raise the topic's max.message.bytes"
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The validated arguments."""
+
+    settings: Settings
+    topic: str | None
+    value: str
+    compression: str | None
+    producer: str
+    transaction_timeout_s: float | None
+    ledger_prefix: str
+    avro: Any
+
+
+class KafkaSink(Sink):
+    """Writes each window to Kafka in one transaction, together with the sink's ledger.
+
+    Consumers with `isolation.level=read_committed` get every record exactly once. The columns are
+    those of Spark's Kafka sink: `value`, and optionally `key`, `headers`, `topic`, `partition` and
+    `timestamp`. A NULL value is a tombstone. Keys go to the same partitions as in Java, in
+    the frame's order. A window must fit in the driver's memory. See docs/kafka_sink.md.
+
+    Args:
+        bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
+        topic: The topic, which must exist. Default: each row's column `topic`.
+        value: "bytes" (default) sends the column `value`. "json" and "avro" encode all columns
+            except `key`, `headers`, `topic`, `partition` and `timestamp`.
+        schema_registry: The registry for "avro", as for KafkaInput.
+        avro_schema: The Avro schema of the values. Default: one derived from the columns.
+        client: Options for kafka-python's connections, such as security_protocol, sasl_* and ssl_*.
+        compression: "gzip", "snappy", "lz4" or "zstd". Default: none.
+        producer: "kafka-python" or "confluent-kafka". The default, "auto", takes the second and
+            faster one if it is installed and supports the login.
+        transaction_timeout_s: Seconds within which a window must be sent. Default: 60 for up to
+            20,000 records and 16 MiB, and otherwise 900.
+        stall_timeout_s: Seconds without an answer before a call fails. Default: 60.
+        ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
+            Default: "windowed".
+
+    Raises:
+        BadArgument: An argument is invalid. The constructor does not contact the brokers.
+
+    Example:
+        >>> KafkaSink("broker:9092", topic="alerts", value="json").identity()
+        SinkIdentity(target='topic alerts', mode='json')
+    """
+
+    def __init__(
+        self,
+        bootstrap_servers: str | Sequence[str],
+        topic: str | None = None,
+        *,
+        value: str = BYTES,
+        schema_registry: Any = None,
+        avro_schema: str | Mapping[str, Any] | None = None,
+        client: Mapping[str, Any] | None = None,
+        compression: str | None = None,
+        producer: str = "auto",
+        transaction_timeout_s: float | None = None,
+        stall_timeout_s: float = 60,
+        ledger_prefix: str = "windowed",
+    ) -> None:
+        settings = connection_settings(bootstrap_servers, client, stall_timeout_s)
+        if compression is not None:
+            check_choice("compression", compression, ("gzip", "snappy", "lz4", "zstd"))
+        if transaction_timeout_s is not None:
+            check_number("transaction_timeout_s", transaction_timeout_s, 1.0, 86_400.0)
+        self._options = Options(
+            settings,
+            None if topic is None else _check_name("topic", topic, 249),
+            check_choice("value", value, (BYTES, JSON, AVRO)),
+            compression,
+            _check_producer(producer, settings),
+            transaction_timeout_s,
+            _check_name("ledger_prefix", ledger_prefix, NAME_CHARS_MAX),
+            _check_avro(value, topic, schema_registry, avro_schema),
+        )
+        self._run: _Run | None = None
+
+    def __repr__(self) -> str:
+        return f"KafkaSink({self._options.settings.where!r}, topic={self._options.topic!r})"
+
+    def __call__(self, *_: object) -> NoReturn:
+        """Raise SinkUsedAlone, which shows how to use a sink in `foreachBatch`."""
+        raise SinkUsedAlone(sink=repr(self))
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_run": None}
+
+    def identity(self) -> SinkIdentity:
+        """Identify the sink by its topic and encoding. Addresses may change."""
+        topic = self._options.topic
+        return SinkIdentity(f"topic {topic}" if topic else "the rows' topics", self._options.value)
+
+    def place(self) -> SinkPlace:
+        """Return the topic with its brokers, and the ledger topic."""
+        options = self._options
+        ledger = self._run.ledger.name if self._run else f"{options.ledger_prefix}.PIPELINE.SINK"
+        target = f"{self.identity().target} at {options.settings.where}"
+        return SinkPlace(target, f"the ledger topic {ledger}")
+
+    def open(self, context: SinkContext) -> None:
+        """Begin a run. Connections are made on first use, and a producer only to write."""
+        self.close()
+        self._run = _Run(self._options, context, self.identity())
+
+    def held(self) -> Held | None:
+        """Return the newest committed ledger entry."""
+        run = self._opened()
+        entry = run.read_entry()
+        return entry and entry.held
+
+    def target(self) -> TargetState:
+        """Return whether the topic is still the same one, and which other sinks write to it."""
+        return self._opened().target()
+
+    def adopt(self, before: Held | None, after: Held) -> None:
+        """Move the ledger, creating its topic if necessary. This accepts a recreated topic."""
+        self._opened().adopt(before, after)
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """Check that the columns can become records. Raises ColumnsUnsuitable."""
+        self._opened().prepare(schema)
+
+    def stage(self, window: Window, frame: Frame) -> None:
+        """Collect and encode the rows, and check them against their topics. Sends nothing."""
+        self._opened().stage(window, frame)
+
+    def hold(self, window: Window) -> None:
+        """Send the records, the inputs' group offsets and the ledger entry, and commit."""
+        self._opened().hold(window)
+
+    def held_row_count(self) -> int | None:
+        """Return how many records the last `hold` sent."""
+        return None if self._run is None else self._run.record_count
+
+    def abandon(self, window: Window) -> None:
+        """Free the staged records."""
+        if self._run is not None:
+            self._run.staged = None
+
+    def committed(self, window_id: int) -> None:
+        """Do nothing, because `hold` has made the records visible."""
+
+    def cannot_redo(self) -> str | None:
+        """Explain that runs cannot be replaced."""
+        return "records in Kafka cannot be taken back"
+
+    def close(self) -> None:
+        """Close the producer and the connections."""
+        run, self._run = self._run, None
+        if run is not None:
+            run.transactions.close()
+            run.connection.drop()
+
+    def _opened(self) -> _Run:
+        if self._run is None:
+            raise SinkUsedAlone(sink=repr(self))
+        if (failure := self._run.transactions.failure) is not None:
+            raise PreviousFailure(what=repr(self), reason=failure)
+        return self._run
+
+
+def _check_name(argument: str, value: object, longest: int) -> str:
+    if not isinstance(value, str) or not re.fullmatch(rf"[A-Za-z0-9._-]{{1,{longest}}}", value):
+        allowed = f"Pass one name of up to {longest} letters, digits, dots, underscores and hyphens"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return value
+
+
+def _check_producer(producer: str, settings: Settings) -> str:
+    check_choice("producer", producer, ("auto", PLAIN, FAST))
+    if producer == FAST and (why := why_not_fast(settings.client)):
+        raise BadArgument(argument="producer", value=producer, allowed=why)
+    return producer
+
+
+def _check_avro(value: str, topic: str | None, registry: Any, schema: Any) -> Any:
+    if value != AVRO:
+        if registry is not None or schema is not None:
+            allowed = "schema_registry= and avro_schema= need value='avro'"
+            raise BadArgument(argument="value", value=value, allowed=allowed)
+        return None
+    if topic is None or registry is None:
+        allowed = "Also pass topic= and schema_registry="
+        raise BadArgument(argument="value", value=value, allowed=allowed)
+    from connectors.kafka.avro_output import AvroOutput
+
+    return AvroOutput(registry, f"{topic}-value", schema)
+
+
+class _Run:
+    """A sink between `open` and `close`."""
+
+    def __init__(self, options: Options, context: SinkContext, identity: SinkIdentity) -> None:
+        self._options, self._context, self._identity = options, context, identity
+        self.connection = connection = SinkConnection(options.settings, context.sink)
+        name = ledger_name(options.ledger_prefix, context.pipeline, context.sink)
+        self.ledger = Ledger(connection, name)
+        is_fast = options.producer != PLAIN and not why_not_fast(options.settings.client)
+        kind = FastProducer if is_fast else PlainProducer
+        self.transactions = Transactions(context, self.ledger, lambda t: kind(connection, t))
+        self.staged: Records | None = None
+        self.record_count: int | None = None
+        self._encoder: Encoder | None = None
+        self._encode: Callable[[Any], Any] | None = None
+        self._topic_id: str | None = None
+        self._cluster: str | None = None
+
+    # ------------------------------------------------------------------------
+    # The ledger and the topics
+
+    def read_entry(self) -> Entry | None:
+        entry = self.ledger.read(settled=not self._context.observes)
+        self._topic_id = entry and entry.topic_id
+        return entry
+
+    def target(self) -> TargetState:
+        self.read_entry()
+        exists = True
+        if (name := self._options.topic) is not None:
+            topic = self.connection.topics([name]).get(name)
+            exists = topic is not None and self._topic_id in (None, topic.id)
+        ours = self._context.log_id, self._identity.target
+        entries = [ledger.read(settled=False) for ledger in self.ledger.siblings()]
+        others = [e for e in entries if e and (e.held.log_id, e.held.identity.target) == ours]
+        names, windows = (e.sink for e in others), (e.held.window_id for e in others)
+        return TargetState(exists, tuple(names), tuple(windows))
+
+    def _existing(self, names: Sequence[str]) -> dict[str, Topic]:
+        found = self.connection.topics(names)
+        for name in names:
+            if name not in found:
+                remedy = "Create it, or correct its name. The sink creates only its ledger topic."
+                raise self.connection.refusal(f"topic {name!r} does not exist", remedy)
+        return found
+
+    def adopt(self, before: Held | None, after: Held) -> None:
+        name = self._options.topic
+        topic = None if name is None else self._existing([name])[name]
+        self.ledger.create(topic and topic.replicas)
+        entry = Entry(self._context.sink, after, topic and topic.id)
+        self._commit(Move(lambda found: found == before, entry, self._tuning(Records())))
+        self._topic_id = entry.topic_id
+
+    # ------------------------------------------------------------------------
+    # Staging
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        options = self._options
+        encoder = Encoder(schema, options.topic, encoded=options.value != BYTES)
+        findings = list(encoder.findings())
+        if not findings and options.value == JSON:
+            unfit = [field for field in encoder.value_type if not json_text.can_write(field.type)]
+            findings = [
+                f"{field.name!r} is {field.type}, which has no JSON form" for field in unfit
+            ]
+            self._encode = json_text.to_json
+        elif not findings and options.value == AVRO:
+            findings = options.avro.findings(encoder.value_type)
+        if findings:
+            raise ColumnsUnsuitable(sink=self._context.sink, findings="; ".join(findings))
+        if options.value == AVRO:
+            self._encode = options.avro.encoder(encoder.value_type, self._context.sink)
+        self._encoder = encoder
+
+    def stage(self, window: Window, frame: Frame) -> None:
+        assert self._encoder is not None, "prepare comes before stage"
+        self.staged = None
+        batches = (frame if isinstance(frame, pyarrow.Table) else frame.toArrow()).to_batches()
+        try:
+            records = self._encoder.encode(batches, self._encode)
+        except BadRecordError as error:
+            raise self._unsuitable(window.id, str(error), _CORRECT) from None
+        self._check_topics(window, records)
+        self.staged = records
+
+    def _check_topics(self, window: Window, records: Records) -> None:
+        ours = self._options.topic
+        topics = self._existing([ours] if ours else list(records.partitions))
+        if ours and self._topic_id is None:
+            self.read_entry()
+        if ours and self._topic_id not in (None, topics[ours].id):
+            reason = f"topic {ours} was deleted and created again, so it lacks the earlier windows"
+            raise self.connection.refusal(reason, "Start the job again to see the choices.")
+        for name, highest in records.partitions.items():
+            if highest >= topics[name].partitions:
+                reason = f"a row has partition {highest}, but {name} has {topics[name].partitions}"
+                raise self._unsuitable(window.id, reason, _CORRECT)
+            # The limit applies after compression, so then only the brokers can tell.
+            limit = None if self._options.compression else self.connection.batch_bytes_max(name)
+            if limit is not None and records.largest[name][0] > limit:
+                reason = f"{_largest(records, name)}, but the topic takes at most {limit:,}"
+                raise self._unsuitable(window.id, reason, _ENLARGE)
+
+    def _unsuitable(self, window_id: int, reason: str, remedy: str) -> KitError:
+        sink = self._context.sink
+        return RecordUnsuitable(sink=sink, window_id=window_id, reason=reason, remedy=remedy)
+
+    # ------------------------------------------------------------------------
+    # Committing
+
+    def hold(self, window: Window) -> None:
+        records, encoder, context = self.staged, self._encoder, self._context
+        assert records is not None, "stage comes before hold"
+        assert encoder is not None
+        follows = partial(window.follows, identity=self._identity)
+        after = window.held_by(self._identity, context.run_id)
+        entry = Entry(context.sink, after, self._topic_id)
+        pieces = map(encoder.records, records.pieces)
+        self._commit(Move(follows, entry, self._tuning(records), pieces, self._groups(window)))
+        self.staged, self.record_count = None, records.count
+
+    def _tuning(self, records: Records) -> Tuning:
+        options = self._options
+        is_short = records.count <= _SHORT_RECORDS_MAX and records.size_bytes <= _SHORT_BYTES_MAX
+        timeout_s = SHORT_TIMEOUT_S if is_short else LONG_TIMEOUT_S
+        topics = [options.topic] if options.topic else records.partitions
+        limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
+        batch_bytes = min([_BATCH_BYTES, *(limit // 2 for limit in limits)])
+        timeout_s = options.transaction_timeout_s or timeout_s
+        return Tuning(self.ledger.name, timeout_s, batch_bytes, options.compression)
+
+    def _groups(self, window: Window) -> dict[str, Offsets]:
+        """Return the offsets for the groups of the inputs that read this cluster."""
+        connection = self.connection
+        found: dict[str, Offsets] = {}
+        for name, end in window.positions.items():
+            source = self._context.inputs.get(name)
+            wanted = source.group_offsets(end) if isinstance(source, KafkaInput) else None
+            if wanted is None:
+                continue
+            cluster, group, offsets = wanted
+            self._cluster = self._cluster or connection.client.look_at([self.ledger.name]).cluster
+            # The clients would hang on a missing topic, and overwrite the offsets of live members.
+            # The input reports both.
+            if cluster == self._cluster and not connection.has_members(group):
+                present = {topic: offsets[topic] for topic in connection.topics(offsets)}
+                found[group] = {**found.get(group, {}), **present}
+        return {group: offsets for group, offsets in found.items() if offsets}
+
+    def _commit(self, move: Move) -> None:
+        # Positions are compared as they are read back.
+        move = replace(move, entry=Entry.decode(move.entry.encode(), self.ledger.name))
+        try:
+            self.transactions.commit(move)
+        except ProducerError as error:
+            raise self._explain(error, move) from None
+
+    def _explain(self, error: ProducerError, move: Move) -> KitError:
+        window_id, reason = move.entry.held.window_id, str(error)
+        if error.kind == "denied":
+            return self.connection.refusal(f"a permission is missing ({reason})", GRANT)
+        if error.kind == "bad timeout":
+            seconds = move.tuning.transaction_timeout_s
+            remedy = "Set transaction_timeout_s to the brokers' transaction.max.timeout.ms or less."
+            return self.connection.refusal(f"a timeout of {seconds:g} s is not allowed", remedy)
+        if error.kind == "too large" and self.staged and (sizes := self.staged.largest):
+            largest = _largest(self.staged, max(sizes, key=lambda topic: sizes[topic][0]))
+            return self._unsuitable(window_id, f"{largest} ({reason})", _ENLARGE)
+        if error.kind == "bad record":
+            hint = "A compacted topic needs keys, and a topic can limit timestamps"
+            return self._unsuitable(
+                window_id, f"the brokers refused a record ({reason}). {hint}", _CORRECT
+            )
+        return NotHeld(sink=self._context.sink, window_id=window_id, reason=reason)
+
+
+def _largest(records: Records, topic: str) -> str:
+    size_bytes, key = records.largest[topic]
+    which = "the largest record" if key is None else f"the record with the key {key[:100]!r}"
+    return f"{which} for topic {topic} has about {size_bytes:,} bytes"

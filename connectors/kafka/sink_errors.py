@@ -1,0 +1,42 @@
+"""The errors of KafkaSink.
+
+KitError
+├── SinkUnavailable    KF30  no broker answered in time (transient)
+├── SinkRefused        KF31  a missing topic, permission or package, or a wrong setting
+├── ColumnsUnsuitable  KF32  the frame's columns cannot become records
+└── RecordUnsuitable   KF33  a row cannot become a record that the topic takes
+"""
+
+from __future__ import annotations
+
+from windowlog.errors import KitError
+
+
+class SinkUnavailable(KitError):
+    """Sink {sink}: {what} failed at {servers} ({tried}): {reason}. Check that the brokers are
+    running and that bootstrap_servers is correct. No window was partly committed, and the next run
+    replays an unfinished one."""
+
+    code = "KF30"
+    passing = True
+
+
+class SinkRefused(KitError):
+    """Sink {sink} cannot write to Kafka at {servers}: {reason}. No records were committed.
+    {remedy}"""
+
+    code = "KF31"
+
+
+class ColumnsUnsuitable(KitError):
+    """Sink {sink} cannot make Kafka records of these columns: {findings}. No records were sent.
+    Select, rename or cast the columns in the transform."""
+
+    code = "KF32"
+
+
+class RecordUnsuitable(KitError):
+    """Sink {sink} cannot write window {window_id}: {reason}. None of its records were committed.
+    {remedy}, then run again to replay the window."""
+
+    code = "KF33"
