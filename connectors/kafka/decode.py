@@ -6,14 +6,17 @@ import json
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 import pyarrow.compute as arrow
 
 from connectors import json_values, times
+from connectors.files.formats import avro as avro_files
 from connectors.json_values import JsonDecoder
+from connectors.kafka import avro_schemas, avro_values, registry
 from connectors.kafka.errors import (
     BadRecord,
     CodecMissing,
@@ -24,16 +27,18 @@ from connectors.kafka.errors import (
 )
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.offsets import OffsetRange
-from connectors.kafka.settings import BYTES, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
+from connectors.kafka.settings import AVRO, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
 from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
 from windowlog.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession
-    from pyspark.sql.types import StructType
+    from pyspark.sql.types import DataType, StructType
 
+    from connectors.kafka.avro_input import AvroInput
     from windowlog.contracts import Frame
+    from windowlog.values import Json
 
 logger = logging.getLogger(__name__)
 
@@ -68,7 +73,12 @@ _REMEDIES = {
         ("is not a moment", "is not a date", "is a string, not"),
         "Declare the field as string, and parse it in the transform",
     ),
-    "schema registry": "For Avro or Protobuf, pass value='bytes' and decode it in the transform",
+    "schema registry": (
+        "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
+        " decode it in the transform"
+    ),
+    "the registry does not have": "Check that schema_registry= is the registry of the producers",
+    "none of the expected fields": "Set unwrap= if the fields are in an inner record",
     "to unwrap": "Correct or remove unwrap=",
 }
 
@@ -289,13 +299,15 @@ def _keys_text(keys: Sequence[str]) -> str:
 # Decoding in the driver
 
 _Column: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
+# Returns the value of JSON or Avro, or the rejection reason.
+_Parse: TypeAlias = "Callable[[bytes | None], tuple[Any, str | None]]"
 
 
 def decode_table(
-    table: pyarrow.Table, decoding: Decoding, decoder: JsonDecoder | None
+    table: pyarrow.Table, decoding: Decoding, parsers: Mapping[str, _Parse]
 ) -> tuple[pyarrow.Table, pyarrow.Table]:
     """Return the rows and the rejects. Works chunk by chunk, because Python objects are large."""
-    decoders = {name: _decoder(name, decoding, decoder) for name in ("key", "value")}
+    decoders = {name: _decoder(name, decoding, parsers.get(name)) for name in ("key", "value")}
     found = [_split(chunk, decoders, decoding.rows) for chunk in table.to_batches()]
     return _joined([good for good, _ in found], decoding.rows), _joined(
         [bad for _, bad in found], REJECTS
@@ -308,17 +320,16 @@ def _joined(chunks: list[pyarrow.RecordBatch], schema: pyarrow.Schema) -> pyarro
 
 
 def _decoder(
-    name: str, decoding: Decoding, decoder: JsonDecoder | None
+    name: str, decoding: Decoding, parse: _Parse | None
 ) -> Callable[[pyarrow.Array], _Column]:
     how = decoding.key if name == "key" else decoding.value
-    if how == JSON:
-        assert decoder is not None, "JSON has a schema"
-        kind = arrow_type(decoding.schema)
-        return lambda column: _structs(column, decoder, kind)
+    if parse is not None:
+        kind = arrow_type(decoding.kind(name))
+        return lambda column: _structs(column, parse, kind)
     return _texts if how == UTF8 else lambda column: (column, [None] * len(column))
 
 
-def _structs(column: pyarrow.Array, decoder: JsonDecoder, kind: pyarrow.DataType) -> _Column:
+def _structs(column: pyarrow.Array, decoder: _Parse, kind: pyarrow.DataType) -> _Column:
     found = [decoder(data) for data in column.to_pylist()]
     return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
 
@@ -363,17 +374,19 @@ def _split(
 # ----------------------------------------------------------------------------
 # Decoding in tasks
 
-_JSON, _REASON = "_json", "_reason"
+_REASON = "_reason"
 
 
-def decode_frame(frame: DataFrame, decoding: Decoding) -> DataFrame:
-    """Add the parsed JSON and the rejection reason, for `good_rows` and `rejected_rows`."""
+def decode_frame(frame: DataFrame, decoding: Decoding, parsers: Mapping[str, _Parse]) -> DataFrame:
+    """Add the parsed columns and the rejection reason, for `good_rows` and `rejected_rows`."""
     from pyspark.sql import functions as f
 
-    problems = [_not_utf8(one) for one in ("key", "value") if getattr(decoding, one) == UTF8]
-    if decoding.value == JSON:
-        frame = frame.select("*", _from_json(decoding).alias(_JSON))
-        problems.append(f.concat(f.lit("value"), f.col(f"{_JSON}.why")))
+    for role, parse in parsers.items():
+        frame = frame.select("*", _parsed(role, parse, decoding.kind(role)).alias(f"_{role}"))
+    problems = [
+        f.concat(f.lit(role), f.col(f"_{role}.why")) if role in parsers else _not_utf8(role)
+        for role in decoding.roles(UTF8, JSON, AVRO)
+    ]
     return frame.select("*", f.coalesce(*problems, f.lit(None)).alias(_REASON))
 
 
@@ -388,18 +401,18 @@ def good_rows(marked: DataFrame, decoding: Decoding, name: str) -> DataFrame:
 
 
 def decoded_schema(decoding: Decoding) -> StructType | None:
-    """Return the Spark schema for JSON decoded in the driver, or None if it can be inferred.
+    """Return the Spark schema for rows decoded in the driver, or None if it can be inferred.
 
     Inference would read a timestamp_ntz as a timestamp in the session's time zone.
     """
-    if decoding.schema is None:
+    if not decoding.roles(JSON, AVRO):
         return None
     from pyspark.sql import types as t
 
     header = t.StructType().add("key", t.StringType()).add("value", t.BinaryType())
     kinds: dict[str, t.DataType] = {
-        "key": t.StringType() if decoding.key == UTF8 else t.BinaryType(),
-        "value": spark_type(decoding.schema),
+        "key": _spark_type(decoding.kind("key")),
+        "value": _spark_type(decoding.kind("value")),
         "topic": t.StringType(),
         "partition": t.IntegerType(),
         "offset": t.LongType(),
@@ -408,6 +421,11 @@ def decoded_schema(decoding: Decoding) -> StructType | None:
         "headers": t.ArrayType(header),
     }
     return t.StructType([t.StructField(name, kinds[name]) for name in SCHEMA.names])
+
+
+def _spark_type(kind: Any) -> DataType:
+    fields = [{"name": "value", "type": kind, "metadata": {}}]
+    return spark_type({"type": "struct", "fields": fields})[0].dataType
 
 
 def rejected_rows(marked: DataFrame) -> DataFrame:
@@ -442,21 +460,17 @@ def _not_utf8(name: str) -> Column:
     return f.when(~valid, f.lit(f"{name}{NOT_UTF8}"))
 
 
-def _from_json(decoding: Decoding) -> Column:
+def _parsed(role: str, parse: _Parse, kind: Any) -> Column:
     from pyspark.cloudpickle import register_pickle_by_value
     from pyspark.sql import functions as f
     from pyspark.sql.types import StringType, StructField, StructType
 
-    assert decoding.schema is not None, "checked on construction"
-    for module in (times, json_values):
+    for module in (times, json_values, avro_files, avro_schemas, avro_values, registry):
         register_pickle_by_value(module)  # type: ignore[no-untyped-call]
-    decoder = JsonDecoder(decoding.schema, pairs=False, options=decoding.json)
-    kind = StructType(
-        [StructField("value", spark_type(decoding.schema)), StructField("why", StringType())]
-    )
+    both = StructType([StructField("value", _spark_type(kind)), StructField("why", StringType())])
     # An Arrow UDF would need pandas. Marking the UDF nondeterministic makes Spark run it exactly
     # once for every row, whatever the transform filters out.
-    return f.udf(lambda data: decoder(data), kind, useArrow=False).asNondeterministic()("value")
+    return f.udf(lambda data: parse(data), both, useArrow=False).asNondeterministic()(role)
 
 
 def _fail_on_bad_record(name: str) -> Column:
@@ -478,10 +492,9 @@ def _fail_on_bad_record(name: str) -> Column:
 def _decoded(name: str, decoding: Decoding) -> Column:
     from pyspark.sql import functions as f
 
-    how = {"key": decoding.key, "value": decoding.value}.get(name, BYTES)
-    if how == JSON:
-        return f.col(f"{_JSON}.value").alias(name)
-    return f.col(name).cast("string").alias(name) if how == UTF8 else f.col(name)
+    if name in decoding.roles(JSON, AVRO):
+        return f.col(f"_{name}.value").alias(name)
+    return f.col(name).cast("string").alias(name) if name in decoding.roles(UTF8) else f.col(name)
 
 
 # ----------------------------------------------------------------------------
@@ -495,13 +508,14 @@ class Decoded:
     come from a single read of the topic.
     """
 
-    def __init__(self, decoding: Decoding) -> None:
+    def __init__(self, decoding: Decoding, avro: AvroInput | None = None) -> None:
         self._decoding = decoding
+        self._avro = avro
         self._cached: DataFrame | None = None
         self._count = 0
         self._warned = False
         self._json: JsonDecoder | None = None
-        if decoding.schema is not None:
+        if decoding.value == JSON:
             self._json = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
 
     def check_keys(self, name: str, sampled: Callable[[], Iterable[bytes | None]] = list) -> None:
@@ -516,16 +530,17 @@ class Decoded:
             warn(NoKeyMatches(_unmatched_text(self._json.unmatched, self._decoding, name)))
 
     def frames(
-        self, read: Frame, spark: SparkSession | None, name: str, window_id: str
+        self, read: Frame, spark: SparkSession | None, name: str, window_id: str, end: Json
     ) -> tuple[Frame, Frame]:
-        """Return the rows and the rejects.
+        """Return the rows and the rejects of the window that ends at position `end`.
 
         For records read in the driver, BadRecord and TooManySetAside are raised here.
         """
         self.release()
         self._count = 0
+        parsers = self._prepare(end, in_tasks=not isinstance(read, pyarrow.Table))
         if isinstance(read, pyarrow.Table):
-            rows, rejects = self._tables(read, name, window_id)
+            rows, rejects = self._tables(read, parsers, name, window_id)
             if spark is None:
                 return rows, rejects
             columns = decoded_schema(self._decoding)
@@ -534,18 +549,35 @@ class Decoded:
             return as_dataframe(spark, rows, columns), aside
         if not self._decoding.active:
             return read, REJECTS.empty_table()
-        marked = decode_frame(read, self._decoding)
+        marked = decode_frame(read, self._decoding, parsers)
         if self._decoding.sets_aside:
             self._cached = marked.persist()
         rows = good_rows(marked, self._decoding, name)
         return rows, rejected_rows(marked)
 
+    def _prepare(self, end: Json, *, in_tasks: bool) -> dict[str, _Parse]:
+        """Fix this window's columns, and return the parsers of its keys and values."""
+        decoding = self._decoding
+        parsers: dict[str, _Parse] = {}
+        if self._json is not None:
+            parsers["value"] = self._json
+            if in_tasks:
+                parsers["value"] = JsonDecoder(decoding.schema, pairs=False, options=decoding.json)
+        if self._avro is not None:
+            kinds = {"key": decoding.key_schema, "value": decoding.schema}
+            for role, columns in self._avro.columns(end).items():
+                kinds[role] = columns.kind
+                parsers[role] = self._avro.decoder(role, columns, in_tasks=in_tasks)
+            self._decoding = replace(decoding, key_schema=kinds["key"], schema=kinds["value"])
+        return parsers
+
     def _tables(
-        self, read: pyarrow.Table, name: str, window_id: str
+        self, read: pyarrow.Table, parsers: Mapping[str, _Parse], name: str, window_id: str
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
         if not self._decoding.active:
             return read, REJECTS.empty_table()
-        rows, rejects = decode_table(read, self._decoding, self._json)
+        with self._avro.explaining() if self._avro else nullcontext():
+            rows, rejects = decode_table(read, self._decoding, parsers)
         self.check_keys(name)
         if rejects.num_rows and not self._decoding.sets_aside:
             raise first_bad_record(rejects, name, window_id)

@@ -16,9 +16,13 @@ KitError
 ├── TooManySetAside    KF13 a window has more bad records than max_rejects allows
 ├── HeaderUnreadable   KF14 a header name is not UTF-8
 ├── RecordsDamaged     KF15 records are corrupt
-└── CodecMissing       KF16 a decompression package is not installed
+├── CodecMissing       KF16 a decompression package is not installed
+├── RegistryUnavailable KF17 the schema registry did not answer in time
+├── RegistryRefused    KF18 it refused the login or a schema, or is not trusted
+├── ColumnsUnknown     KF19 the registry has no schema that gives the columns
+└── AvroMissing        KF20 fastavro is not installed
 
-TransactionOpen, NothingMatches and NoKeyMatches are warnings.
+TransactionOpen, NothingMatches, NoKeyMatches and NewerSchema are warnings.
 """
 
 from __future__ import annotations
@@ -154,6 +158,36 @@ class CodecMissing(KitError):
     code = "KF16"
 
 
+class RegistryUnavailable(KitError):
+    """{owner}: the schema registry at {url} is not available: {reason}. Check that it is running
+    and that the driver and the executors can reach it. Nothing was lost or set aside: the next run
+    replays any unfinished window."""
+
+    code = "KF17"
+    passing = True
+
+
+class RegistryRefused(KitError):
+    """{owner} cannot use the schema registry at {url}: {reason}. The window was not written.
+    {remedy}."""
+
+    code = "KF18"
+
+
+class ColumnsUnknown(KitError):
+    """Input {input} cannot take its columns from subject {subject} at {url}: {reason}. The window
+    was not written. Check the registry's address, or declare the columns with {argument}=."""
+
+    code = "KF19"
+
+
+class AvroMissing(KitError):
+    """Avro needs the Python package fastavro, which is not installed on {where}. Install it there
+    with pip install fastavro. Nothing was written."""
+
+    code = "KF20"
+
+
 class TransactionOpen(UserWarning):
     """A transaction has been open for a long time and holds back later records."""
 
@@ -164,3 +198,7 @@ class NothingMatches(UserWarning):
 
 class NoKeyMatches(UserWarning):
     """A JSON record has none of the keys in `schema`, usually because it is wrapped."""
+
+
+class NewerSchema(UserWarning):
+    """A subject's latest version has other columns than those that an input keeps."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
 from connectors.kafka import decode
+from connectors.kafka.avro_input import AvroInput, with_ids_of
 from connectors.kafka.client import Client, Connection
 from connectors.kafka.decode import Decoded
 from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
@@ -129,10 +131,11 @@ class KafkaInput(Input):
             which must be on the class path), or "auto" (default) to choose by window size.
         stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
         client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
-        key: "bytes" (default) or "utf8".
-        value: "bytes" (default), "utf8", or "json" for a struct of `schema`. A value that does
-            not fit its field is never replaced by null.
-        schema: A StructType or DDL string. Required with value="json".
+        key: "bytes" (default), "utf8" or "avro".
+        value: "bytes" (default), "utf8", or "json" or "avro" for a struct of `schema`. A value that
+            does not fit its field is never replaced by null.
+        schema: A StructType or DDL string. Required with value="json". Default for "avro": the
+            latest version of subject TOPIC-value when the first window is planned.
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. Default: 100.
@@ -143,6 +146,9 @@ class KafkaInput(Input):
         epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
         time_zone: The zone of timestamps sent without one, such as "UTC". Default: refuse them.
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
+        schema_registry: For "avro", the registry's URL, or a dict with "url" and optionally
+            "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
+        key_schema: Like `schema`, for key="avro". Default: from subject TOPIC-key.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -179,6 +185,8 @@ class KafkaInput(Input):
         epoch_unit: str | None = None,
         time_zone: str | None = None,
         truncate_nanos: bool = False,
+        schema_registry: str | Mapping[str, Any] | None = None,
+        key_schema: StructType | str | None = None,
     ) -> None:
         json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
         self._settings = checked_settings(
@@ -187,7 +195,9 @@ class KafkaInput(Input):
             start=start, fallback=fallback, stop_at=stop_at,
             max_records_per_window=max_records_per_window,
             max_bytes_per_window=max_bytes_per_window,
-            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, json),
+            decoding=checked_decoding(
+                key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
+            ),
         )  # fmt: skip
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
@@ -200,7 +210,9 @@ class KafkaInput(Input):
         self._ranges: list[OffsetRange] = []
         self._position: Position | None = None
         self._warnings = InputWarnings(self._settings, self._name)
-        self._decoded = Decoded(self._settings.decoding)
+        decoding = self._settings.decoding
+        self._avro = AvroInput(self._settings, self._name) if decoding.registry else None
+        self._decoded = Decoded(decoding, self._avro)
         self._connection = Connection(self._settings, self._name)
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
@@ -265,8 +277,12 @@ class KafkaInput(Input):
         )
         count = sum(piece.length for piece in pieces)
         if not pieces:
-            return Plan((), after if after is not None else position_to_json(position), records=0)
-        return Plan(tuple(map(to_part, pieces)), position_to_json(end), bytes=size, records=count)
+            return Plan((), after if after is not None else self._end(position, None), records=0)
+        return Plan(tuple(map(to_part, pieces)), self._end(end, after), bytes=size, records=count)
+
+    def _end(self, position: Position, after: Json) -> Json:
+        end = position_to_json(position)
+        return self._avro.pinned(end, after) if self._avro else end
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions."""
@@ -333,12 +349,14 @@ class KafkaInput(Input):
             self._decoded.check_keys(
                 self._name, lambda: (value for one in reading.samples for value in one.values)
             )
-        return self._decoded.frames(rows, spark, self._name, self._window_in_flight())
+        return self._decoded.frames(rows, spark, self._name, self._window_in_flight(), plan.end)
 
     def explain(self, error: Exception) -> Exception | None:
-        """Translate a task's error about bad records, a missing codec or a stalled read."""
+        """Translate a task's error about bad records, a codec, the registry or a stalled read."""
         place = self._name, self._window_in_flight()
         found = decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
+        if found is None and self._avro is not None:
+            found = self._avro.explain(error)
         return found or explain_stall(error, self._connection)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
@@ -448,7 +466,8 @@ class KafkaInput(Input):
                     f"input {self._name}: access is denied to {' or '.join(sorted(unlisted))}."
                     " A forgotten topic that still exists is read again when access returns."
                 )
-        return seek_position(to, position, snapshot)
+        seek = seek_position(to, position, snapshot)
+        return replace(seek, end=with_ids_of(seek.end, after))
 
     def close(self) -> None:
         """Close the connections. The input can be opened again."""

@@ -16,6 +16,8 @@ from connectors.json_values import EPOCH_UNITS, JsonOptions
 from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
+from connectors.kafka.registry import Address
+from connectors.kafka.registry_connection import check_registry, need_fastavro
 from connectors.schema import arrow_type, schema_of
 from windowlog.errors import BadArgument
 
@@ -179,7 +181,7 @@ def _renaming(given: str) -> str:
 # ----------------------------------------------------------------------------
 # Decoding options
 
-BYTES, UTF8, JSON = "bytes", "utf8", "json"
+BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
 # The same reason that `json_values` gives.
 NOT_UTF8 = " is not UTF-8"
 _FAIL, _SET_ASIDE = "fail", "set_aside"
@@ -201,14 +203,25 @@ REJECTS = pyarrow.schema(
 
 @dataclass(frozen=True, slots=True)
 class Decoding:
-    """How keys and values are decoded. `schema` is set only if `value` is JSON."""
+    """How keys and values are decoded. For Avro, a schema of None is left to the registry."""
 
     key: str = BYTES
     value: str = BYTES
-    schema: dict[str, Any] | None = None
+    schema: Any = None
     sets_aside: bool = False
     max_rejects: int = MAX_REJECTS
     json: JsonOptions = field(default_factory=JsonOptions)
+    key_schema: Any = None
+    registry: Address | None = None
+
+    def roles(self, *formats: str) -> list[str]:
+        """Return those of "key" and "value" that have one of these formats."""
+        return [role for role, how in (("key", self.key), ("value", self.value)) if how in formats]
+
+    def kind(self, role: str) -> Any:
+        """Return the type of the decoded "key" or "value", in the form of `connectors.schema`."""
+        how, schema = (self.key, self.key_schema) if role == "key" else (self.value, self.schema)
+        return {BYTES: "binary", UTF8: "string"}.get(how, schema)
 
     @property
     def active(self) -> bool:
@@ -218,29 +231,25 @@ class Decoding:
     @property
     def rows(self) -> pyarrow.Schema:
         """The schema of the decoded rows."""
-        types = {"key": self._type(self.key), "value": self._type(self.value)}
+        types = {role: arrow_type(self.kind(role)) for role in ("key", "value")}
         return pyarrow.schema(
             [field.with_type(types.get(field.name, field.type)) for field in SCHEMA]
         )
-
-    def _type(self, how: str) -> pyarrow.DataType:
-        if how == JSON:
-            return arrow_type(self.schema)
-        return pyarrow.string() if how == UTF8 else pyarrow.binary()
 
 
 def checked_json_options(
     value: Any, unwrap: Any, epoch_unit: Any, time_zone: Any, truncate_nanos: Any
 ) -> JsonOptions:
-    """Validate the arguments that apply only to JSON, or raise BadArgument."""
+    """Validate the arguments that apply only to JSON and Avro, or raise BadArgument."""
     if not isinstance(truncate_nanos, bool):
         raise BadArgument(
             argument="truncate_nanos", value=truncate_nanos, allowed="Pass True or False"
         )
     given = {"unwrap": unwrap, "epoch_unit": epoch_unit, "time_zone": time_zone}
     for argument, one in (given | {"truncate_nanos": truncate_nanos}).items():
-        if one and value != JSON:
-            raise BadArgument(argument=argument, value=one, allowed="Also pass value='json'")
+        if one and value not in (JSON, AVRO):
+            allowed = "Also pass value='json' or value='avro'"
+            raise BadArgument(argument=argument, value=one, allowed=allowed)
     if unwrap is not None and not (isinstance(unwrap, str) and all(unwrap.split("."))):
         allowed = "Pass a key such as 'payload', or a path such as 'payload.after'"
         raise BadArgument(argument="unwrap", value=unwrap, allowed=allowed)
@@ -258,18 +267,30 @@ def checked_json_options(
 
 
 def checked_decoding(
-    key: Any, value: Any, schema: Any, on_bad_record: Any, max_rejects: Any, json: JsonOptions
+    key: Any,
+    value: Any,
+    schema: Any,
+    on_bad_record: Any,
+    max_rejects: Any,
+    json: JsonOptions,
+    registry: Any = None,
+    key_schema: Any = None,
 ) -> Decoding:
     """Validate the decoding arguments, or raise BadArgument."""
-    key = check_choice("key", key, (BYTES, UTF8))
-    value = check_choice("value", value, (BYTES, UTF8, JSON))
+    key = check_choice("key", key, (BYTES, UTF8, AVRO))
+    value = check_choice("value", value, (BYTES, UTF8, JSON, AVRO))
     what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
     most = int(check_number("max_rejects", max_rejects, 1, _MAX_REJECTS_MAX))
-    if (schema is not None) != (value == JSON):
+    if value != AVRO and (schema is not None) != (value == JSON):
         allowed = "Pass schema= and value='json' together, or neither of them"
         raise BadArgument(argument="schema", value=schema, allowed=allowed)
-    kind = None if schema is None else schema_of(schema)
-    found = Decoding(key, value, kind, what == _SET_ASIDE, most, json)
+    if key_schema is not None and key != AVRO:
+        raise BadArgument(argument="key_schema", value=key_schema, allowed="Also pass key='avro'")
+    kind = schema_of(schema) if value == JSON else _avro_kind("schema", schema)
+    found = Decoding(
+        key, value, kind, what == _SET_ASIDE, most, json,
+        _avro_kind("key_schema", key_schema), _registry(registry, AVRO in (key, value)),
+    )  # fmt: skip
     if found.sets_aside and not found.active:
         allowed = (
             "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
@@ -277,6 +298,32 @@ def checked_decoding(
         )
         raise BadArgument(argument="on_bad_record", value=what, allowed=allowed)
     return found
+
+
+def _avro_kind(argument: str, value: Any) -> Any:
+    """Accept columns or one type, because an Avro schema need not be a record."""
+    if isinstance(value, str):
+        with suppress(BadArgument, ValueError):
+            [only] = schema_of(f"value {value}")["fields"]
+            return only["type"]
+    try:
+        return None if value is None else schema_of(value)
+    except BadArgument as error:
+        allowed = error.values["allowed"]
+        if isinstance(value, Mapping) or str(value).lstrip().startswith("{"):
+            allowed = "Pass a StructType or DDL, or nothing. Avro schemas come from the registry"
+        raise BadArgument(argument=argument, value=value, allowed=allowed) from None
+
+
+def _registry(value: Any, reads_avro: bool) -> Address | None:
+    if reads_avro != (value is not None):
+        allowed = "Pass schema_registry= together with value='avro' or key='avro', or neither"
+        shown = None if value is None else "…"
+        raise BadArgument(argument="schema_registry", value=shown, allowed=allowed)
+    if value is None:
+        return None
+    need_fastavro()
+    return check_registry(value)
 
 
 # ----------------------------------------------------------------------------
@@ -370,6 +417,7 @@ def checked_settings(
 ) -> Settings:
     """Validate all arguments, or raise BadArgument."""
     names, compiled = check_topics(topics, pattern)
+    _check_subjects(decoding, names)
     group = _group(group_id)
     reads_by = check_choice("reader", reader, READERS)
     for argument, value in (("start", start), ("stop_at", stop_at)):
@@ -401,6 +449,15 @@ def connection_settings(bootstrap_servers: Any, client: Any, stall_timeout_s: An
         start="earliest", fallback="earliest", stop_at=None, max_records_per_window=1,
     )  # fmt: skip
     return replace(settings, topics=())
+
+
+def _check_subjects(decoding: Decoding, topics: tuple[str, ...]) -> None:
+    """Several topics have several subjects, whose columns may differ."""
+    for role in decoding.roles(AVRO):
+        if decoding.kind(role) is None and len(topics) != 1:
+            argument = "key_schema" if role == "key" else "schema"
+            allowed = "Declare the columns. The registry gives them only for a single named topic"
+            raise BadArgument(argument=argument, value=None, allowed=allowed)
 
 
 def _limit(unit: str, value: Any, high: int) -> int:

@@ -180,13 +180,21 @@ class _Type(NamedTuple):
         return value if value is None or self.adapt is None else self.adapt(value)
 
 
-def _text(value: Any) -> str:
+def as_text(value: Any) -> str:
+    """Return the text of a value that no column type can hold."""
     if isinstance(value, dict | list | tuple | bool):
-        return json.dumps(value, ensure_ascii=False, default=_text)
+        return json.dumps(value, ensure_ascii=False, default=as_text)
     return value.hex() if isinstance(value, bytes) else str(value)
 
 
-_AS_TEXT = _Type(pyarrow.string(), _text)
+_AS_TEXT = _Type(pyarrow.string(), as_text)
+
+
+def column_type(schemas: list[Any]) -> pyarrow.DataType:
+    """Return the type of the last parsed schema, which may refer to types of the others."""
+    named: dict[str, _Type] = {}
+    found = [_translate(schema, named) for schema in schemas]
+    return found[-1].arrow
 
 
 def _translate(avro: Any, named: dict[str, _Type]) -> _Type:

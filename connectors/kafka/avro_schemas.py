@@ -1,0 +1,82 @@
+"""Parse a registry's Avro schemas. This module is sent to Spark's tasks by value."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+# A record in Confluent's framing starts with a zero and the schema's id as a signed 32-bit number.
+HEADER_BYTES = 5
+# Far more digits than a column has, so that a value that is too long is refused later.
+_UNROUNDED_DIGITS = 1000
+_WRAPPER = "windowed_wrapper"
+
+
+class AvroSchema:
+    """A parsed schema. `texts` ends with its JSON, after that of the schemas that it refers to.
+
+    Attributes:
+        parts: The parsed `texts`, in which every named type has its full name.
+        wrapped: A record whose only field, `value`, has this schema and so the same bytes. fastavro
+            would parse anything but a record again for each value.
+
+    Raises:
+        ValueError: The schema is invalid.
+    """
+
+    def __init__(self, texts: Sequence[str]) -> None:
+        import fastavro
+
+        self._named: dict[str, Any] = {}
+        self.parts: list[Any] = []
+        try:
+            for text in texts:
+                fields = [{"name": "value", "type": json.loads(text)}]
+                wrapper = {"type": "record", "name": _WRAPPER, "fields": fields}
+                # Java accepts defaults that fastavro refuses, and Debezium writes such.
+                found: Any = fastavro.parse_schema(wrapper, self._named, _ignore_default_error=True)
+                self.parts.append(found["fields"][0]["type"])
+            self.wrapped = found
+        except Exception as error:  # noqa: BLE001 (fastavro raises any class for a wrong shape)
+            raise ValueError(f"{type(error).__name__}: {error}") from None
+
+    def definition(self, avro: Any) -> Any:
+        """Return a type as a dict, even if it is given by its name. A union stays a list."""
+        return self._named.get(avro, {"type": avro}) if isinstance(avro, str) else avro
+
+    def default(self, avro: Any, given: Any) -> Any:
+        """Convert a field's default from JSON to what fastavro would read."""
+        from fastavro.read import LOGICAL_READERS
+
+        avro = self.definition(avro)
+        if given is None:
+            return None
+        if isinstance(avro, list):
+            return self.default(next(one for one in avro if one != "null"), given)
+        if "fields" in avro:
+            return {
+                one["name"]: self.default(one["type"], given.get(one["name"], one.get("default")))
+                for one in avro["fields"]
+            }
+        if avro["type"] == "array":
+            return [self.default(avro["items"], one) for one in given]
+        if avro["type"] == "map":
+            return {key: self.default(avro["values"], one) for key, one in given.items()}
+        value = given.encode("latin-1") if avro["type"] in ("bytes", "fixed") else given
+        logical: Any = LOGICAL_READERS.get(f"{avro['type']}-{avro.get('logicalType')}")
+        return logical(value, avro, None) if logical else value
+
+    def keep_all_digits(self) -> None:
+        """Stop fastavro from silently rounding a decimal that exceeds its declared precision."""
+        for avro in _dicts(self.parts):
+            if avro.get("logicalType") == "decimal":
+                avro["precision"] = _UNROUNDED_DIGITS
+
+
+def _dicts(node: Any) -> Iterator[dict[str, Any]]:
+    if isinstance(node, dict):
+        yield node
+    if isinstance(node, dict | list):
+        for inner in node.values() if isinstance(node, dict) else node:
+            yield from _dicts(inner)

@@ -1,0 +1,190 @@
+"""A client for the REST API of Confluent's schema registry, which other registries also offer.
+
+This module is sent to Spark's tasks by value, so it imports nothing from the kit.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import logging
+import ssl
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from http.client import HTTPException
+from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import quote
+from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
+
+logger = logging.getLogger(__name__)
+
+# The kinds of RegistryError.
+DOWN, DENIED, UNTRUSTED, FOREIGN, INVALID = "down", "denied", "untrusted", "foreign", "invalid"
+_MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
+_TRANSIENT = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+# The API's codes for a missing subject, version and schema. Any other 404 means a wrong address.
+_NOT_FOUND = (40401, 40402, 40403)
+# A registry answers in milliseconds, so a slower attempt is better repeated.
+_ATTEMPT_S_MAX = 15.0
+_MESSAGE_CHARS_MAX = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """Where a registry is and how to log in. `url` has no credentials, `login` is USER:PASSWORD."""
+
+    url: str
+    login: str | None = field(default=None, repr=False)
+    ca_file: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """A schema in the registry. `texts` ends with it, after the schemas that it refers to."""
+
+    format: str
+    texts: tuple[str, ...]
+
+
+class RegistryError(Exception):
+    """A request failed. Its text has markers, by which the driver recognises a task's error."""
+
+    def __str__(self) -> str:
+        url, kind, reason = self.args
+        return f"<schema registry {url} {kind}: {reason} :end>"
+
+
+class _NoRedirects(HTTPRedirectHandler):
+    """urllib would send the password to the new address, and turn a POST into a GET."""
+
+    def redirect_request(self, *_: Any, **__: Any) -> None:
+        return None
+
+
+def _pauses_in_tasks(timeout_s: float) -> Callable[[], float | None]:
+    """Stand in for `Backoff`, which tasks do not have."""
+    end_s = time.monotonic() + timeout_s
+    return lambda: 0.5 if time.monotonic() < end_s else None
+
+
+@dataclass
+class Registry:
+    """Looks up and registers schemas. Every method may raise RegistryError.
+
+    Attributes:
+        timeout_s: For how long a failed request is repeated.
+        ca_text: The content of `address.ca_file`, because executors may lack the file.
+        pauses: Starts a request's retries. Its result returns each pause, and None at the end.
+        known: The schemas that were found. An id never changes its meaning.
+    """
+
+    address: Address
+    timeout_s: float
+    ca_text: str | None = field(default=None, repr=False)
+    pauses: Callable[[float], Callable[[], float | None]] | None = None
+    known: dict[int, Stored] = field(default_factory=dict, repr=False)
+
+    def schema(self, schema_id: int) -> Stored | None:
+        """Return the schema with this id, or None if there is none."""
+        if schema_id not in self.known:
+            answer = self._call(f"/schemas/ids/{schema_id}", "schema")
+            if answer is None:
+                return None
+            texts = tuple(self._texts(answer, set()))
+            self.known[schema_id] = Stored(answer.get("schemaType") or "AVRO", texts)
+        return self.known[schema_id]
+
+    def latest_id(self, subject: str) -> int | None:
+        """Return the id of the subject's latest version, or None if it has none."""
+        answer = self._call(f"{_path(subject)}/versions/latest", "id")
+        return None if answer is None else int(answer["id"])
+
+    def register(self, subject: str, text: str) -> int:
+        """Return this schema's id. Only a schema that the subject lacks needs write access."""
+        for path in (_path(subject), f"{_path(subject)}/versions"):
+            if answer := self._call(path, "id", {"schema": text}):
+                return int(answer["id"])
+        raise self._error(FOREIGN, f"it did not register a schema for subject {subject}")
+
+    def _texts(self, answer: dict[str, Any], seen: set[str]) -> Iterator[str]:
+        for reference in answer.get("references") or ():
+            path = f"{_path(reference['subject'])}/versions/{reference['version']}"
+            if path not in seen:
+                seen.add(path)
+                # Old records may refer to a version that has been soft-deleted since.
+                if (inner := self._call(f"{path}?deleted=true", "schema")) is None:
+                    raise self._error(INVALID, f"a schema refers to {path}, which does not exist")
+                yield from self._texts(inner, seen)
+        yield answer["schema"]
+
+    def _call(self, path: str, wanted: str, body: object = None) -> dict[str, Any] | None:
+        """Return an answer that has the key `wanted`, or None if the registry has no such thing."""
+        next_pause_s = (self.pauses or _pauses_in_tasks)(self.timeout_s)
+        attempts = 0
+        while True:
+            attempts += 1
+            try:
+                status, answer = self._send(path, body)
+                if status < HTTPStatus.INTERNAL_SERVER_ERROR and status not in _TRANSIENT:
+                    return self._checked(path, wanted, status, answer)
+                reason = self._status_text(path, status, answer)
+            except (OSError, HTTPException) as error:
+                cause = getattr(error, "reason", None)
+                if isinstance(cause, ssl.SSLCertVerificationError):
+                    reason = f"its certificate could not be verified ({cause.verify_message})"
+                    raise self._error(UNTRUSTED, reason) from None
+                reason = str(cause or error) or type(error).__name__
+            if (pause_s := next_pause_s()) is None:
+                raise self._error(DOWN, f"{reason} (attempts: {attempts})")
+            message = "schema registry %s failed, retrying in %.2f s: %s"
+            logger.warning(message, self.address.url, pause_s, reason)
+            time.sleep(pause_s)
+
+    def _send(self, path: str, body: object) -> tuple[int, dict[str, Any]]:
+        headers = {"Accept": f"{_MEDIA_TYPE}, application/json", "Content-Type": _MEDIA_TYPE}
+        if login := self.address.login:
+            headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        data = None if body is None else json.dumps(body).encode()
+        handlers: list[Any] = [_NoRedirects()]
+        if self.ca_text:
+            handlers.append(HTTPSHandler(context=ssl.create_default_context(cadata=self.ca_text)))
+        request = Request(self.address.url + path, data, headers)
+        timeout_s = min(self.timeout_s, _ATTEMPT_S_MAX)
+        try:
+            response = build_opener(*handlers).open(request, timeout=timeout_s)
+        except HTTPError as error:
+            response = error
+        with response:
+            content = response.read()
+        try:
+            answer = json.loads(content)
+        except ValueError:
+            answer = None
+        return response.status, answer if isinstance(answer, dict) else {}
+
+    def _checked(
+        self, path: str, wanted: str, status: int, answer: dict[str, Any]
+    ) -> dict[str, Any] | None:
+        if status == HTTPStatus.OK and wanted in answer:
+            return answer
+        if status == HTTPStatus.NOT_FOUND and answer.get("error_code") in _NOT_FOUND:
+            return None
+        kinds = {401: DENIED, 403: DENIED, 409: INVALID, 422: INVALID}
+        raise self._error(kinds.get(status, FOREIGN), self._status_text(path, status, answer))
+
+    def _status_text(self, path: str, status: int, answer: dict[str, Any]) -> str:
+        message = str(answer.get("message") or "")
+        if password := (self.address.login or "").partition(":")[2]:
+            message = message.replace(password, "***")
+        message = " ".join(message.split())[:_MESSAGE_CHARS_MAX].rstrip(".")
+        return f"it answered {path} with HTTP {status}" + (f" ({message})" if message else "")
+
+    def _error(self, kind: str, reason: str) -> RegistryError:
+        return RegistryError(self.address.url, kind, " ".join(reason.split()))
+
+
+def _path(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='')}"
