@@ -113,6 +113,10 @@ soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start group --database sqlite --rounds 200 --spark-rounds 0
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader executors --rounds 0 --spark-rounds 20
 	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader spark --rounds 0 --spark-rounds 20
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --producer kafka-python --rounds 300 --pause-rounds 48 --spark-rounds 10
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --producer confluent-kafka --rounds 300 --pause-rounds 48 --spark-rounds 10
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --input kafka --producer kafka-python --rounds 200 --spark-rounds 0
+	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --input kafka --producer confluent-kafka --rounds 200 --spark-rounds 0
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 300 --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 10 --seed $(SEED) --spark
 	$(PYTHON_WITH_JAVA) -m tests.kill.stream --seed $(SEED)

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.kill import plain_gear, s3_gear, spark_gear, trouble_gear
+from tests.kill import pause_gear, plain_gear, s3_gear, spark_gear, trouble_gear
 from tests.kill.clerk import Clerk
 from tests.kill.files_variant import LAYOUTS, FilesVariant
 from tests.kill.hdfs_variant import HDFS_LAYOUTS, HdfsVariant
@@ -25,6 +25,7 @@ from tests.kill.spool_variant import SpoolVariant
 from tests.kill.state_variant import StateVariant
 from tests.kill.tally import Tally
 from tests.kill.topic import STARTS, Cluster, Topic
+from tests.kill.topic_variant import PRODUCERS, TopicVariant
 from tests.kill.variants import MODES, Variant
 from tests.kill.world import World
 from windowed.testing.services import (
@@ -56,18 +57,20 @@ def main() -> int:
     with ExitStack() as stack:
         needs_hdfs = words.hdfs or words.mirror or words.state == "hdfs"
         hdfs = stack.enter_context(HdfsService()) if needs_hdfs else None
-        cluster = _cluster(stack) if words.input == "kafka" else None
+        cluster = _cluster(stack, words) if "kafka" in (words.input, words.sink) else None
         kind = SERVERS.get(words.database)
         server = stack.enter_context(kind()) if kind else None
         s3 = stack.enter_context(S3Service()) if words.sink in FORMATS else None
         return _kill(words, _Services(hdfs, cluster, server, s3))
 
 
-def _cluster(stack: ExitStack) -> Cluster:
+def _cluster(stack: ExitStack, words: argparse.Namespace) -> Cluster:
     first = stack.enter_context(KafkaService())
     clerk = stack.enter_context(Clerk(first.bootstrap))
     # What brokers keep for themselves has one copy, on the first.
     clerk.ask("warm")
+    if words.sink == "kafka":
+        return Cluster(clerk, first)
     second = stack.enter_context(second_broker(first))
     return Cluster(clerk, first, second)
 
@@ -79,6 +82,7 @@ def _kill(words: argparse.Namespace, services: _Services) -> int:
     gears = (
         (plain_gear, words.rounds),
         (trouble_gear, words.trouble_rounds),
+        (pause_gear, words.pause_rounds),
         (s3_gear, words.s3_rounds),
         (spark_gear, spark_rounds),
     )
@@ -105,13 +109,17 @@ def _kill(words: argparse.Namespace, services: _Services) -> int:
 
 
 def _source(words: argparse.Namespace, cluster: Cluster | None) -> Topic | None:
-    return Topic(cluster, words.start, words.reader) if cluster is not None else None
+    if cluster is None or words.input != "kafka":
+        return None
+    return Topic(cluster, words.start, words.reader, group_is_exact=words.sink == "kafka")
 
 
 def _variant(
     words: argparse.Namespace, services: _Services
-) -> Variant | FilesVariant | LakeVariant:
+) -> Variant | FilesVariant | LakeVariant | TopicVariant:
     """A new one for each gear, as its folder is."""
+    if words.sink == "kafka":
+        return TopicVariant.on(services.cluster, words.producer)
     if services.s3 is not None:
         return LakeVariant.on(services.s3, words.sink, words.mode, words.load)
     if services.server is not None:
@@ -149,7 +157,7 @@ def _parse() -> argparse.Namespace:
     topic.add_argument(
         "--trouble-rounds", type=int, default=0, help="kills of brokers and producers, no Spark"
     )
-    parser.add_argument("--sink", choices=["jdbc", "files", *FORMATS], default="jdbc")
+    parser.add_argument("--sink", choices=["jdbc", "files", "kafka", *FORMATS], default="jdbc")
     parser.add_argument(
         "--hdfs",
         action="store_true",
@@ -170,10 +178,27 @@ def _parse() -> argparse.Namespace:
     files.add_argument("--layout", choices=sorted(LAYOUTS), default="windows")
     lake = parser.add_argument_group("--sink delta or iceberg, on a real S3; with --mode, --load")
     lake.add_argument("--s3-rounds", type=int, default=0, help="kills of the S3 server, no Spark")
+    _add_kafka_sink(parser)
     words = parser.parse_args()
+    _refuse_odd_kafka_sink(parser, words)
     _refuse_odd_lake(parser, words)
     _refuse_odd(parser, words)
     return words
+
+
+def _add_kafka_sink(parser: argparse.ArgumentParser) -> None:
+    sink = parser.add_argument_group("--sink kafka: a topic of a real Kafka with one broker")
+    sink.add_argument("--producer", choices=PRODUCERS, default=PRODUCERS[1])
+    sink.add_argument(
+        "--pause-rounds", type=int, default=0, help="paused drivers and killed brokers, no Spark"
+    )
+
+
+def _refuse_odd_kafka_sink(parser: argparse.ArgumentParser, words: argparse.Namespace) -> None:
+    if words.sink == "kafka" and (words.hdfs or words.trouble_rounds):
+        parser.error("--sink kafka has no --hdfs and no --trouble-rounds; use --pause-rounds")
+    if words.sink != "kafka" and words.pause_rounds:
+        parser.error("--pause-rounds needs --sink kafka")
 
 
 def _refuse_odd(parser: argparse.ArgumentParser, words: argparse.Namespace) -> None:

@@ -66,6 +66,8 @@ class Desk:
     def __init__(self, bootstrap: str) -> None:
         self._bootstrap = bootstrap
         self._clients: dict[str, Any] = {}
+        # By topic and partition: up to where it was read, and its texts.
+        self._seen: dict[tuple[str, int], tuple[int, list[str]]] = {}
 
     def warm(self) -> None:
         """Let brokers make what they keep for groups and for transactions."""
@@ -151,6 +153,45 @@ class Desk:
                 if record.offset < end and record.value is not None:
                     texts.append(record.value.decode())
         return texts
+
+    def visible(self, topics: Sequence[str], writer: str) -> list[list[list[str]]]:
+        """Return the committed texts by topic and partition, between two commits of `writer`."""
+
+        def look() -> tuple[str, list[list[int]]]:
+            return self.transaction(writer), [self.ends(topic) for topic in topics]
+
+        # A commit reaches one partition after another, also when its producer is dead.
+        before, now = None, look()
+        while now != before or now[0].startswith("Prepare"):
+            before, now = now, look()
+        return [
+            [self._up_to(topic, number, end) for number, end in enumerate(ends)]
+            for topic, ends in zip(topics, now[1], strict=True)
+        ]
+
+    def _up_to(self, topic: str, partition: int, end: int) -> list[str]:
+        start, texts = self._seen.get((topic, partition), (0, []))
+        assert start <= end, f"{topic} has become shorter"
+        if start < end:
+            texts = texts + self.read(topic, partition, start, end)
+            self._seen[topic, partition] = end, texts
+        return texts
+
+    def transaction(self, name: str) -> str:
+        """Return the state of a transactional id, such as "Ongoing" or "PrepareCommit"."""
+        from kafka.errors import TransactionalIdNotFoundError
+
+        try:
+            state = self._admin().describe_transactions([name])[name].state
+        except TransactionalIdNotFoundError:
+            return "Empty"
+        return str(getattr(state, "value", state))
+
+    def replicas(self, topic: str) -> list[dict[str, Any]]:
+        """Return each partition's leader and the replicas that are in sync."""
+        found = self._admin().describe_topics([topic])[0]["partitions"]
+        found.sort(key=lambda each: each["partition_index"])
+        return [{"leader": each["leader_id"], "in_sync": each["isr_nodes"]} for each in found]
 
     def commit(self, group: str, topic: str, offsets: Sequence[int]) -> None:
         """As a consumer of that group would."""

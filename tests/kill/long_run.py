@@ -32,6 +32,9 @@ PARTS = {
     "iceberg-append": f"{PLAIN} --sink iceberg --mode append",
     "iceberg-accumulate": f"{PLAIN} --sink iceberg --mode accumulate",
     "kafka-input": f"{PLAIN} --database sqlite --input kafka",
+    "kafka-sink": f"{PLAIN} --sink kafka --producer kafka-python",
+    "kafka-sink-fast": f"{PLAIN} --sink kafka --producer confluent-kafka",
+    "kafka-to-kafka": f"{PLAIN} --sink kafka --input kafka",
 }
 
 

@@ -21,11 +21,12 @@ from tests.kill.spool_variant import SpoolVariant
 from tests.kill.state_variant import StateVariant, running_totals
 from tests.kill.text_folder import BYTES_PER_WINDOW
 from tests.kill.topic import input_of
+from tests.kill.topic_variant import TopicVariant
 from tests.kill.variants import Variant
 from windowed import Pipeline
 
 _WORD = re.compile(r"[A-Za-z0-9_]+")
-_KINDS: Mapping[str, type[Variant | FilesVariant | LakeVariant]] = {
+_KINDS: Mapping[str, type[Variant | FilesVariant | LakeVariant | TopicVariant]] = {
     "files": FilesVariant,
     "hdfs": HdfsVariant,
     "lake": LakeVariant,
@@ -33,6 +34,7 @@ _KINDS: Mapping[str, type[Variant | FilesVariant | LakeVariant]] = {
     "server": ServerVariant,
     "spool": SpoolVariant,
     "state": StateVariant,
+    "topic": TopicVariant,
 }
 
 
@@ -49,7 +51,7 @@ def count_words(lines: Any) -> Any:
     return pyarrow.table({"word": list(counts), "count": list(counts.values())}, schema=schema)
 
 
-def variant_of(root: Path) -> Variant | FilesVariant | LakeVariant:
+def variant_of(root: Path) -> Variant | FilesVariant | LakeVariant | TopicVariant:
     """As it was written down."""
     kind, *words = (root / "variant").read_text().split()
     return _KINDS[kind](*words) if kind in _KINDS else Variant(kind, *words)

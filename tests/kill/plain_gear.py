@@ -32,7 +32,7 @@ from tests.kill.traps import install_all
 from tests.kill.world import World
 from windowed import Listener
 from windowlog.discovery import module_names
-from windowlog.errors import MirrorAway
+from windowlog.errors import Fenced, MirrorAway
 from windowlog.window import Window
 
 for _name in module_names(jdbc_sink.databases.__path__):
@@ -43,6 +43,8 @@ RANDOM = "a random moment"
 OFTEN = 2
 # So many of the kills come at no named moment.
 RANDOM_SHARE = 0.2
+# The exit status of a driver that has given way to another.
+FENCED = 3
 
 
 def one_round(world: World, checker: Checker, tally: Tally, at: str = "") -> None:
@@ -129,6 +131,9 @@ def _child(world: World, trap: Trap, writer: int) -> None:
         install_all(trap, world.archive, world.variant)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])
         status = 0
+    except Fenced as error:
+        print(f"Fenced: {error.values['evidence']}", flush=True)
+        status = FENCED
     except BaseException:  # noqa: BLE001 (a forked child must never return)
         import traceback
 

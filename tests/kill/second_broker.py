@@ -10,17 +10,22 @@ from windowed.testing.services.kafka import PLAIN
 
 def second_broker(first: KafkaService) -> KafkaService:
     """It begins after the first one, and ends before it. It is no controller."""
+    return another_broker(first, 2, free_port())
+
+
+def another_broker(first: KafkaService, node_id: int, port: int) -> KafkaService:
+    """Return a broker with the settings of `first`, which is running and is its controller."""
     settings = _properties((first.folder / "settings" / "server.properties").read_text())
     of_the_disk = _properties((first.folder / "data" / "meta.properties").read_text())
-    folder = first.folder / "second"
+    folder = first.folder / f"broker{node_id}"
     (folder / "data").mkdir(parents=True)
     (folder / "data" / "meta.properties").write_text(
-        f"version=1\ncluster.id={of_the_disk['cluster.id']}\nnode.id=2\n"
+        f"version=1\ncluster.id={of_the_disk['cluster.id']}\nnode.id={node_id}\n"
     )
-    here = f"{PLAIN}://127.0.0.1:{free_port()}"
+    here = f"{PLAIN}://127.0.0.1:{port}"
     own = {
         "process.roles": "broker",
-        "node.id": "2",
+        "node.id": str(node_id),
         "listeners": here,
         "advertised.listeners": here,
         "log.dirs": f"{folder}/data",

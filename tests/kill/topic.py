@@ -39,7 +39,8 @@ class Cluster:
 
 
 class Topic:
-    """`start` is one of STARTS, `reader` one of KafkaInput's."""
+    """`start` is one of STARTS, `reader` one of KafkaInput's. `group_is_exact` means that the sink
+    commits the group's offsets together with its records."""
 
     moments: tuple[str, ...] = (
         "looked",
@@ -52,7 +53,15 @@ class Topic:
     never: tuple[str, ...] = ("folded",)
     delay_max_s: float = 0.3
 
-    def __init__(self, cluster: Cluster, start: str = "earliest", reader: str = "driver") -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        start: str = "earliest",
+        reader: str = "driver",
+        *,
+        group_is_exact: bool = False,
+    ) -> None:
+        self._group_is_exact = group_is_exact
         self.cluster = cluster
         self.clerk = cluster.clerk
         self.name = f"k-{secrets.token_hex(4)}"
@@ -191,6 +200,8 @@ class Topic:
         for place, offset in committed.items():
             if offset > read.get(place, self.start(place)):
                 raise Violation(f"group at {offset} of partition {place}, the sink before: {read}")
+        if self._group_is_exact and any(committed.get(n, 0) < end for n, end in read.items()):
+            raise Violation(f"the group is at {committed}, behind the sink at {read}")
 
 
 def input_of(root: Path) -> KafkaInput | None:
