@@ -154,8 +154,8 @@ def test_only_the_bad_changes_become_dead_letters(table):
     table.ask("CREATE TABLE child (id BIGINT, FOREIGN KEY (id) REFERENCES words (id))")
     table.ask("INSERT INTO child VALUES (8)")
     table.open(dead_letters="rejected")
-    moved = [(1, 2, "a", None), (9, 2, None, True)]
-    table.write(*moved, (2, 2, None, False), (None, 2, None, True), (8, 2, None, True))
+    bad = [(2, 2, None, False), (None, 2, None, True), (8, 2, None, True)]
+    table.write((1, 2, "a", None), *bad, (9, 2, None, True))  # The first row needs the last.
     letters = [json.loads(row) for (row,) in table.ask('SELECT "row" FROM rejected')]
     rejected = {(each["id"], each["gone"]) for each in letters}
     if table.database == "sqlite":  # Its foreign keys are off by default.
