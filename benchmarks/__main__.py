@@ -47,6 +47,7 @@ NAMES = (
     "kafka_readers",
     "kafka_memory",
     "kafka_throughput",
+    "kafka_sink",
 )
 # Names that stand for several benchmarks.
 GROUPS = {
