@@ -38,6 +38,7 @@ _REQUEST_BYTES_MAX = 96 * 2**20
 # A transaction that follows another at once is told to wait until that one's markers are written.
 _RETRY_MS = 10
 _ABORT_S = 5.0
+_FLUSH_S = 0.2
 # Kafka's error codes, and librdkafka's negative ones. All others may go away on a new producer.
 _KINDS: dict[int, Kind] = {
     **dict.fromkeys((29, 30, 31, 53, 58, -169), "denied"),
@@ -246,7 +247,7 @@ class PlainProducer(Producer):
         # Errors of the transaction manager name their cause only as text.
         kinds = (e for e in BrokerResponseError.__subclasses__() if e.__name__ in reason)
         codes = [getattr(error, "errno", None), *(kind.errno for kind in kinds)]
-        kind = next((_KINDS[code] for code in codes if code in _KINDS), "transient")
+        kind: Kind = next((_KINDS[code] for code in codes if code in _KINDS), "transient")
         return ProducerError(reason, "denied" if "AuthorizationFailed" in reason else kind)
 
 
@@ -311,9 +312,15 @@ class FastProducer(Producer):
             else:
                 where = {"partition": -1 if partition is None else partition}
                 produce(topic, value, key, timestamp=timestamp_ms or 0, headers=headers, **where)
-        unsent = self._client.flush(self._stall_s + 1)
-        for failure in self._failures:
-            raise self._explain(Exception(failure))
+        # After a failure, the other records would wait until they expire.
+        until_s = time.monotonic() + self._stall_s + 1
+        while (unsent := self._client.flush(_FLUSH_S)) and not self._failures:
+            if time.monotonic() > until_s:
+                break
+        if self._failures:
+            # Inside a transaction this always raises, and tells why the records were purged.
+            self._client.begin_transaction()
+            raise ProducerError(str(self._failures[0]))
         if unsent:
             raise ProducerError(f"{unsent:,} records were not acknowledged in time")
 

@@ -164,7 +164,7 @@ class KafkaSink(Sink):
         """Return the newest committed ledger entry."""
         run = self._opened()
         entry = run.read_entry()
-        return entry and entry.held
+        return entry.held if entry else None
 
     def target(self) -> TargetState:
         """Return whether the topic is still the same one, and which other sinks write to it."""
@@ -268,7 +268,7 @@ class _Run:
 
     def read_entry(self) -> Entry | None:
         entry = self.ledger.read(settled=not self._context.observes)
-        self._topic_id = entry and entry.topic_id
+        self._topic_id = entry.topic_id if entry else None
         return entry
 
     def target(self) -> TargetState:
@@ -277,6 +277,8 @@ class _Run:
         if (name := self._options.topic) is not None:
             topic = self.connection.topics([name]).get(name)
             exists = topic is not None and self._topic_id in (None, topic.id)
+            # A caller that goes on after this answer has accepted the new topic.
+            self._topic_id = topic.id if topic else self._topic_id
         ours = self._context.log_id, self._identity.target
         entries = [ledger.read(settled=False) for ledger in self.ledger.siblings()]
         others = [e for e in entries if e and (e.held.log_id, e.held.identity.target) == ours]
@@ -294,8 +296,8 @@ class _Run:
     def adopt(self, before: Held | None, after: Held) -> None:
         name = self._options.topic
         topic = None if name is None else self._existing([name])[name]
-        self.ledger.create(topic and topic.replicas)
-        entry = Entry(self._context.sink, after, topic and topic.id)
+        self.ledger.create(topic.replicas if topic else None)
+        entry = Entry(self._context.sink, after, topic.id if topic else None)
         self._commit(Move(lambda found: found == before, entry, self._tuning(Records())))
         self._topic_id = entry.topic_id
 
@@ -370,11 +372,12 @@ class _Run:
     def _tuning(self, records: Records) -> Tuning:
         options = self._options
         is_short = records.count <= _SHORT_RECORDS_MAX and records.size_bytes <= _SHORT_BYTES_MAX
-        timeout_s = SHORT_TIMEOUT_S if is_short else LONG_TIMEOUT_S
+        timeout_s = options.transaction_timeout_s or (
+            SHORT_TIMEOUT_S if is_short else LONG_TIMEOUT_S
+        )
         topics = [options.topic] if options.topic else records.partitions
         limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
         batch_bytes = min([_BATCH_BYTES, *(limit // 2 for limit in limits)])
-        timeout_s = options.transaction_timeout_s or timeout_s
         return Tuning(self.ledger.name, timeout_s, batch_bytes, options.compression)
 
     def _groups(self, window: Window) -> dict[str, Offsets]:

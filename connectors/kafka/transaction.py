@@ -104,7 +104,7 @@ class Transactions:
 
     def _read(self) -> Held | None:
         entry = self._ledger.read()
-        return entry and entry.held
+        return entry.held if entry else None
 
     def _require(self, move: Move, found: Held | None) -> None:
         if not move.follows(found):

@@ -14,8 +14,9 @@ from connectors.kafka.errors import GroupTaken
 from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable, SinkRefused
 from tests.connectors.kafka.broker import numbered, until
 from tests.connectors.kafka.sinks import PRODUCERS, Target
-from windowed import Pipeline, exactly_once
+from windowed import Pipeline, exactly_once, write_once
 from windowed.errors import TargetLost
+from windowed.jobs.runs import JobSinkChanged
 from windowed.testing import SinkContract
 from windowed.testing.sink_story import Story, hold
 from windowlog.errors import BadArgument
@@ -236,6 +237,17 @@ def test_a_recreated_topic_stops_a_run_and_the_next_start(broker, plain, tmp_pat
     with pytest.raises(TargetLost):
         copy(source, plain, tmp_path).run(None, progress=False)
     assert plain.values() == []
+
+
+def test_a_batch_job_can_accept_a_recreated_topic(broker, plain):
+    plain.write({"value": ["old"]})
+    broker.recreate(plain.topic)
+    rows, sinks = pyarrow.table({"value": ["new"]}), {"out": plain.sink()}
+    with pytest.raises(JobSinkChanged):
+        write_once(rows, "job", run=1, sinks=sinks)
+    write_once(rows, "job", run=1, sinks=sinks, adopt="keep_runs")
+    write_once(rows, "job", run=2, sinks=sinks)
+    assert plain.values() == [b"new", b"new"]
 
 
 def test_a_ledger_topic_that_would_expire_is_refused(broker, plain):

@@ -5,7 +5,14 @@ import threading
 import time
 
 import pytest
-from kafka.admin import ACL, ACLOperation, ACLPermissionType, ResourcePattern
+from kafka.admin import (
+    ACL,
+    ACLOperation,
+    ACLPermissionType,
+    ACLResourcePatternType,
+    ResourcePattern,
+    ResourceType,
+)
 
 from connectors.kafka.producers import FastProducer, PlainProducer, Producer
 from connectors.kafka.sink_errors import RecordUnsuitable, SinkRefused, SinkUnavailable
@@ -220,13 +227,14 @@ def test_a_wrong_password_is_refused_and_not_shown(kafka, broker, listeners):
 @pytest.mark.parametrize("lacking", [None, "topic", "transaction"])
 def test_the_documented_acls_are_enough_and_needed(kafka, broker, listeners, producer, lacking):
     target = Target(broker, producer)
+    prefix = target.prefix, ACLResourcePatternType.PREFIXED
     grants = {
-        "topic": (ResourcePattern("TOPIC", target.topic), ["WRITE"]),
+        "topic": (ResourcePattern(ResourceType.TOPIC, target.topic), ["WRITE"]),
         "ledger": (
-            ResourcePattern("TOPIC", target.prefix, "PREFIXED"),
+            ResourcePattern(ResourceType.TOPIC, *prefix),
             ["CREATE", "READ", "WRITE"],
         ),
-        "transaction": (ResourcePattern("TRANSACTIONAL_ID", target.prefix, "PREFIXED"), ["WRITE"]),
+        "transaction": (ResourcePattern(ResourceType.TRANSACTIONAL_ID, *prefix), ["WRITE"]),
     }
     acls = []
     for name, (resource, operations) in grants.items():
