@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pyarrow
 
 from connectors.kafka import json_text
+from connectors.kafka.avro_output import AvroOutput
 from connectors.kafka.encode import BadRecordError, Encoder, Records
 from connectors.kafka.input import KafkaInput
 from connectors.kafka.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
@@ -25,6 +26,7 @@ from connectors.kafka.producers import (
     why_not_fast,
 )
 from connectors.kafka.settings import (
+    AVRO,
     BYTES,
     JSON,
     Settings,
@@ -44,7 +46,6 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame
     from windowlog.window import Window
 
-AVRO = "avro"
 # A killed driver's transaction holds consumers back until it times out or the driver is restarted.
 # So only large windows get the brokers' default limit. kafka-python sends 5,000 records a second.
 SHORT_TIMEOUT_S, LONG_TIMEOUT_S = 60, 900
@@ -65,7 +66,7 @@ class Options:
     producer: str
     transaction_timeout_s: float | None
     ledger_prefix: str
-    avro: Any
+    avro: AvroOutput | None
 
 
 class KafkaSink(Sink):
@@ -129,7 +130,7 @@ class KafkaSink(Sink):
             _check_producer(producer, settings),
             transaction_timeout_s,
             _check_name("ledger_prefix", ledger_prefix, NAME_CHARS_MAX),
-            _check_avro(value, topic, schema_registry, avro_schema),
+            _check_avro(value, topic, schema_registry, avro_schema, stall_timeout_s),
         )
         self._run: _Run | None = None
 
@@ -231,7 +232,9 @@ def _check_producer(producer: str, settings: Settings) -> str:
     return producer
 
 
-def _check_avro(value: str, topic: str | None, registry: Any, schema: Any) -> Any:
+def _check_avro(
+    value: str, topic: str | None, registry: Any, schema: Any, timeout_s: float
+) -> AvroOutput | None:
     if value != AVRO:
         if registry is not None or schema is not None:
             allowed = "schema_registry= and avro_schema= need value='avro'"
@@ -240,9 +243,7 @@ def _check_avro(value: str, topic: str | None, registry: Any, schema: Any) -> An
     if topic is None or registry is None:
         allowed = "Also pass topic= and schema_registry="
         raise BadArgument(argument="value", value=value, allowed=allowed)
-    from connectors.kafka.avro_output import AvroOutput
-
-    return AvroOutput(registry, f"{topic}-value", schema)
+    return AvroOutput(registry, f"{topic}-value", schema, timeout_s)
 
 
 class _Run:
@@ -314,11 +315,11 @@ class _Run:
                 f"{field.name!r} is {field.type}, which has no JSON form" for field in unfit
             ]
             self._encode = json_text.to_json
-        elif not findings and options.value == AVRO:
+        elif not findings and options.avro:
             findings = options.avro.findings(encoder.value_type)
         if findings:
             raise ColumnsUnsuitable(sink=self._context.sink, findings="; ".join(findings))
-        if options.value == AVRO:
+        if options.avro:
             self._encode = options.avro.encoder(encoder.value_type, self._context.sink)
         self._encoder = encoder
 
