@@ -66,11 +66,11 @@ class Encoder:
 
     def __init__(self, schema: pyarrow.Schema, topic: str | None, *, encoded: bool) -> None:
         self._schema, self._topic, self._encoded = schema, topic, encoded
-        envelope = [name for name in schema.names if name.lower() in ENVELOPE]
+        # If the sink has a topic, a column of that name is ordinary data.
+        roles = {*ENVELOPE} - ({"topic"} if topic else set())
+        envelope = [name for name in schema.names if name.lower() in roles]
         rest = [name for name in schema.names if name not in envelope]
         self._envelope = {name.lower(): name for name in envelope}
-        if topic is not None:
-            self._envelope.pop("topic", None)
         self._rest = rest if encoded else [name for name in rest if name.lower() == "value"]
 
     def findings(self) -> Iterator[str]:
@@ -80,8 +80,12 @@ class Encoder:
             yield f"several columns are named {repeated[0]!r}"
             return
         if not self._rest:
-            hint = "" if self._encoded else ' (pass value="json" to encode the other columns)'
-            yield f"there is no column for the value{hint}"
+            lacking = "there is no column 'value' (pass value=\"json\" to encode the other columns)"
+            yield (
+                "all columns describe the record, so add one to encode"
+                if self._encoded
+                else lacking
+            )
         if self._topic is None and "topic" not in self._envelope:
             yield "there is no column 'topic', and the sink has no topic="
         plain = {"value": self._rest[0]} if self._rest and not self._encoded else {}

@@ -64,7 +64,8 @@ class TopicMissing(KitError):
 class TopicRecreated(KitError):
     """Input {input}: topic {topic} was deleted and created again: its id is {found} instead of
     {wanted}. Any unread records of the old topic are lost: {lost}. The new topic has {partitions}.
-    Nothing was changed."""
+    Its offsets start again, so an upsert that orders by offset would ignore its changes. Nothing
+    was changed."""
 
     code = "KF5"
 

@@ -81,7 +81,7 @@ class KafkaSink(Sink):
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
         topic: The topic, which must exist. Default: each row's column `topic`.
         value: "bytes" (default) sends the column `value`. "json" and "avro" encode all columns
-            except `key`, `headers`, `topic`, `partition` and `timestamp`.
+            that do not describe the record, as `key` does.
         schema_registry: The registry for "avro", as for KafkaInput.
         avro_schema: The Avro schema of the values. Default: one derived from the columns.
         client: Options for kafka-python's connections, such as security_protocol, sasl_* and ssl_*.
@@ -154,6 +154,8 @@ class KafkaSink(Sink):
         options = self._options
         ledger = self._run.ledger.name if self._run else f"{options.ledger_prefix}.PIPELINE.SINK"
         target = f"{self.identity().target} at {options.settings.where}"
+        if self._run and self._run.is_recreated:
+            target += " (it was deleted, and a new topic has its name)"
         return SinkPlace(target, f"the ledger topic {ledger}")
 
     def open(self, context: SinkContext) -> None:
@@ -259,6 +261,7 @@ class _Run:
         self.transactions = Transactions(context, self.ledger, lambda t: kind(connection, t))
         self.staged: Records | None = None
         self.record_count: int | None = None
+        self.is_recreated = False
         self._encoder: Encoder | None = None
         self._encode: Callable[[Any], Any] | None = None
         self._topic_id: str | None = None
@@ -278,6 +281,7 @@ class _Run:
         if (name := self._options.topic) is not None:
             topic = self.connection.topics([name]).get(name)
             exists = topic is not None and self._topic_id in (None, topic.id)
+            self.is_recreated = topic is not None and not exists
             # A caller that goes on after this answer has accepted the new topic.
             self._topic_id = topic.id if topic else self._topic_id
         ours = self._context.log_id, self._identity.target

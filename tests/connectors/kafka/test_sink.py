@@ -88,9 +88,9 @@ def test_the_limit_of_a_record_applies_after_compression(target, compression):
 
 
 def test_json_has_the_other_columns(plain):
-    rows = {"key": ["k"], "price": [Decimal("1.50")], "tags": [["ü"]], "note": [None]}
+    rows = {"key": ["k"], "price": [Decimal("1.50")], "topic": [["ü"]], "note": [None]}
     plain.write(rows, value="json")
-    assert plain.values() == ['{"price":1.50,"tags":["ü"],"note":null}'.encode()]
+    assert plain.values() == ['{"price":1.50,"topic":["ü"],"note":null}'.encode()]
 
 
 def test_a_struct_named_value_is_the_json_itself_and_null_is_a_tombstone(plain):
@@ -234,7 +234,7 @@ def test_a_recreated_topic_stops_a_run_and_the_next_start(broker, plain, tmp_pat
     with pytest.raises(SinkRefused, match="deleted and created again"):
         hold(story.sink, story.window(), ("a", 1))
     story.sink.close()
-    with pytest.raises(TargetLost):
+    with pytest.raises(TargetLost, match="a new topic has its name"):
         copy(source, plain, tmp_path).run(None, progress=False)
     assert plain.values() == []
 
