@@ -1,0 +1,45 @@
+"""Count the words of the topic `lines` into the topic `word_counts`, exactly once.
+
+Create both topics, copy this file anywhere and run `python topic_to_topic.py`. Each window sends
+the new total of every word that it saw: the key is the word, and the value is like {"count":3}.
+Read them with `isolation.level=read_committed`. With `cleanup.policy=compact`, the topic keeps
+each word's newest total. Replace `drained` with `forever` to keep running.
+"""
+
+import os
+import sys
+from typing import Any
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as f
+
+from connectors import KafkaInput, KafkaSink
+from file_sink import FileState
+from windowed import Pipeline, State, drained
+
+BROKERS = os.environ.get("KAFKA_BOOTSTRAP", "localhost:9092")
+
+
+def add_up(lines: DataFrame, state: State) -> tuple[DataFrame, Any]:
+    """Add one window's words to their totals. Return the records and the update of the state."""
+    words = lines.select(f.explode(f.split("value", "[^A-Za-z0-9_]+")).alias("word"))
+    counts = words.where("word <> ''").groupBy(f.lower("word").alias("key")).count()
+    earlier = state.frame.join(counts, "key", "left_semi")
+    totals = counts.unionByName(earlier).groupBy("key").agg(f.sum("count").alias("count"))
+    return totals, state.change(put=totals)
+
+
+pipeline = Pipeline(
+    "topic_to_topic",
+    inputs={"lines": KafkaInput(BROKERS, "lines", value="utf8")},
+    transform=add_up,
+    sinks={"counts": KafkaSink(BROKERS, topic="word_counts", value="json")},
+    log="state/log",
+    state=FileState("state/totals", schema="key string, count bigint", key=["key"]),
+)
+
+if __name__ == "__main__":
+    # Spark's workers need the same packages as this script.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    spark = SparkSession.builder.getOrCreate()
+    print(pipeline.run(spark, until=drained()))
