@@ -26,6 +26,7 @@ from windowlog.errors import BadArgument
 _Adapt: TypeAlias = Callable[[Any], Any]
 
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 # For each Arrow type, the Avro types that can take its values. A derived schema has the first.
 _PLAIN = {
     "null": ("string",),
@@ -37,6 +38,7 @@ _PLAIN = {
     **dict.fromkeys(("string", "large_string", "string_view"), ("string", "enum")),
     **dict.fromkeys(("binary", "large_binary", "binary_view"), ("bytes", "fixed")),
 }
+_PRIMITIVES = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
 _BITS = {"int": 32, "long": 64}
 _EXACT = Context(prec=1000)
 
@@ -234,7 +236,8 @@ def _nested(schema: AvroSchema, kind: pyarrow.DataType, avro: Any, path: str) ->
         return lambda values: list(map(item, values))
     if _is_map(kind) and avro["type"] == "map":
         item = _adapter(schema, kind.item_type, avro["values"], f"{path}[]")
-        return lambda pairs: {key: item(value) for key, value in pairs}
+        unique = _only(lambda pairs: len(dict(pairs)) == len(pairs), path, "has a key twice")
+        return lambda pairs: {key: item(value) for key, value in unique(pairs)}
     return None
 
 
@@ -256,13 +259,30 @@ def _record(schema: AvroSchema, kind: pyarrow.StructType, avro: Any, path: str) 
             if "default" not in field
         ),
     )
-    defaults = {name: schema.default(one["type"], one["default"]) for name, one in absent.items()}
+    defaults = _each({n: partial(_default, schema, one, full[n]) for n, one in absent.items()})
     return lambda row: defaults | {name: adapt(row[name]) for name, adapt in adapters.items()}
+
+
+def _default(schema: AvroSchema, field: Any, path: str) -> Any:
+    import fastavro
+
+    value = schema.default(field["type"], field["default"])
+    members = field["type"] if isinstance(field["type"], list) else [field["type"]]
+    # Named types are resolved only when a row is written.
+    is_plain = all(member in _PRIMITIVES for member in members)
+    if is_plain and not fastavro.validate(value, members, raise_errors=False):
+        raise _Misfit(f"the default of {path[1:]!r} in avro_schema is not of its type")
+    return value
 
 
 def _scalar(kind: pyarrow.DataType, avro: Any, path: str) -> _Adapt | None:
     base, logical = avro["type"], avro.get("logicalType")
     if logical not in _logical(kind) and base not in _PLAIN.get(str(kind), ()):
+        return None
+    if logical == "uuid" and base == "string":
+        return _only(lambda text: bool(_UUID.fullmatch(text)), path, "is not a UUID")
+    # Readers would take the bytes for a number. An integer may stand for a time, in Avro's unit.
+    if logical == "decimal" and not types.is_decimal(kind):
         return None
     if types.is_decimal(kind):
         return partial(_decimal, avro["precision"], avro.get("scale", 0), path)

@@ -222,14 +222,15 @@ class Connection:
             keep_batches(self._consumer)
         return self._consumer
 
-    def connect(self, kind: Any, given: Mapping[str, Any]) -> Any:
+    def connect(self, kind: Any, given: Mapping[str, Any], *, recheck: bool = False) -> Any:
         """Create a client for the one server that passed the pre-flight check.
 
         Given several servers, kafka-python picks any, and spends its whole timeout on a hung one.
+        With `recheck` the check is repeated, because that server may have died since.
         """
         self._check_client()
         prepared = prepare_options(given)
-        if not self._preflight_passed:
+        if recheck or not self._preflight_passed:
             timeout_s = prepared["request_timeout_ms"] / 1000
             has_certificate = security.may_have_certificate(self.settings.client)
             servers = sorted(self.settings.servers, key=lambda server: server != self._server)

@@ -209,6 +209,8 @@ def _check(piece: pyarrow.RecordBatch) -> None:
         raise BadRecordError("a row's topic is NULL")
     if any(part.null_count for part in headers):
         raise BadRecordError("a header or its key or value is NULL")
+    if headers and compute.any(compute.match_substring(headers[0], "\0")).as_py():
+        raise BadRecordError("a header's key has a NUL character")
     for name, least, what in (("partition", 0, "negative"), ("timestamp", 1, "not after 1970")):
         found = compute.min(piece[name]).as_py() if name in names else None
         if found is not None and found < least:

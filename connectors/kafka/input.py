@@ -189,15 +189,13 @@ class KafkaInput(Input):
         key_schema: StructType | str | None = None,
     ) -> None:
         json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
+        formats = json, schema_registry, key_schema
         self._settings = checked_settings(
             bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
-            topics=topics, pattern=pattern, group_id=group_id, reader=reader,
-            start=start, fallback=fallback, stop_at=stop_at,
-            max_records_per_window=max_records_per_window,
+            topics=topics, pattern=pattern, group_id=group_id, reader=reader, start=start,
+            fallback=fallback, stop_at=stop_at, max_records_per_window=max_records_per_window,
             max_bytes_per_window=max_bytes_per_window,
-            decoding=checked_decoding(
-                key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
-            ),
+            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, *formats),
         )  # fmt: skip
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside

@@ -13,6 +13,8 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
+from connectors.kafka.encode import BadRecordError
+
 _TEXT = pyarrow.string()
 _NOT_FINITE = {"nan": '"NaN"', "inf": '"Infinity"', "-inf": '"-Infinity"'}
 
@@ -49,11 +51,19 @@ def _as_text(values: pyarrow.Array) -> pyarrow.Array:
         return pyarrow.array(texts, _TEXT)
     if types.is_timestamp(kind):
         # Without its zone, a timestamp is its UTC time.
-        text = values.cast(pyarrow.timestamp(kind.unit)).cast(_TEXT)
+        text = _time(values.cast(pyarrow.timestamp(kind.unit)))
         return _joined(compute.replace_substring(text, " ", "T"), "Z" if kind.tz else "")
     if types.is_date(kind) or types.is_time(kind):
-        return values.cast(_TEXT)
+        return _time(values)
     raise TypeError(kind)
+
+
+def _time(values: pyarrow.Array) -> pyarrow.Array:
+    texts = values.cast(_TEXT)
+    # Arrow puts its complaint in place of the value.
+    if compute.any(compute.starts_with(texts, "<")).as_py():
+        raise BadRecordError(f"a row has a {values.type} that is too far in the past or future")
+    return texts
 
 
 def _escaped(texts: pyarrow.Array) -> pyarrow.Array:

@@ -73,12 +73,16 @@ class ProducerError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Tuning:
-    """The settings of a producer. One with other settings must be created anew."""
+    """The settings of a producer. One with other settings must be created anew.
+
+    `resizes` counts changes of a topic's partitions, which the clients notice only minutes later.
+    """
 
     transactional_id: str
     transaction_timeout_s: float
     batch_bytes: int
     compression: str | None
+    resizes: int
 
 
 def why_not_fast(client: Mapping[str, Any]) -> str | None:
@@ -203,7 +207,7 @@ class PlainProducer(Producer):
             "allow_auto_create_topics": False,
             "metrics_enabled": False,
         }
-        self._client = connection.connect(KafkaProducer, options)
+        self._client = connection.connect(KafkaProducer, options, recheck=True)
         self._client.init_transactions()
 
     def _send(self, records: Iterable[Record]) -> None:
@@ -305,13 +309,15 @@ class FastProducer(Producer):
         }
 
     def _send(self, records: Iterable[Record]) -> None:
-        produce = self._client.produce
+        # The client stays out of local variables, where a traceback would keep its threads alive.
         for topic, value, key, partition, timestamp_ms, headers in records:
             if partition is None and timestamp_ms is None and not headers:
-                produce(topic, value, key)
+                self._client.produce(topic, value, key)
             else:
-                where = {"partition": -1 if partition is None else partition}
-                produce(topic, value, key, timestamp=timestamp_ms or 0, headers=headers, **where)
+                more = {"timestamp": timestamp_ms or 0, "headers": headers}
+                self._client.produce(
+                    topic, value, key, -1 if partition is None else partition, **more
+                )
         # After a failure, the other records would wait until they expire.
         until_s = time.monotonic() + self._stall_s + 1
         while (unsent := self._client.flush(_FLUSH_S)) and not self._failures:

@@ -266,6 +266,8 @@ class _Run:
         self._encode: Callable[[Any], Any] | None = None
         self._topic_id: str | None = None
         self._cluster: str | None = None
+        self._partition_counts: dict[str, int] = {}
+        self._resizes = 0
 
     # ------------------------------------------------------------------------
     # The ledger and the topics
@@ -296,6 +298,9 @@ class _Run:
             if name not in found:
                 remedy = "Create it, or correct its name. The sink creates only its ledger topic."
                 raise self.connection.refusal(f"topic {name!r} does not exist", remedy)
+            count = found[name].partitions
+            self._resizes += self._partition_counts.get(name, count) != count
+            self._partition_counts[name] = count
         return found
 
     def adopt(self, before: Held | None, after: Held) -> None:
@@ -353,6 +358,8 @@ class _Run:
             # The limit applies after compression, so then only the brokers can tell.
             limit = None if self._options.compression else self.connection.batch_bytes_max(name)
             if limit is not None and records.largest[name][0] > limit:
+                limit = self.connection.batch_bytes_max(name, fresh=True)
+            if limit is not None and records.largest[name][0] > limit:
                 reason = f"{_largest(records, name)}, but the topic takes at most {limit:,}"
                 raise self._unsuitable(window.id, reason, _ENLARGE)
 
@@ -383,7 +390,7 @@ class _Run:
         topics = [options.topic] if options.topic else records.partitions
         limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
         batch_bytes = min([_BATCH_BYTES, *(limit // 2 for limit in limits)])
-        return Tuning(self.ledger.name, timeout_s, batch_bytes, options.compression)
+        return Tuning(self.ledger.name, timeout_s, batch_bytes, options.compression, self._resizes)
 
     def _groups(self, window: Window) -> dict[str, Offsets]:
         """Return the offsets for the groups of the inputs that read this cluster."""
@@ -420,6 +427,10 @@ class _Run:
             remedy = "Set transaction_timeout_s to the brokers' transaction.max.timeout.ms or less."
             return self.connection.refusal(f"a timeout of {seconds:g} s is not allowed", remedy)
         if error.kind == "too large" and self.staged and (sizes := self.staged.largest):
+            limit = self.connection.batch_bytes_max
+            if any(limit(topic) != limit(topic, fresh=True) for topic in sizes):
+                reason = "the topic's max.message.bytes was changed"
+                return NotHeld(sink=self._context.sink, window_id=window_id, reason=reason)
             largest = _largest(self.staged, max(sizes, key=lambda topic: sizes[topic][0]))
             return self._unsuitable(window_id, f"{largest} ({reason})", _ENLARGE)
         if error.kind == "bad record":

@@ -85,8 +85,10 @@ class SinkConnection(Connection):
             self._configs[topic] = self.call(f"a lookup of the settings of {topic}", request)
         return self._configs[topic]
 
-    def batch_bytes_max(self, topic: str) -> int | None:
+    def batch_bytes_max(self, topic: str, *, fresh: bool = False) -> int | None:
         """Return the size of the largest batch that a topic takes, or None if that is unknown."""
+        if fresh:
+            self._configs.pop(topic, None)
         limit = self.config(topic).get("max.message.bytes")
         return None if limit is None else int(limit)
 

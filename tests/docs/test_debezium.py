@@ -95,8 +95,9 @@ def source(kafka):
         yield Source(broker, broker.create(partitions=3))
 
 
-@pytest.mark.spark
-def test_the_example_mirrors_a_table(spark, kafka, source, postgresql_url, tmp_path):
+@pytest.fixture
+def code(kafka, source, postgresql_url, tmp_path):
+    """The example, with the addresses of this test's servers."""
     places = {"broker:9092": kafka.bootstrap, "shop.public.customers": source.topic}
     places["postgresql://etl@db/warehouse"] = postgresql_url
     places["state/customers"] = str(tmp_path / "log")
@@ -104,7 +105,11 @@ def test_the_example_mirrors_a_table(spark, kafka, source, postgresql_url, tmp_p
     for shown, real in places.items():
         assert code.count(f'"{shown}"') == 1
         code = code.replace(f'"{shown}"', repr(real))
+    return code
 
+
+@pytest.mark.spark
+def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
     def mirrored():
         example = {}
         exec(code, example)

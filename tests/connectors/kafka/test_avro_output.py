@@ -151,3 +151,35 @@ def test_an_invalid_schema_is_refused(schema):
 def test_it_can_be_pickled_and_shows_no_password():
     output = pickle.loads(pickle.dumps(AvroOutput("http://a:hidden@r", "s", record(id="int"))))
     assert "hidden" not in f"{output!r} {vars(output)}"
+
+
+@pytest.mark.parametrize(
+    ("avro", "values", "reason"),
+    [
+        ({"type": "string", "logicalType": "uuid"}, pyarrow.array(["nope"]), "is not a UUID"),
+        (
+            {"type": "map", "values": "long"},
+            pyarrow.array([[("a", 1), ("a", 2)]], pyarrow.map_("string", "int64")),
+            "has a key twice",
+        ),
+    ],
+)
+def test_a_value_that_readers_would_change_or_fail_on_is_refused(avro, values, reason):
+    schema = {"type": "record", "name": "R", "fields": [{"name": "x", "type": avro}]}
+    rows = pyarrow.StructArray.from_arrays([values], ["x"])
+    with LoopbackRegistry() as registry, pytest.raises(BadRecordError, match=reason):
+        AvroOutput(registry.url, "t-value", schema).encoder(rows.type, "out")(rows)
+
+
+@pytest.mark.parametrize(
+    ("field", "finding"),
+    [
+        ({"name": "x", "type": MONEY}, "'x' is binary, but avro_schema has decimal"),
+        ({"name": "y", "type": ["null", "int"], "default": "null"}, "the default of 'y'"),
+    ],
+)
+def test_a_schema_that_would_spoil_values_is_refused(field, finding):
+    fields = {"x": {"name": "x", "type": "bytes"}} | {field["name"]: field}
+    schema = {"type": "record", "name": "R", "fields": list(fields.values())}
+    output = AvroOutput("http://localhost:1", "t-value", schema)
+    assert finding in " ".join(output.findings(pyarrow.struct({"x": "binary"})))

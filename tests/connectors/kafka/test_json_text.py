@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from connectors.kafka.encode import BadRecordError
 from connectors.kafka.json_text import to_json
 
 NUMBERS = st.integers(-(2**63), 2**63 - 1)
@@ -73,3 +74,9 @@ def test_any_nested_value_is_read_back_also_from_a_slice(column, data):
 )
 def test_values_that_json_has_no_type_for(value, kind, text):
     assert to_json(pyarrow.array([value, None], kind)).to_pylist() == [text, None]
+
+
+@pytest.mark.parametrize(("number", "kind"), [(2**63 - 1, "timestamp[us]"), (2**31 - 1, "date32")])
+def test_a_time_that_cannot_be_written_is_refused(number, kind):
+    with pytest.raises(BadRecordError, match="too far"):
+        to_json(pyarrow.array([number], kind))

@@ -2,12 +2,14 @@
 
 import json
 import pickle
+from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import Decimal
 
 import pyarrow
 import pytest
 from kafka import KafkaConsumer, TopicPartition
+from kafka.admin import ConfigResource
 
 from connectors import KafkaInput, KafkaSink
 from connectors.kafka.errors import GroupTaken
@@ -19,7 +21,7 @@ from windowed.errors import TargetLost
 from windowed.jobs.runs import JobSinkChanged
 from windowed.testing import SinkContract
 from windowed.testing.sink_story import Story, hold
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, NotHeld
 
 MOMENT = datetime.now(UTC).replace(microsecond=123456)
 
@@ -187,6 +189,7 @@ def test_unsuitable_columns_are_named(plain, rows, options, finding):
         ({"value": ["a", "b"], "partition": [0, 1]}, "partition 1, but .* has 1"),
         ({"value": ["a"], "partition": [-1]}, "negative"),
         ({"value": ["a"], "headers": [[{"key": "h", "value": b""}, None]]}, "header"),
+        ({"value": ["a"], "headers": [[{"key": "a\0b", "value": b""}]]}, "NUL character"),
         ({"key": ["a", "big"], "value": [b"", b"x" * 2**21]}, "key b'big'.*max.message.bytes"),
         ({"value": ["a"], "headers": [[{"key": "h", "value": b"x" * 2**21}]]}, "takes at most"),
     ],
@@ -237,6 +240,37 @@ def test_a_recreated_topic_stops_a_run_and_the_next_start(broker, plain, tmp_pat
     with pytest.raises(TargetLost, match="a new topic has its name"):
         copy(source, plain, tmp_path).run(None, progress=False)
     assert plain.values() == []
+
+
+def test_a_running_sink_follows_new_partitions_and_limits(broker, target):
+    def limit(size):
+        broker.admin.alter_configs(
+            [ConfigResource("TOPIC", target.topic, {"max.message.bytes": size})]
+        )
+        broker.create()  # the broker knows the setting once it knows this later topic
+
+    limit("20000")
+    story = Story(target.sink(value="json"))
+    sink = story.open(story.sink)
+    sink.adopt(None, story.beginning)
+    hold(sink, story.window(), ("a", 1))
+    limit("300000")
+    broker.grow(target.topic, 4)
+    target.partitions, window = 4, story.window()
+    rows = pyarrow.table({"key": [f"k{n}" for n in range(20)], "text": ["x" * 50_000] * 20})
+    sink.prepare(rows.schema)
+    sink.stage(window, rows)
+    sink.hold(window)
+    limit("60000")
+    sink.stage(window := story.window(), rows)
+    with suppress(NotHeld):  # kafka-python splits its batches instead
+        sink.hold(window)
+        window = None
+    if window:
+        sink.hold(window)
+    sink.close()
+    records = target.records()
+    assert (len(records), {record.partition for record in records}) == (41, {0, 1, 2, 3})
 
 
 def test_a_batch_job_can_accept_a_recreated_topic(broker, plain):
