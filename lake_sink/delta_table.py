@@ -81,6 +81,7 @@ class Delta(Table):
         self._properties = properties
         self._ledger = DeltaLedger(place.storage.within(FOLDER), self.key)
         self._table: DeltaTable | None = None
+        self._login: dict[str, str] | None = None
         self._disk = Disk()
 
     # ------------------------------------------------------------------------
@@ -114,10 +115,15 @@ class Delta(Table):
     def _newest(self) -> DeltaTable | None:
         if self._place.bucket is None and not os.path.isdir(os.path.join(self._place.url, _LOG)):
             return None  # deltalake would create the folder
+        self._login = self._options()
         try:
-            return DeltaTable(self._place.url, storage_options=self._options())
+            return DeltaTable(self._place.url, storage_options=self._login)
         except TableNotFoundError:
             return None
+
+    def has_old_login(self) -> bool:
+        """Compare the options, because deltalake keeps those that a table was loaded with."""
+        return self._login != self._options()
 
     def _options(self) -> dict[str, str] | None:
         bucket = self._place.bucket

@@ -252,7 +252,7 @@ class _Run:
 
     def loaded(self) -> Table:
         """Return the table as it was last seen. A commit finds out whether that is outdated."""
-        if not self._is_loaded:
+        if not self._is_loaded or self.table.has_old_login():
             self.load()
         return self.table
 

@@ -67,6 +67,10 @@ class Table(ABC):
     def load(self) -> None:
         """Move to the newest version. Creates nothing."""
 
+    def has_old_login(self) -> bool:
+        """Tell whether the credentials were renewed, so that the table must be loaded again."""
+        return False
+
     @abstractmethod
     def entries(self) -> Iterator[Entry]:
         """Yield the ledger entries of all sinks."""

@@ -8,7 +8,7 @@ from lake_sink import DeltaSink
 from tests.lake_sink.lakes import DeltaLake
 from tests.windowlog.storage.s3_proxy import S3Proxy
 from windowed import RetryPolicy, write_once
-from windowed.testing.sink_story import frame
+from windowed.testing.sink_story import Story, frame, hold
 from windowlog.errors import KitError, NoCloudCredentials
 
 SUMS = {"mode": "accumulate", "key": ["word"], "add": ["n"]}
@@ -39,6 +39,18 @@ def test_a_data_file_is_written_again_during_an_outage(tmp_path, on_s3, proxy):
     proxy.spoil("PUT", ".snappy.parquet", *[SLOW_DOWN] * 5)
     lake.write(frame(("a", 1)), storage_options=proxy.options())
     assert (proxy.faults, lake.rows()) == ([], [("a", 1)])
+
+
+def test_a_running_sink_takes_up_changed_settings(tmp_path, on_s3, proxy, monkeypatch):
+    monkeypatch.setattr("windowlog.access.object_store.REFRESH_S", 0)
+    story = Story(DeltaSink(on_s3))
+    story.open(story.sink).adopt(None, story.beginning)
+    hold(story.sink, story.window(), ("a", 1))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.options()["endpoint"])
+    story.sink.stage(window := story.window(), frame(("b", 2)))
+    story.sink.hold(window)
+    story.sink.close()
+    assert any(path.endswith(f"_delta_log/{2:020}.json") for _, path, _ in proxy.seen)
 
 
 def test_a_wrong_key_is_refused_at_once_and_not_shown(lake_on_s3, monkeypatch):
