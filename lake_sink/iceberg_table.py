@@ -55,11 +55,13 @@ _NEW_PROPERTIES = {
 _DEFAULTS = {
     # A larger dictionary wastes time on unique values.
     "write.parquet.dict-size-bytes": str(2**16),
-    # Without merging, each commit lists one manifest more. Small ones keep a merge in Python short.
+    # Small manifests keep a merge in Python short.
     "commit.manifest-merge.enabled": "true",
-    "commit.manifest.min-count-to-merge": "20",
+    "commit.manifest.min-count-to-merge": "2",
     "commit.manifest.target-size-bytes": str(2**16),
 }
+# Each append adds a manifest. Merging them at every commit would rewrite an almost full one.
+_MERGE_EVERY = 20
 # The greatest width of a partition transform that `partition_by` takes.
 _WIDTH_MAX = 10**9
 _OUTAGES = (
@@ -258,7 +260,8 @@ class Iceberg(Table):
         if change.rows is not None:
             written = write_files(self.file_writer(), self._merged(change.rows, replaced))
             files = [file for some, _ in written for file in some]
-        ledger = {self.key: self.entry_for(held, table.metadata.next_sequence_number()).encode()}
+        sequence = table.metadata.next_sequence_number()
+        ledger = {self.key: self.entry_for(held, sequence).encode()}
         transaction = self._view().transaction()
         if replaced:
             with transaction.update_snapshot(ledger).overwrite() as overwrite:
@@ -271,7 +274,9 @@ class Iceberg(Table):
                 while files:
                     overwrite.append_data_file(files.pop())
         # This follows an overwrite too, because only an append drops manifests that are empty.
-        with transaction.update_snapshot(ledger).merge_append() as append:
+        update = transaction.update_snapshot(ledger)
+        merges = sequence % _MERGE_EVERY <= bool(replaced)  # an overwrite uses two numbers
+        with update.merge_append() if merges else update.fast_append() as append:
             for file in files:
                 append.append_data_file(file)
         updates = transaction.set_properties(ledger)._updates
