@@ -41,7 +41,7 @@ class Records:
         largest: For each such topic, the bytes of its largest record and that record's key.
     """
 
-    pieces: list[pyarrow.RecordBatch] = field(default_factory=list)
+    pieces: list[pyarrow.Table] = field(default_factory=list)
     partitions: dict[str, int] = field(default_factory=dict)
     largest: dict[str, tuple[int, bytes | None]] = field(default_factory=dict)
 
@@ -150,7 +150,7 @@ class Encoder:
                 key = part["key"][at].as_py() if "key" in names else None
                 records.largest[topic] = size.as_py(), key
 
-    def records(self, piece: pyarrow.RecordBatch) -> Iterator[Record]:
+    def records(self, piece: pyarrow.Table) -> Iterator[Record]:
         """Return a piece's records for a producer."""
         columns: Mapping[str, Any] = piece.to_pydict()
         topics = repeat(self._topic) if self._topic else columns["topic"]
@@ -185,11 +185,13 @@ def _sliced(rows: pyarrow.RecordBatch) -> Iterator[pyarrow.RecordBatch]:
     count = max(1, min(PIECE_RECORDS, len(rows) * PIECE_BYTES // (rows.nbytes or 1)))
     for start in range(0, len(rows), count):
         # A slice of a nested column still has all the items of the others, and a copy has not.
-        yield rows if count >= len(rows) else pyarrow.concat_batches([rows.slice(start, count)])
+        positions = range(start, min(start + count, len(rows)))
+        yield rows if len(positions) == len(rows) else rows.take(pyarrow.array(positions))
 
 
-def _merged(pieces: list[pyarrow.RecordBatch]) -> list[pyarrow.RecordBatch]:
-    return [pyarrow.concat_batches(pieces)] if len(pieces) > 1 else pieces
+def _merged(pieces: list[pyarrow.RecordBatch]) -> list[pyarrow.Table]:
+    """Join them without a copy, which would double the driver's memory."""
+    return [pyarrow.Table.from_batches(pieces)] if pieces else []
 
 
 def _cast(role: str, values: pyarrow.Array) -> pyarrow.Array:
