@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from windowed.facts import Facts
     from windowed.loop import Loop
-    from windowlog.contracts import StateStore
+    from windowlog.contracts import Recorder, StateStore
     from windowlog.log import WindowLog
 
 logger = logging.getLogger(__name__)
@@ -172,6 +172,7 @@ class Parts:
         locator: What commands call the pipeline. May be a placeholder; see `located`.
         locator_note: A hint that error messages print below their commands.
         store: The state store, or None.
+        deterministic: False if the transform's outputs are recorded before a sink commits them.
     """
 
     pipeline: str
@@ -186,10 +187,16 @@ class Parts:
     lock: threading.Lock = field(default_factory=threading.Lock, compare=False)
     locator_note: str = ""
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
+    deterministic: bool = True
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})
         object.__setattr__(self, "sinks", {n: Sink.adapt(s) for n, s in self.sinks.items()})
+
+    @property
+    def records_rows(self) -> bool:
+        """Whether the log gets recordings, of outputs or of an input's rows."""
+        return not self.deterministic or any(each.is_recorded for each in self.inputs.values())
 
     def located(self) -> Parts:
         """Return these parts with the locator filled in, if the user gave none.
@@ -415,6 +422,7 @@ def open_inputs(
     *,
     read_only: bool = False,
     waiting: Callable[[Sequence[str]], None] = lambda _: None,
+    recorder: Recorder | None = None,
 ) -> None:
     """Open every input with its memory and the plans it may not have folded."""
     for name, source in parts.inputs.items():
@@ -428,6 +436,7 @@ def open_inputs(
                 skips_of=lambda at: parts.log.read(at).skips,
                 waiting=waiting,
                 in_run=not read_only,
+                recorder=recorder or parts.log.recorder(),
             )
         )
 

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from windowed.recovery import Decision
     from windowed.state import Made, State
     from windowlog.contracts import Frame, Sink
+    from windowlog.recordings import LogRecorder
 
 logger = logging.getLogger(__name__)
 
@@ -137,6 +138,8 @@ def _evidence_of_other_driver(
 # Moving the mark costs a sync. Purging after every window took a third of the overhead
 # (benchmarks/overhead.py).
 PURGE_EVERY = 32
+# Large recordings do not wait for that, or they would take 32 times the space of a window.
+PURGE_RECORDED_BYTES = 64 * 2**20
 
 # A deletion takes 0.15 ms, so 32 at once doubled the time of that window. Two per window keep up.
 DELETIONS_AT_ONCE = 2
@@ -162,6 +165,7 @@ class Loop:
     _held: dict[str, int] = field(default_factory=dict)
     _replay: Iterator[int] = field(default_factory=lambda: iter(()))
     _stager: Stager = field(init=False)
+    _recorder: LogRecorder = field(init=False)
     _committed: int = 0
     _since_purge: int = 0
     # What the newest plans were made from. None during the replays, which come first.
@@ -184,7 +188,10 @@ class Loop:
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
-            lifecycle.open_inputs(self.parts, self.spark, waiting=self.listener.waiting)
+            self._recorder = self.parts.log.recorder(self.run_id)
+            lifecycle.open_inputs(
+                self.parts, self.spark, waiting=self.listener.waiting, recorder=self._recorder
+            )
             self.start_at(facts.positions())
             self.open_state(facts)
         # Only now, because a refused start must leave the log's folder as it is.
@@ -227,15 +234,17 @@ class Loop:
             plans = self.plan(self._bounds)
         inputs = self.parts.inputs
         self._without_columns = [n for n in inputs if not inputs[n].knows_columns(plans[n])]
-        if self._without_columns:
-            return None
         # The very first window is logged even when it is empty: it pins where every input starts.
-        if self.parts.log.begun and all(plan.empty for plan in plans.values()):
-            self.release()
+        is_idle = self.parts.log.begun and all(plan.empty for plan in plans.values())
+        if self._without_columns or is_idle:
+            self._recorder.forget()
+            if not self._without_columns:
+                self.release()
             return None
         with self.timing.step("log"):
             if not self.parts.log.begun:
                 lifecycle.create_ledgers(self.parts, self._facts, self.run_id)
+            self._recorder.keep()
             window = self.parts.log.append(self.draft(plans))
         self._positions = window.positions
         self._log(logging.INFO, "planned window %d (%s)", window.id, _describe(window))
@@ -322,13 +331,15 @@ class Loop:
         started_s = self.clock.monotonic_s()
         self._write(window, make)
         self._notify_committed(window)
+        self._recorder.forget()
         elapsed_s = self.clock.monotonic_s() - started_s
         self._log(logging.INFO, "committed window %d in %.2f s", window.id, elapsed_s)
         if self.keeper is not None and self.keeper.is_due:
             self.checkpoint()
         self.release()
         self._since_purge += 1
-        if self._since_purge >= PURGE_EVERY:
+        is_large = self.parts.log.recordings.written_bytes >= PURGE_RECORDED_BYTES
+        if self._since_purge >= PURGE_EVERY or is_large:
             self.purge(DELETIONS_AT_ONCE)
         else:
             with self.timing.step("purge"):
@@ -454,6 +465,8 @@ class Loop:
             inputs = (f if f is not None else 0 for f in folded)
             needed = min([*self._held.values(), *states, *inputs])
             self.parts.log.purge(min(needed, self.parts.log.newest - self.parts.keep), at_once)
+            if self.parts.records_rows:
+                self.parts.log.purge_recordings()
 
     def idle(self) -> None:
         """Let the sinks release their locks before the run waits."""

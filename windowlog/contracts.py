@@ -163,6 +163,31 @@ class Memory(_Interface):
         """Save the version of this window unless it exists. Older versions may be deleted."""
 
 
+class Recorder(_Interface):
+    """Keeps the rows of a source that cannot return them twice, for as long as their plan."""
+
+    @required
+    def record(self, rows: pyarrow.Table) -> Json:
+        """Store rows durably. Call it in `Input.plan`, and put the result into a part's detail.
+
+        The rows count only once that plan is logged. A preview keeps them in memory.
+        """
+
+    @required
+    def rows(self, recorded: Json) -> pyarrow.Table:
+        """Return the rows for a result of `record`, also in a later run, or raise RecordingLost."""
+
+
+class _NoRecorder(Recorder):
+    """Stands in where a context was made without a recorder."""
+
+    def record(self, rows: pyarrow.Table) -> Json:
+        raise NotImplementedError("This InputContext was created without recorder=.")
+
+    def rows(self, recorded: Json) -> pyarrow.Table:
+        raise NotImplementedError("This InputContext was created without recorder=.")
+
+
 @dataclass(frozen=True)
 class InputContext:
     """What an input receives when it is opened.
@@ -177,6 +202,7 @@ class InputContext:
         skips_of: `skips_of(w)` returns the skips of logged window w, for all inputs.
         waiting: `waiting(names)` shows what a slow call is waiting for, such as a long listing.
         in_run: True in a run. Otherwise, as in `preview`, frames must stay usable after `close`.
+        recorder: Where an input that `is_recorded` keeps its rows.
     """
 
     spark: SparkSession | None
@@ -186,6 +212,7 @@ class InputContext:
     skips_of: Callable[[int], Sequence[Skip]] = field(default=lambda _: (), kw_only=True)
     waiting: Callable[[Sequence[str]], None] = field(default=lambda _: None, kw_only=True)
     in_run: bool = field(default=False, kw_only=True)
+    recorder: Recorder = field(default=_NoRecorder(), kw_only=True)
 
 
 class Input(_Interface):
@@ -198,10 +225,13 @@ class Input(_Interface):
         remembers: True if the position is more than a plan's `end`. The input then keeps the rest
             in `InputContext.memory`.
         sets_aside: True if `read_aside` is to be called in place of `read`. It must never change.
+        is_recorded: True if the source cannot return the same rows twice. `plan` then fetches them
+            and passes them to `InputContext.recorder`, from which `read` gets them back.
     """
 
     remembers: bool = False
     sets_aside: bool = False
+    is_recorded: bool = False
 
     @required
     def identity(self) -> InputIdentity:
@@ -398,10 +428,13 @@ class Sink(_Interface):
         keeps_runs: True if the sink has a separate ledger entry, and separate staged rows, for each
             `SinkContext.batch_run`. Each run holds one window with an id of its own, in any order.
             Otherwise `write_once` lists all runs in the positions of the sink's one entry.
+        takes_arrow: True if `stage` writes an Arrow table just as it would write the DataFrame that
+            the table came from. Recorded outputs then do not pass through Spark again.
     """
 
     tables: Sequence[str] = ()
     keeps_runs: bool = False
+    takes_arrow: bool = False
 
     @required
     def identity(self) -> SinkIdentity:

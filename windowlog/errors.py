@@ -1,4 +1,4 @@
-"""The base class of all errors of the kit, and the errors of the window log (WL1 to WL20).
+"""The base class of all errors of the kit, and the errors of the window log (codes WL).
 
     KitError
     ├── BadArgument (ValueError)      WL1   a wrong argument, found on construction
@@ -22,7 +22,8 @@
     ├── SinkUsedAlone                 WL19  a sink was called directly
     ├── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
-    └── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
+    ├── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
+    └── RecordingLost                 WL23  recorded rows are missing or damaged
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 docs/errors.md gives the cause and remedy for each code.
@@ -265,6 +266,14 @@ class ObjectStoreRefused(KitError):
     """{where} cannot be used: {reason}. {remedy}"""
 
     code = "WL22"
+
+
+class RecordingLost(KitError):
+    """The recording {name} in {where} is {found}, so its rows cannot be read. Nothing was changed.
+    Restore that record from a backup. Without one, the command `skip` gives up an input's rows, and
+    `discard` has the transform compute a window's outputs again."""
+
+    code = "WL23"
 
 
 class MirrorAway(UserWarning):

@@ -6,6 +6,7 @@
     skips/000000000042.1.json      the first skip of plan 42
     adoptions/000000000042.1.json  the first decision about an input beside plan 42
     inputs/lines/000000000040.json what input `lines` remembers after window 40
+    rows/, decisions/              recorded rows and outputs; see recordings.py
 
 A log may be opened by two drivers at once; each record is created exclusively, so at most one of
 them owns window n. Nothing is locked: a lock that outlives a killed driver is worse than a fence.
@@ -30,6 +31,7 @@ from windowlog.errors import (
     RecordTorn,
     WrongPipeline,
 )
+from windowlog.recordings import LogRecorder, Recordings
 from windowlog.records import (
     NO_HEADER,
     LogMemory,
@@ -189,6 +191,7 @@ class WindowLog:
         self._marks = Marks(self.storage.within(records.MARKS))
         self._headers = self.storage.within(records.HEADERS)
         self.notes = Notes(self.storage)
+        self.recordings = Recordings(self.storage)
         self._header: Header | None = None
         self._header_bytes = b""
         self._state: LogState | None = None
@@ -215,6 +218,7 @@ class WindowLog:
         if (own := self.storage.for_pipeline(pipeline)) is not None:
             self._use(own)
         check_alone(self.storage)
+        self.recordings.pipeline = pipeline
         self._failure = self._state = None
         self._attempts = {}
         first = self._newest_header()
@@ -304,7 +308,7 @@ class WindowLog:
             raise RecordTorn(name=name, expected=f"log {self.header.log_id}", found=window.log_id)
         with self._unless_purged(window_id):
             skips = self.notes.skips(window_id)
-        self._fence(window_id)
+        self.fence(window_id)
         return replace(window, skips=skips)
 
     def append(self, draft: Draft) -> Window:
@@ -338,7 +342,7 @@ class WindowLog:
         window = from_json(written, digest=codec.digest(data))
         self._state = replace(last, newest=window.id, torn=False, window=window)
         # The record stays, fenced or not: others may have seen it; below the mark it is debris.
-        self._fence(window.id)
+        self.fence(window.id)
         return window
 
     @property
@@ -354,6 +358,13 @@ class WindowLog:
     def low_water_mark(self) -> int:
         """Return the window below which records are ignored. Costs one small listing."""
         return self._marks.newest(self.header.first)
+
+    def fence(self, window_id: int) -> None:
+        """Raise Fenced if another driver has moved the low-water mark past this window (I8)."""
+        mark = self.low_water_mark()
+        if window_id < mark:
+            evidence = f"the low-water mark has moved to {mark}, past our window {window_id}"
+            raise self._fenced(evidence)
 
     def purge(self, floor: int, at_once: int | None = None) -> int:
         """Raise the mark to `floor` and delete the plans below it, except the newest plan (I5).
@@ -372,6 +383,13 @@ class WindowLog:
             self._names.expire(floor)
             logger.debug("Moved the low-water mark to window %d", floor)
         return self.sweep(at_once)
+
+    def purge_recordings(self) -> None:
+        """Delete the recordings of the windows below the mark."""
+        mark = self._last().mark
+        # Only a durable mark keeps their plans from being used again after a power cut.
+        self._marks.sync()
+        self.recordings.purge(lambda window_id: window_id < mark)
 
     def sweep(self, at_once: int | None = None) -> int:
         """Delete at most `at_once` plans below the mark, oldest first. Return the count."""
@@ -401,6 +419,11 @@ class WindowLog:
         """The durable records of input `name`."""
         return LogMemory(self.storage.within(records.INPUTS).within(name))
 
+    def recorder(self, run_id: str | None = None) -> LogRecorder:
+        """Return a recorder for the inputs of a run. Without a run, it stores nothing."""
+        next_window = None if run_id is None else lambda: self.newest + 1
+        return LogRecorder(self.recordings, next_window, run_id or "preview", self.fence)
+
     def close(self) -> None:
         """Close the storage. Call `open` before using the log again."""
         self._state = None
@@ -428,14 +451,8 @@ class WindowLog:
         try:
             yield
         except RecordNotFound:
-            self._fence(window_id)
+            self.fence(window_id)
             raise
-
-    def _fence(self, window_id: int) -> None:
-        mark = self.low_water_mark()
-        if window_id < mark:
-            evidence = f"the low-water mark has moved to {mark}, past our window {window_id}"
-            raise self._fenced(evidence)
 
     def _fenced(self, evidence: str) -> Fenced:
         return Fenced(pipeline=self.header.pipeline, evidence=evidence)

@@ -42,6 +42,8 @@ SKIPS = "skips"
 ADOPTIONS = "adoptions"
 INPUTS = "inputs"
 PAIRINGS = "pairings"
+ROWS = "rows"
+DECISIONS = "decisions"
 
 # Twelve digits keep a listing in order for 10**12 windows: one each millisecond for thirty years.
 # More are accepted.
@@ -77,6 +79,11 @@ def attempts_by_record(names: Iterable[str]) -> dict[int, list[int]]:
 def staged_name(window_id: int, run_id: str, token: str) -> str:
     """The name of one attempt of one run at one window."""
     return f"{window_id:012d}.{run_id}.{token}"
+
+
+def new_staged_name(window_id: int, run_id: str) -> str:
+    """Return a name that no other attempt at this window has."""
+    return staged_name(window_id, run_id, uuid4().hex)
 
 
 def staged_window(name: str) -> int | None:
@@ -215,6 +222,10 @@ class Marks:
     def newest(self, first: int) -> int:
         """Return the current mark, at least `first`, which hides an earlier log's leftovers."""
         return max([first, *attempts_by_record(self._storage.list())])
+
+    def sync(self) -> None:
+        """Make the marks durable, in case their writer died before doing so."""
+        self._storage.sync()
 
     def create(self, floor: int) -> None:
         """Create the mark `floor`, or make the one that is there durable."""
@@ -459,7 +470,7 @@ class Saved:
 
 def folder_name(log_id: str, window_id: int, run_id: str) -> str:
     """Return a unique folder for the rows of one attempt, relative to the store's folder."""
-    return f"{log_id}/{STATES}/{staged_name(window_id, run_id, uuid4().hex)}"
+    return f"{log_id}/{STATES}/{new_staged_name(window_id, run_id)}"
 
 
 class CheckpointRecords:

@@ -295,7 +295,8 @@ def open_input(opened: Opened, name: str) -> Input:
     source = opened.parts.inputs[name]
     memory = ReadOnlyMemory(opened.parts.log.memory(name))
     plans_after = partial(opened.parts.log.plans_after, name)
-    source.open(InputContext(NO_SESSION, name, memory, plans_after))
+    recorder = opened.parts.log.recorder()
+    source.open(InputContext(NO_SESSION, name, memory, plans_after, recorder=recorder))
     return source
 
 

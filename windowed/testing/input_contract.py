@@ -61,7 +61,8 @@ class InputRun:
         self.input = self._make()
         log = self.windows
         plans_after = partial(log.plans_after, NAME)
-        self.input.open(InputContext(self._spark, NAME, log.memory(NAME), plans_after))
+        memory, recorder = log.memory(NAME), log.recorder("run")
+        self.input.open(InputContext(self._spark, NAME, memory, plans_after, recorder=recorder))
         if self._held:
             self.input.committed([(self._held, log.read(self._held).plans[NAME])])
         return self

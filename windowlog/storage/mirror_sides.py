@@ -504,11 +504,20 @@ def _reason(error: Exception) -> str:
 # on the mirror first, so one that is missing there was deleted on purpose; and a mirror that has
 # lost its pairing, headers or newest window is refused before this point.
 
-# The copy order lets a concurrent reader find all that a record needs: notes before plans, marks
-# after them. The header is last, because a mirror without one is not trusted.
-_ORDER = (records.SKIPS, records.ADOPTIONS, records.WINDOWS, records.INPUTS, records.MARKS)
+# The copy order lets a concurrent reader find all that a record needs: recordings and notes before
+# plans, marks after them. The header is last, because a mirror without one is not trusted.
+_OPTIONAL = (records.ROWS, records.DECISIONS, records.INPUTS)
+_ORDER = (
+    records.ROWS,
+    records.DECISIONS,
+    records.SKIPS,
+    records.ADOPTIONS,
+    records.WINDOWS,
+    records.INPUTS,
+    records.MARKS,
+)
 # The folders that every log has, in that order.
-FIXED = (*(path for path in _ORDER if path != records.INPUTS), records.HEADERS)
+FIXED = (*(path for path in _ORDER if path not in _OPTIONAL), records.HEADERS)
 # Their newest record is never deleted.
 _ENDS = (records.HEADERS, records.WINDOWS)
 

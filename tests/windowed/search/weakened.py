@@ -94,9 +94,9 @@ class NoMarkAfterAppend(WindowLog):
         self._appending = True
         return super().append(draft)
 
-    def _fence(self, window_id: int) -> None:
+    def fence(self, window_id: int) -> None:
         if not self._appending:
-            super()._fence(window_id)
+            super().fence(window_id)
 
 
 class NoMarkAfterRead(WindowLog):
@@ -112,9 +112,9 @@ class NoMarkAfterRead(WindowLog):
         finally:
             self._appending = False
 
-    def _fence(self, window_id: int) -> None:
+    def fence(self, window_id: int) -> None:
         if self._appending:
-            super()._fence(window_id)
+            super().fence(window_id)
 
 
 class TornSetAside(WindowLog):
