@@ -31,7 +31,7 @@ help:
 	@echo "make spark-versions        run the core tests on each supported PySpark, or on some: SPARK='4.0 4.3'"
 	@echo "make server-versions       run the database tests on the oldest and newest PostgreSQL and MySQL, from conda-forge"
 	@echo "make soak                  run the long tests too, on a real disk: all variants, large sizes, many kills"
-	@echo "make services              start HDFS, Kafka, PostgreSQL, MariaDB and S3 and write their addresses to .services/env"
+	@echo "make services              start HDFS, Kafka, RabbitMQ, PostgreSQL, MariaDB and S3 and write their addresses to .services/env"
 	@echo "make services-stop         stop them"
 	@echo "make wheel                 build the wheel into dist/"
 	@echo "make clean                 delete .venv, .run and all caches"

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
     from pyspark.sql import SparkSession
 
+    from windowed.testing.services import RabbitService
+
 _LOGGING = "rootLogger.level = error\n"
 
 
@@ -69,3 +71,12 @@ def windowed_duckdb() -> Iterator[DuckDBPyConnection]:
 def windowed_log(tmp_path: Path) -> Path:
     """The path of a folder that does not exist yet, for `Pipeline(log=windowed_log)`."""
     return tmp_path / "windowed_log"
+
+
+@pytest.fixture(scope="session")
+def windowed_rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitService]:
+    """A real local RabbitMQ shared by all tests. Give each test its own `create_queue()`."""
+    from windowed.testing.services import RabbitService
+
+    with RabbitService(tmp_path_factory.mktemp("windowed_rabbitmq")) as service:
+        yield service

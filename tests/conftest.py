@@ -27,13 +27,14 @@ if TYPE_CHECKING:
         KafkaService,
         MariaDbService,
         PostgresService,
+        RabbitService,
         S3Service,
         SparkClusterService,
         SparkConnectService,
     )
     from windowed.testing.services.databases import DatabaseService
 
-_Server = TypeVar("_Server", bound="DatabaseService | S3Service")
+_Server = TypeVar("_Server", bound="DatabaseService | RabbitService | S3Service")
 _Report = TypeVar("_Report", pytest.TestReport, pytest.CollectReport)
 
 # The same examples on every run: a red build can be repeated. The profile "soak" looks further.
@@ -56,7 +57,7 @@ speed.tune_python()
 speed.tune_spark()
 
 # Groups of tests that stay on one worker, longest first. All other tests are grouped by file.
-_GROUPS = ("spark", "hdfs", "kafka", "cluster", "secured")
+_GROUPS = ("spark", "hdfs", "kafka", "rabbitmq", "cluster", "secured")
 # The fixture of each database server, and the words that stand for it in the ids of tests.
 _SERVERS = {"postgresql": ("postgres",), "mariadb": ("mariadb", "mysql")}
 
@@ -103,7 +104,7 @@ def _group(item: pytest.Item) -> str:
         return "cluster"
     # Each server starts once. Its group has its own Spark session, which spreads the Spark tests.
     # Database servers start in a second or two, so each worker has its own and they need no group.
-    shared = (name for name in ("hdfs", "kafka", "spark") if name in fixtures)
+    shared = (name for name in ("hdfs", "kafka", "rabbitmq", "spark") if name in fixtures)
     return next(shared, item.nodeid.partition("::")[0])
 
 
@@ -256,6 +257,20 @@ def mariadb(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MariaDbService
 
     folder = tmp_path_factory.mktemp("mariadb")
     yield from _serving(MariaDbService(folder, settings=servers.QUICK_MARIADB))
+
+
+@pytest.fixture(scope="session")
+def rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitService]:
+    """One real RabbitMQ for the whole run. Work on queues of your own, and leave it running."""
+    from windowed.testing.services import RabbitService
+
+    yield from _serving(RabbitService(tmp_path_factory.mktemp("rabbitmq")))
+
+
+@pytest.fixture(scope="session")
+def windowed_rabbitmq(rabbitmq: RabbitService) -> RabbitService:
+    """Let examples from the manual, which use the kit's fixture, run on the shared broker."""
+    return rabbitmq
 
 
 @pytest.fixture(scope="session")

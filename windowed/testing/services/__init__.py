@@ -1,13 +1,14 @@
-"""Real local HDFS, Kafka, PostgreSQL, MariaDB, S3 and Spark servers. They stop with your tests.
+"""Real local HDFS, Kafka, RabbitMQ, PostgreSQL, MariaDB, S3 and Spark servers.
 
-`python -m windowed.testing.services start` starts all but Spark and leaves them running. See
-docs/testing_your_pipeline.md.
+They stop with your tests. `python -m windowed.testing.services start` starts all but Spark and
+leaves them running. See docs/testing_your_pipeline.md.
 """
 
 from windowed.testing.services.databases import MariaDbService, PostgresService
 from windowed.testing.services.errors import ServiceFailed, ServiceUnavailable
 from windowed.testing.services.hdfs import HdfsService
 from windowed.testing.services.kafka import KafkaService
+from windowed.testing.services.rabbitmq import RabbitService
 from windowed.testing.services.s3 import S3Service
 from windowed.testing.services.spark import SparkClusterService, SparkConnectService
 
@@ -16,6 +17,7 @@ __all__ = [
     "KafkaService",
     "MariaDbService",
     "PostgresService",
+    "RabbitService",
     "S3Service",
     "ServiceFailed",
     "ServiceUnavailable",

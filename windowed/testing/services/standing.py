@@ -17,6 +17,7 @@ from windowed.testing.services.databases import MariaDbService, PostgresService,
 from windowed.testing.services.errors import ServiceFailed
 from windowed.testing.services.hdfs import HdfsService
 from windowed.testing.services.kafka import KafkaService
+from windowed.testing.services.rabbitmq import RabbitService
 from windowed.testing.services.s3 import S3Service
 
 ENV = "env"
@@ -37,6 +38,7 @@ class Service(Protocol):
 SERVICES: dict[str, Callable[[Path], Service]] = {
     "hdfs": lambda folder: HdfsService(folder, stays=True),
     "kafka": lambda folder: KafkaService(folder, stays=True),
+    "rabbitmq": lambda folder: RabbitService(folder, stays=True),
     "postgresql": lambda folder: PostgresService(folder, stays=True),
     "mariadb": lambda folder: MariaDbService(folder, stays=True),
     "s3": lambda folder: S3Service(folder, stays=True),
