@@ -246,6 +246,7 @@ class JdbcSink(Sink):
     """
 
     keeps_runs = True
+    takes_arrow = True
     _committer: Committer | None = None
     _staged: Staged | None = None
     _early: EarlyAppend | None = None

@@ -66,6 +66,8 @@ class LakeSink(Sink):
         where: Its full name for messages.
     """
 
+    takes_arrow = True
+
     def __init__(self, name: str, where: str, mode: Mode, load: str, patience_s: float) -> None:
         if load not in LOADS:
             allowed = f"Pass one of {', '.join(map(repr, LOADS))}"

@@ -34,6 +34,7 @@ KitError
 ├── JobNameTaken            WD33  a ledger entry is not this batch job's
 ├── JobSinkChanged          WD34  a batch job's target is gone, or its target or mode has changed
 ├── RedoUnsupported         WD35  a sink cannot replace a run's rows
+├── DecisionRefused         WD36  a sink refuses rows that were recorded and decided
 ├── SparkTooOld             WD45  the job runs on Spark 3
 └── WorkersUnfit            WD21  Spark's Python workers lack what the pipeline needs
 """
@@ -75,6 +76,7 @@ __all__ = [
     "BatchesMissing",
     "CheckpointBehind",
     "ChoiceRefused",
+    "DecisionRefused",
     "InUse",
     "InputChanged",
     "JobNameTaken",
@@ -86,6 +88,7 @@ __all__ = [
     "MemoryLost",
     "NewSink",
     "NotAdopted",
+    "NotDeterministic",
     "NotLocated",
     "OtherQuery",
     "OutOfTurn",
@@ -183,6 +186,17 @@ class StreamingFrame(KitError):
     docs/existing_jobs.md."""
 
     code = "WD32"
+
+
+class DecisionRefused(KitError):
+    """{what} of {pipeline!r} is decided, but its recorded rows cannot be written. {standing}
+    Running again does not call the transform. The cause: {cause}"""
+
+    code = "WD36"
+
+
+class NotDeterministic(UserWarning):
+    """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
 
 
 class TargetNotEmpty(UserWarning):

@@ -14,7 +14,7 @@ from windowlog.errors import KitError
 from windowlog.values import Plan
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, SparkSession
 
     from windowlog.contracts import Frame, Input, Output, Schema, Sink
     from windowlog.window import Window
@@ -168,6 +168,11 @@ def is_frame(value: object) -> bool:
     if isinstance(value, pyarrow.Table):
         return True
     return hasattr(value, "schema") and hasattr(value, "toArrow")
+
+
+def session_of(frame: Frame) -> SparkSession | None:
+    """Return a frame's session, or None for an Arrow table."""
+    return None if isinstance(frame, pyarrow.Table) else frame.sparkSession
 
 
 def refuse_streaming(value: object, what: str) -> None:

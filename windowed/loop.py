@@ -1,24 +1,26 @@
 """The steps of one window. docs/guarantees.md derives the guarantees from them.
 
     step           what happens                                       what is durable afterwards
-     0 decide      read ledgers, then the log; refuse or continue     nothing new
+     0 recover     read ledgers, then the log; refuse or continue     nothing new
      1 plan        each input plans its next ranges                   nothing new
      2 log         append the plan, then read the low-water mark      plan n, which never changes
      3 read        exactly the plan's rows, lazily                    nothing new
      4 transform   the user's function                                nothing new
      5 stage       all of Spark's work                                at most invisible leftovers
      6 verify      check that the planned data has not changed        nothing new
+       decide      if not deterministic, record outputs and state     the decision of n
      7 hold        each sink commits rows and ledger in one step      the sinks hold n
      8 committed   inputs advance, sinks publish, listeners hear      their own repeatable changes
      9 checkpoint  if due, save the state and read it back            the state after n
     10 purge       move the mark, then delete plans below it          the mark
 
-This module keeps three invariants. The log keeps I1, I2 and I8, and the sinks keep I3 and I7.
+This module keeps four invariants. The log keeps I1, I2 and I8, and the sinks keep I3 and I7.
 
     I4  committed(n) is called only after every sink holds n.
     I5  A purge keeps all plans from the lowest of these on: the window that every sink holds, the
         older checkpoint, and the window that every input has folded.
     I6  At most one window is in flight.
+    I9  Unless the pipeline is deterministic, sinks and state get only the rows of the decision.
 """
 
 from __future__ import annotations
@@ -32,19 +34,22 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from windowed import lifecycle
+from windowed.decisions import TwoPhases
 from windowed.frames import (
     Stager,
     computed_once,
     count_records,
     count_rejects,
     explaining_input_errors,
+    frames_of,
     naming_window,
     read_all,
 )
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
+from windowed.spark_plans import plans_of, warn_if_not_deterministic
 from windowed.state import Keeper
-from windowlog.errors import Fenced, NotHeld, SourceChanged
+from windowlog.errors import Fenced, NotHeld, RecordingLost, SourceChanged, pipeline_command
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window
 
@@ -175,8 +180,14 @@ class Loop:
     _seconds_before: dict[str, float] = field(default_factory=dict)
     _written: dict[str, int | None] = field(default_factory=dict)
 
+    # The frames of the run's first window, until its outputs' plans have been checked.
+    _first_frames: list[Frame] | None = None
+
     def __post_init__(self) -> None:
         self._stager = Stager(self.parts.pipeline)
+        may_disagree = len(self.parts.sinks) > 1 or self.parts.store is not None
+        if may_disagree and self.parts.deterministic:
+            self._first_frames = []
 
     def open(self) -> Decision:
         """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
@@ -310,7 +321,17 @@ class Loop:
         for name in window.plans.keys() - self.parts.inputs.keys():
             self._check_removed_input(name, window)
         with self.timing.step("read"):
-            return read_all(self.parts.inputs, window)
+            frames = read_all(self.parts.inputs, window)
+        if self._first_frames is not None:
+            self._first_frames = list(frames.values())
+        return frames
+
+    def phases(self, window: Window) -> TwoPhases | None:
+        """Look up the window's decision. Return None if the pipeline is deterministic."""
+        if self.parts.deterministic:
+            return None
+        with self.timing.step("log"):
+            return TwoPhases(self.parts.log.recordings, window.id, window.digest, self.run_id)
 
     def _check_removed_input(self, name: str, window: Window) -> None:
         skipped = {skip.part for skip in window.skips if skip.input == name}
@@ -366,14 +387,10 @@ class Loop:
         attempts = self.parts.retry.window_attempts
         for attempt in range(1, attempts + 1):
             try:
-                with (
-                    naming_window(self.parts.pipeline, window),
-                    explaining_input_errors(self.parts.inputs),
-                    fencing(self.parts, self._held, self.keeper),
-                ):
-                    self._stage(window, make())
-                    self._verify(window)
-                self._hold(window)
+                if (phases := self.phases(window)) is None:
+                    self._write_directly(window, make)
+                else:
+                    self._write_in_phases(window, make, phases)
                 return
             except NotHeld as error:
                 if attempt == attempts:
@@ -385,6 +402,64 @@ class Loop:
                 cause = f"{lifecycle.error_name(error)} in sink {error.values.get('sink')}"
                 self._log(logging.WARNING, message, window.id, cause, attempt, attempts, when)
                 self.clock.wait(pause_s, self.stop)
+
+    @contextmanager
+    def _computing(self, window: Window) -> Iterator[None]:
+        with (
+            naming_window(self.parts.pipeline, window),
+            explaining_input_errors(self.parts.inputs),
+            fencing(self.parts, self._held, self.keeper),
+        ):
+            yield
+
+    def _write_directly(self, window: Window, make: Callable[[], Made]) -> None:
+        with self._computing(window):
+            made = make()
+            if self._first_frames is not None:
+                inputs, self._first_frames = plans_of(self._first_frames), None
+                outputs = plans_of(frames_of(made.frames()))
+                warn_if_not_deterministic(self.parts.pipeline, outputs, inputs)
+            self._stage(window, made)
+            self._verify(window)
+        self._hold(window)
+
+    def _write_in_phases(self, window: Window, make: Callable[[], Made], phases: TwoPhases) -> None:
+        command = pipeline_command("discard", str(window.id))
+        with phases.explaining(
+            f"Window {window.id}",
+            lambda: [name for name, held in self._held.items() if held >= window.id],
+            lambda _: ("discard the decision, so that they are computed again", command),
+        ):
+            with self._computing(window):
+                if phases.decided is None:
+                    self._decide(window, make(), phases)
+                else:
+                    self._stage_decided(window, phases)
+            # After a purge, a paused driver could decide the window a second time.
+            self.parts.log.fence(window.id)
+            self._hold(window)
+
+    def _decide(self, window: Window, made: Made, phases: TwoPhases) -> None:
+        """Phase one. An error before its last step leaves the window undecided."""
+        with self.timing.step("stage"):
+            phases.compute(made)
+            made = phases.made(self.spark, dict(self._sinks_behind(window)), self.state)
+        self._stage(window, made)
+        self._verify(window)
+        with self.timing.step("log"):
+            phases.decide()
+
+    def _stage_decided(self, window: Window, phases: TwoPhases) -> None:
+        """Stage the recorded rows, without asking the inputs or the transform."""
+        self._log(logging.INFO, "window %d is decided; using its recorded outputs", window.id)
+        try:
+            with self.timing.step("read"):
+                made = phases.made(self.spark, dict(self._sinks_behind(window)), self.state)
+        except RecordingLost:
+            self.parts.log.fence(window.id)
+            raise
+        self._stage(window, made)
+        self.records, self.aside = sum(plan.records or 0 for plan in window.plans.values()), {}
 
     def _sinks_behind(self, window: Window) -> list[tuple[str, Sink]]:
         return [(n, s) for n, s in sorted(self.parts.sinks.items()) if self._held[n] < window.id]

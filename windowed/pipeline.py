@@ -184,6 +184,9 @@ class Pipeline:
         locator: What commands call this pipeline, such as "jobs.counts:pipeline". Default: found
             automatically if the pipeline is a variable of a module.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
+        deterministic: Pass False if the transform may return other rows when it is called again,
+            as with `uuid()` or a web service. Its results are then recorded in the log before any
+            sink commits, so that all sinks and the state agree. Default: True.
 
     Raises:
         BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
@@ -221,6 +224,7 @@ class Pipeline:
         keep: int = 0,
         locator: str | None = None,
         retry: RetryPolicy | None = None,
+        deterministic: bool = True,
     ) -> None:
         validation.check_name(name)
         validation.check_inputs(inputs)
@@ -228,6 +232,7 @@ class Pipeline:
         validation.check_keep(keep)
         validation.check_retry(retry)
         validation.check_state(state, checkpoint_every)
+        validation.check_deterministic(deterministic)
         self.name = name
         self.inputs = dict(inputs)
         self.sinks = dict(sorted(sinks.items()))
@@ -238,6 +243,7 @@ class Pipeline:
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
         self.retry = retry or RetryPolicy()
+        self.deterministic = deterministic
         self._in_use = threading.Lock()
         self._locator = locator
         parts = self.parts
@@ -266,6 +272,7 @@ class Pipeline:
             lock=self._in_use,
             locator_note=folder_note() if self._locator else "",
             find_locator=lambda: _find_locator(self),
+            deterministic=self.deterministic,
         )
 
     def run(
@@ -393,6 +400,8 @@ class Pipeline:
         loop = self._loop(spark, None, [])
         with _inspecting(loop.parts):
             window = _peek(loop)
+            if (phases := loop.phases(window)) is not None and phases.decided is not None:
+                return dict(phases.frames(spark, loop.parts.sinks))
             with (
                 explaining_worker_errors(),
                 naming_window(self.name, window),

@@ -29,7 +29,7 @@ from windowed.loop import Loop, Timing
 from windowed.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.progress import Summary
 from windowed.state import Made, NextState, State, check_next
-from windowlog.errors import BadArgument, KitError
+from windowlog.errors import BadArgument, Fenced, KitError
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -564,12 +564,27 @@ class OwnRun:
             raise OutOfTurn(what=f"next() was called before hold() for window {self._current.id}")
         with self._loop.parts.retry.applied():
             window = self._loop.next(self._loop.bounds)
+            while window is not None and self._finish_if_decided(window):
+                window = self._loop.next(self._loop.bounds)
             if window is None:
                 self._loop.listener.polled(self._loop.lag())
                 self._loop.idle()
                 return None
             self._current = OpenWindow(window, self._loop.read(window))
         return self._current
+
+    def _finish_if_decided(self, window: Window) -> bool:
+        """Commit a window whose outputs are recorded, which the user's code must not see again."""
+
+        def discarded() -> Made:
+            evidence = f"it has discarded the decision of window {window.id}"
+            raise Fenced(pipeline=self._loop.parts.pipeline, evidence=evidence)
+
+        phases = self._loop.phases(window)
+        if phases is None or phases.decided is None:
+            return False
+        self._loop.work(window, discarded)
+        return True
 
     @property
     def state(self) -> State:

@@ -52,6 +52,13 @@ def check_keep(keep: Any) -> None:
         raise BadArgument(argument="keep", value=keep, allowed=allowed)
 
 
+def check_deterministic(deterministic: Any) -> None:
+    """Check the argument `deterministic`."""
+    if not isinstance(deterministic, bool):
+        allowed = "Pass True or False"
+        raise BadArgument(argument="deterministic", value=deterministic, allowed=allowed)
+
+
 def check_retry(retry: Any) -> None:
     """Require a RetryPolicy or None."""
     if retry is not None and not isinstance(retry, RetryPolicy):

@@ -102,6 +102,8 @@ class KafkaSink(Sink):
         SinkIdentity(target='topic alerts', mode='json')
     """
 
+    takes_arrow = True
+
     def __init__(
         self,
         bootstrap_servers: str | Sequence[str],

@@ -29,7 +29,7 @@ from windowed.recovery import TABLE
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
 from windowlog.contracts import InputContext
-from windowlog.errors import Fenced, KitError
+from windowlog.errors import Fenced, KitError, RecordingLost
 from windowlog.values import Plan
 from windowlog.window import Draft
 from windowlog.wiring import Adoption
@@ -260,6 +260,16 @@ class Opened:
     def window(self, window_id: int) -> Window:
         """Read a kept window with its skips."""
         return self.parts.log.read(window_id)
+
+    def is_decided(self, window_id: int) -> bool:
+        """Tell whether a replay of this kept window would use recorded outputs."""
+        if self.parts.deterministic:
+            return False
+        try:
+            found, _ = self.parts.log.recordings.decision(window_id, self.window(window_id).digest)
+        except RecordingLost:
+            return True
+        return found is not None
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from windowed.commands._common import (
     windows_text,
 )
 from windowed.progress import count_text
+from windowed.refusals import command_line
 from windowlog.values import Skip
 
 if TYPE_CHECKING:
@@ -118,6 +119,10 @@ def _plan(opened: Opened, window_id: int, name: str, words: list[str]) -> Plan:
             f"every sink holds window {window_id}, so it is not read again",
             "Pass the window that the error names.",
         )
+    if opened.is_decided(window_id):
+        command = command_line(opened.parts, "discard", str(window_id))
+        reason = f"the outputs of window {window_id} are recorded, so its inputs are not read again"
+        raise refuse(words, reason, f"To give those up, run `{command}` first.")
     plans = opened.window(window_id).plans
     plan = plans.get(name)
     if plan is None:

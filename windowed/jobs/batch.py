@@ -14,6 +14,7 @@ from datetime import UTC, date, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
+from windowed.decisions import TwoPhases
 from windowed.frames import (
     arrow_schema,
     cached,
@@ -21,20 +22,31 @@ from windowed.frames import (
     frames_of,
     is_frame,
     refuse_streaming,
+    session_of,
     type_name,
 )
-from windowed.jobs import classic
+from windowed.jobs import classic, recording
 from windowed.jobs.job import Job
-from windowed.jobs.runs import FORGET_RUNS, KEEP_RUNS, ListedRun, RedoUnsupported, open_run
+from windowed.jobs.runs import (
+    BATCH_JOB,
+    FORGET_RUNS,
+    KEEP_RUNS,
+    ListedRun,
+    RedoUnsupported,
+    open_run,
+)
 from windowed.lifecycle import error_name
 from windowed.loop import Timing
 from windowed.progress import Listener, WindowMetrics, count_text
+from windowed.spark_plans import plans_of, warn_if_not_deterministic
+from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
 from windowlog.errors import BadArgument, Fenced, NotHeld, tell
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Schema, Sink
     from windowlog.retry import RetryPolicy
+    from windowlog.storage import Place
     from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
@@ -93,6 +105,8 @@ def write_once(
     adopt: str | None = None,
     listeners: Sequence[Listener] = (),
     retry: RetryPolicy | None = None,
+    deterministic: bool = True,
+    record_in: Place | None = None,
 ) -> RunResult:
     """Write one run of a batch job to each sink that does not have it yet.
 
@@ -113,6 +127,11 @@ def write_once(
             still count as written. With "forget_runs", they can be written again. Default: refuse.
         listeners: They hear `held`, `measured`, `failed` and `ended`. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
+        deterministic: Pass False if the rows may differ when they are computed again, as with
+            `uuid()`. They are then recorded before any sink commits, so that all sinks agree.
+            Default: True.
+        record_in: The folder, bucket or database for those recordings. Required with
+            `deterministic=False`. See docs/recordings.md.
 
     Raises:
         BadArgument: An argument is invalid, or the call is made inside `foreachBatch`.
@@ -130,7 +149,8 @@ def write_once(
         >>> print(write_once(rows, "orders", run="2026-12-24", sinks=sinks))
         orders, run 2026-12-24: already written to out
     """
-    job, run = Job(name, sinks, transform, listeners, retry), _run_text(run)
+    job = Job(name, sinks, transform, listeners, retry, deterministic, record_in)
+    run = _run_text(run)
     _check_frame(frame)
     _refuse_micro_batch(frame, run)
     _check_options(transform, redo, adopt)
@@ -187,8 +207,8 @@ def _refuse_micro_batch(frame: Frame, run: str) -> None:
 def _check_options(transform: Any, redo: object, adopt: object) -> None:
     if not isinstance(redo, bool):
         raise BadArgument(argument="redo", value=redo, allowed="Pass True or False")
-    if adopt not in (None, KEEP_RUNS, FORGET_RUNS):
-        allowed = f"Pass {KEEP_RUNS!r}, {FORGET_RUNS!r} or None"
+    if adopt not in (None, KEEP_RUNS, FORGET_RUNS) and not recording.DISCARD.fullmatch(str(adopt)):
+        allowed = f"Pass {KEEP_RUNS!r}, {FORGET_RUNS!r} or None, or the value that an error gives"
         raise BadArgument(argument="adopt", value=adopt, allowed=allowed)
     try:
         parameters = inspect.signature(transform).parameters
@@ -230,6 +250,7 @@ class _Call:
         self._written: dict[str, int | None] = {}
         self._replaced: list[str] = []
         self._has_staged = False
+        self._has_looked = False
 
     def complete(self) -> RunResult:
         """Write what is missing, and tell the listener."""
@@ -272,16 +293,51 @@ class _Call:
     def _attempt(self) -> None:
         with self._timing.step("decide"):
             due = self._decide()
-        if due:
-            with self._timing.step("transform"):
-                for name in set(due) - self._schemas.keys():
-                    self._schemas[name] = arrow_schema(self._outputs[name], self._job.name)
-            with self._timing.step("stage"):
-                windows = {name: run.begin(self._schemas[name]) for name, run in self._each(due)}
-            self._write(windows)
+        place, number = self._job.place, recording.run_number(self._run)
+        recordings = place.recordings(BATCH_JOB) if place is not None else None
+        if due and recordings is not None:
+            self._write_in_phases(due, TwoPhases(recordings, number, self._run, self._job.run_id))
+        elif due:
+            self._write_directly(due)
         with self._timing.step("committed"):
             for name, run in self._each(self._runs):
                 run.sink.committed(self._window_ids[name])
+            if recordings is not None:
+                recordings.purge(lambda recorded: recorded == number)
+
+    def _write_directly(self, due: Sequence[str]) -> None:
+        with self._timing.step("transform"):
+            outputs = {name: self._outputs[name] for name in due}
+            for name in set(due) - self._schemas.keys():
+                self._schemas[name] = arrow_schema(outputs[name], self._job.name)
+        if len(self._job.sinks) > 1:
+            warn_if_not_deterministic(self._job.name, plans_of(frames_of(outputs)), [])
+        self._write(outputs, lambda: None)
+
+    def _write_in_phases(self, due: Sequence[str], phases: TwoPhases) -> None:
+        recording.discard_if_asked(phases, self._adopt)
+        # A redo is to bring new rows, not those of an earlier call that was interrupted.
+        if self._redo and phases.decided is not None and not self._has_looked:
+            phases.discard()
+        self._has_looked = True
+        if phases.decided is None:
+            with self._timing.step("transform"):
+                made = Made(self._outputs)
+            with self._timing.step("stage"), cached(self._shared_source(made.outputs)):
+                phases.compute(made)
+
+        def decide() -> None:
+            if phases.decided is None:
+                phases.decide()
+
+        def holders() -> set[str]:
+            return self._runs.keys() - set(due) | self._written.keys()
+
+        with recording.explaining(phases, f"Run {self._run}", holders):
+            sinks = {name: self._job.sinks[name] for name in due}
+            outputs = phases.made(session_of(self._frame), sinks).outputs
+            self._schemas = {name: arrow_schema(outputs[name], self._job.name) for name in due}
+            self._write(outputs, decide)
 
     def _each(self, names: Iterable[str]) -> Iterator[tuple[str, ListedRun]]:
         """Visit sinks, and have each release its database file, which other runs wait for."""
@@ -293,7 +349,7 @@ class _Call:
         """Return the sinks to write. No ledger changes until every sink has passed its checks."""
         self._runs = open_run(self._job, self._run)
         for _, run in self._each(self._runs):
-            run.check(self._runs, self._adopt)
+            run.check(self._runs, self._adopt if self._adopt in (KEEP_RUNS, FORGET_RUNS) else None)
         found = {name: run.find() for name, run in self._each(self._runs)}
         self._window_ids = {name: held for name, held in found.items() if held is not None}
         again = found.keys() - self._written.keys() if self._redo else ()
@@ -303,10 +359,14 @@ class _Call:
     def _outputs(self) -> dict[str, Output]:
         return self._job.outputs(self._frame, cast("Window", None))
 
-    def _write(self, windows: Mapping[str, Window]) -> None:
+    def _write(self, outputs: Mapping[str, Output], staged: Callable[[], None]) -> None:
+        """Stage the outputs in their sinks, call `staged`, and commit them."""
+        with self._timing.step("stage"):
+            windows = {name: run.begin(self._schemas[name]) for name, run in self._each(outputs)}
         try:
             with self._timing.step("stage"):
-                self._stage(windows)
+                self._stage(windows, outputs)
+                staged()
             with self._timing.step("hold"):
                 for name, run in self._each(windows):
                     self._commit(name, run.sink, windows[name])
@@ -321,16 +381,22 @@ class _Call:
                 raise Fenced(pipeline=self._job.name, evidence="it committed first") from error
             raise
 
-    def _stage(self, windows: Mapping[str, Window]) -> None:
-        outputs = {name: self._outputs[name] for name in windows}
-        frames = frames_of(outputs)
-        # Outputs share one reading of the source. After a failed attempt, more may follow.
-        shared = [self._frame] if len(set(map(id, frames))) > 1 else []
+    def _stage(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
+        if self._job.place is None:
+            self._cache(outputs)
+        for name, run in self._each(windows):
+            run.sink.stage(windows[name], outputs[name])
+
+    def _cache(self, outputs: Mapping[str, Output]) -> None:
+        frames, shared = frames_of(outputs), self._shared_source(outputs)
+        # After a failed attempt, more may follow.
         self._caches.enter_context(cached([*shared, *frames] if self._has_staged else shared))
         self._caches.enter_context(computed_once(outputs))
         self._has_staged = True
-        for name, run in self._each(windows):
-            run.sink.stage(windows[name], outputs[name])
+
+    def _shared_source(self, outputs: Mapping[str, Output]) -> list[Frame]:
+        """Return the job's frame if several outputs should share one reading of it."""
+        return [self._frame] if len(set(map(id, frames_of(outputs)))) > 1 else []
 
     def _commit(self, name: str, sink: Sink, window: Window) -> None:
         if name in self._window_ids:

@@ -46,6 +46,12 @@ class QueryRun:
             return cls(active.get(spark._jvm.java.util.UUID.fromString(query)))
         return None
 
+    def plans(self) -> list[Any]:
+        """Return the query's analyzed plan, which a batch's own plan does not show, if possible."""
+        with suppress(Exception):
+            return [self._execution.analyzedPlan()]
+        return []
+
     def is_active(self) -> bool:
         """Return False once the query has failed or was told to stop."""
         with suppress(Exception):  # The JVM may be gone.

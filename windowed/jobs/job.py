@@ -5,13 +5,14 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 from weakref import WeakValueDictionary
 
 from windowed import validation
 from windowed.frames import Stager, outputs_by_sink
+from windowed.jobs.recording import RecordingPlace
 from windowed.lifecycle import error_name, explaining_worker_errors
 from windowed.progress import Listener, Listeners
 from windowed.spark_version import check_spark_version
@@ -21,6 +22,7 @@ from windowlog.retry import RetryPolicy
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output
+    from windowlog.storage import Place
     from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
@@ -49,6 +51,7 @@ class Job:
         sinks: The sinks in the order in which they commit. Use them inside `working`.
         run_id: New at each `open`.
         stager: Prepares and stages the open sinks.
+        place: Where outputs are recorded, or None if the job is deterministic.
     """
 
     def __init__(
@@ -58,6 +61,8 @@ class Job:
         transform: Callable[..., Any] | None,
         listeners: Sequence[Listener],
         retry: RetryPolicy | None,
+        deterministic: bool = True,
+        record_in: Place | None = None,
     ) -> None:
         check_spark_version()
         validation.check_name(name)
@@ -71,7 +76,9 @@ class Job:
         self.stager = Stager(name)
         self._call = None if transform is None else validation.check_job_transform(transform)
         self._listeners = validation.check_listeners(listeners)
-        self._arguments = name, dict(sinks), transform, self._listeners, retry
+        self.place = RecordingPlace.checked(name, deterministic, record_in)
+        recording = deterministic, record_in
+        self._arguments = name, dict(sinks), transform, self._listeners, retry, *recording
         with _uses_lock:
             self._uses = {key: _uses.setdefault(id(sinks[key]), _Use()) for key in self.sinks}
 
@@ -127,6 +134,9 @@ class Job:
         for name, use in self._uses.items():
             if use.run_id == self.run_id:
                 self._close(name)
+        if self.place is not None:
+            with suppress(Exception):  # As for sinks, it must not hide the outcome of the write.
+                self.place.close()
 
     def _close(self, name: str) -> None:
         self._uses[name].run_id = None

@@ -6,6 +6,7 @@ import logging
 import re
 from typing import TYPE_CHECKING
 
+from windowed.jobs.recording import DISCARD
 from windowed.jobs.refusals import (
     SHOWN_DIGITS,
     STREAM,
@@ -28,7 +29,7 @@ _ADOPT = re.compile(rf"(after )?[0-9]+|[0-9]+:[0-9a-f]{{{SHOWN_DIGITS}}}")
 
 def checked_adopt(adopt: object) -> str | None:
     """Return the argument `adopt` as text."""
-    if adopt is not None and not _ADOPT.fullmatch(str(adopt)):
+    if adopt is not None and not (_ADOPT.fullmatch(str(adopt)) or DISCARD.fullmatch(str(adopt))):
         allowed = "Start the query without it. If it is needed, the error gives its value"
         raise BadArgument(argument="adopt", value=adopt, allowed=allowed)
     return None if adopt is None else str(adopt)

@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 import pyarrow
 
+from windowed.decisions import TwoPhases
 from windowed.frames import (
     cached,
     computed_once,
@@ -21,9 +22,10 @@ from windowed.frames import (
     is_frame,
     outputs_by_sink,
     refuse_streaming,
+    session_of,
     type_name,
 )
-from windowed.jobs import classic
+from windowed.jobs import classic, recording
 from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
 from windowed.jobs.ledgers import align, checked_adopt
@@ -31,6 +33,8 @@ from windowed.jobs.refusals import STREAM, position
 from windowed.lifecycle import error_name
 from windowed.loop import Timing
 from windowed.progress import Listener, WindowMetrics
+from windowed.spark_plans import plans_of, warn_if_not_deterministic
+from windowed.state import Made
 from windowlog.access.spark import is_connect
 from windowlog.errors import BadArgument, Fenced, KitError, NotHeld, tell
 from windowlog.values import Plan
@@ -39,6 +43,7 @@ from windowlog.window import Window
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
     from windowlog.retry import RetryPolicy
+    from windowlog.storage import Place
 
 logger = logging.getLogger(__name__)
 
@@ -58,6 +63,8 @@ def exactly_once(
     adopt: int | str | None = None,
     listeners: Sequence[Listener] = (),
     retry: RetryPolicy | None = None,
+    deterministic: bool = True,
+    record_in: Place | None = None,
 ) -> StreamWriter:
     """Return a function for `foreachBatch` that writes each micro-batch exactly once to each sink.
 
@@ -75,6 +82,11 @@ def exactly_once(
             applies to that situation only, so it may stay in the code. Default: None.
         listeners: Receive the events and measurements of each batch. Default: none.
         retry: How transient failures are retried before the query fails. Default: `RetryPolicy()`.
+        deterministic: Pass False if the rows may differ when they are computed again, as with
+            `uuid()`. They are then recorded before any sink commits, so that all sinks agree.
+            Default: True.
+        record_in: The folder, bucket or database for those recordings. Required with
+            `deterministic=False`. See docs/recordings.md.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -92,7 +104,8 @@ def exactly_once(
     if path is not None and not (isinstance(path, str) and path.strip()):
         allowed = "Pass the same path as in the query's option checkpointLocation"
         raise BadArgument(argument="checkpoint", value=checkpoint, allowed=allowed)
-    return StreamWriter(Job(name, sinks, transform, listeners, retry), path, checked_adopt(adopt))
+    job = Job(name, sinks, transform, listeners, retry, deterministic, record_in)
+    return StreamWriter(job, path, checked_adopt(adopt))
 
 
 @dataclass
@@ -104,6 +117,8 @@ class _Query:
     checkpoint: Checkpoint
     last: Batch | None = None
     window_ids: dict[str, int] = field(default_factory=dict)
+    # Whether a batch's plans were checked for functions that are not deterministic.
+    is_checked: bool = False
 
     def is_active(self) -> bool:
         return self.run is None or self.run.is_active()
@@ -310,23 +325,71 @@ class _BatchWrite:
         if self._is_replay is None:
             self._is_replay = len(behind) < len(job.sinks)
             self.listener.planned(window, replay=self._is_replay)
-        with step("transform"):
-            made = self.make(window) if behind else {}
-        outputs = {name: made[name] for name in behind}
-        with step("stage"), _consuming(self.frame, outputs), computed_once(outputs):
-            for name in behind:
-                job.stager.stage(name, job.sinks[name], windows[name], outputs[name])
-        with step("hold"):
-            for name in behind:
-                job.sinks[name].hold(windows[name])
-                self._written[name] = job.sinks[name].held_row_count()
-                self.listener.held(window, name)
+        recordings = job.place.recordings(self.batch.query_id) if job.place else None
+        if recordings is None or not behind:
+            self._write_directly(window, windows)
+        else:
+            phases = TwoPhases(recordings, window.id, window.digest, job.run_id)
+            self._write_in_phases(window, windows, phases)
         with step("committed"):
             for name, sink in job.sinks.items():
                 sink.committed(window_ids[name])
                 sink.idle()
+            if recordings is not None:
+                recordings.purge(lambda window_id: window_id <= window.id)
         self.query.window_ids = window_ids
         self.listener.committed(window)
+
+    def _write_directly(self, window: Window, windows: Mapping[str, Window]) -> None:
+        with self.timing.step("transform"):
+            made = self.make(window) if windows else {}
+        outputs = {name: made[name] for name in windows}
+        if len(self.job.sinks) > 1 and outputs and not self.query.is_checked:
+            self.query.is_checked = True
+            upstream = self.query.run.plans() if self.query.run else []
+            plans = [*plans_of(frames_of(outputs)), *upstream]
+            warn_if_not_deterministic(self.job.name, plans, [])
+        with self.timing.step("stage"), _consuming(self.frame, outputs), computed_once(outputs):
+            self._stage(windows, outputs)
+        self._hold(window, windows)
+
+    def _write_in_phases(
+        self, window: Window, windows: Mapping[str, Window], phases: TwoPhases
+    ) -> None:
+        job, step = self.job, self.timing.step
+        recording.discard_if_asked(phases, self.adopt)
+        was_decided = phases.decided is not None
+        if not was_decided:
+            with step("transform"):
+                outputs = self.make(window)
+            with step("stage"), _consuming(self.frame, outputs):
+                phases.compute(Made(outputs))
+
+        def holders() -> set[str]:
+            return job.sinks.keys() - windows.keys() | self._written.keys()
+
+        with recording.explaining(phases, f"Batch {self.batch.id}", holders):
+            with step("stage"):
+                behind = {name: job.sinks[name] for name in windows}
+                self._stage(windows, phases.made(session_of(self.frame), behind).outputs)
+                if not was_decided:
+                    phases.decide()
+            self._hold(window, windows)
+        if was_decided:
+            # Only now, so that the sinks get the batch even if its source has lost it.
+            with step("stage"), _consuming(self.frame, {}):
+                pass
+
+    def _stage(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
+        for name, window in windows.items():
+            self.job.stager.stage(name, self.job.sinks[name], window, outputs[name])
+
+    def _hold(self, window: Window, windows: Mapping[str, Window]) -> None:
+        with self.timing.step("hold"):
+            for name in windows:
+                self.job.sinks[name].hold(windows[name])
+                self._written[name] = self.job.sinks[name].held_row_count()
+                self.listener.held(window, name)
 
     def _decide(self) -> tuple[dict[str, int], list[str]]:
         job, query = self.job, self.query

@@ -276,6 +276,7 @@ class ListSink(Sink):
     """
 
     _row_count: int | None = None
+    takes_arrow = True
 
     def __init__(self, store: ListStore | None = None) -> None:
         self.store = store if store is not None else ListStore()

@@ -15,7 +15,7 @@ import pyarrow
 import pytest
 
 from tests.windowed.search.manifest_sink import ManifestSink
-from tests.windowed.search.numbers import Numbers
+from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
 from windowed import lifecycle
 from windowed import loop as loop_module
@@ -34,20 +34,25 @@ PIPELINE = "searched"
 INPUT = "numbers"
 STATE = "state"
 SEEN = "seen long"
+STAMPS = "stamp string"
 
 
 @dataclass(frozen=True)
 class Setting:
     """What all drivers of one search are made of. `sinks` name -> class: a ListSink is put behind a
     seam, a ManifestSink gets a folder. With `checkpoint_every` there is a state, which has how many
-    numbers there were before. Put another class in, or apply a `patch`, to take a safeguard
-    out."""
+    numbers there were before. With `random`, each row and the state carry the name of the run that
+    computed them. With `forgets`, the input is recorded. Put another class in, or apply a `patch`,
+    to take a safeguard out."""
 
     count: int
     sinks: Mapping[str, type[ListSink | ManifestSink]]
     folds_every: int | None = None
     checkpoint_every: int | None = None
     listens: bool = False
+    random: bool = False
+    deterministic: bool = True
+    forgets: bool = False
     loop: type[Loop] = Loop
     log: type[WindowLog] = WindowLog
     log_storage: type[SeamStorage] = SeamStorage
@@ -64,17 +69,22 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
         else:
             sinks[name] = kind(SeamStorage(perform, name))
     source = Numbers(setting.count, take, folds_every=setting.folds_every)
+    if setting.forgets:
+        source = RecordedNumbers(setting.count, take, run_id)
     log = setting.log(setting.log_storage(perform, "log"))
     parts = Parts(PIPELINE, {INPUT: source}, sinks, log, "MODULE:PIPELINE")
+    parts = replace(parts, deterministic=setting.deterministic)
     if setting.checkpoint_every is not None:
-        store = setting.state(SEEN, storage=SeamStorage(perform, STATE))
+        store = setting.state(
+            STAMPS if setting.random else SEEN, storage=SeamStorage(perform, STATE)
+        )
         parts = replace(parts, store=store, checkpoint_every=setting.checkpoint_every)
     listener = Told(perform) if setting.listens else Listener()
     made = setting.loop(parts, None, run_id, ManualClock(), listener)
     with identified(run_id), opened_loop(made) as loop:
         bounds = loop.bounds()
         while window := loop.next(lambda: bounds):
-            loop.work(window, partial(_outputs, loop, window))
+            loop.work(window, partial(_stamped if setting.random else _outputs, loop, window))
 
 
 def _outputs(loop: Loop, window: Window) -> Made:
@@ -86,6 +96,18 @@ def _outputs(loop: Loop, window: Window) -> Made:
     seen = sum(state.frame["seen"].to_pylist())
     after = pyarrow.table({"seen": [seen + frame.num_rows]}, schema=state.frame.schema)
     told = frame.append_column("seen", pyarrow.array([seen] * frame.num_rows, pyarrow.int64()))
+    return Made(dict.fromkeys(loop.parts.sinks, told), state.replace(after))
+
+
+def _stamped(loop: Loop, window: Window) -> Made:
+    """Each run computes other rows. A row also tells the stamp that the state had before it."""
+    frame, state = loop.read(window)[INPUT], loop.state
+    stamped = frame.append_column("stamp", pyarrow.repeat(loop.run_id, len(frame)))
+    if state is None:
+        return Made(dict.fromkeys(loop.parts.sinks, stamped))
+    before = "".join(state.frame["stamp"].to_pylist())
+    told = stamped.append_column("before", pyarrow.repeat(before, len(frame)))
+    after = pyarrow.table({"stamp": [loop.run_id]}, schema=state.frame.schema)
     return Made(dict.fromkeys(loop.parts.sinks, told), state.replace(after))
 
 

@@ -95,3 +95,30 @@ class Numbers:
         assert self._context is not None, "open() comes first"
         self._context.memory.save(window_id, b"%d" % self._at)
         self._saved = max(window_id, self._saved or 0)
+
+
+class RecordedNumbers(Numbers):
+    """A source that changes: each run finds its own name beside the numbers."""
+
+    is_recorded = True
+
+    def __init__(self, count: int, take: int, run_id: str) -> None:
+        super().__init__(count, take)
+        self._run_id = run_id
+
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """Fetch the next numbers and record them."""
+        plan = super().plan(after, bounds)
+        if plan.empty:
+            return plan
+        rows = self.found(plan)
+        return Plan((Part("rows", {"recorded": self._context.recorder.record(rows)}),), plan.end)
+
+    def found(self, plan: Plan) -> pyarrow.Table:
+        """What the source holds now."""
+        rows = super().read(plan, ())
+        return rows.append_column("stamp", pyarrow.repeat(self._run_id, len(rows)))
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """The recorded rows."""
+        return self._context.recorder.rows(plan.parts[0].detail["recorded"])

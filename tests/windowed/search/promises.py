@@ -14,6 +14,7 @@ from windowlog import codec, records
 from windowlog.errors import Fenced, KitError, RecordTorn
 
 PLAIN_TAKE = 1
+PURGED = "purged"
 
 
 @dataclass(frozen=True)
@@ -40,7 +41,32 @@ def broken(world: World, setting: Setting) -> str | None:
             problem = f"window {sink.published} is published, and some sink does not hold it (I4)"
         if problem is not None:
             return f"sink {name}: {problem}"
+    return _disagreement(world, setting) if setting.random or setting.forgets else None
+
+
+def _disagreement(world: World, setting: Setting) -> str | None:
+    """Sinks and state have the same rows for a window, and only rows that were decided (I9)."""
+    first: dict[int, list[dict]] = {}
+    for name in setting.sinks:
+        before = ""
+        for window_id, rows in sorted(world.store(name).windows.items()):
+            if first.setdefault(window_id, rows) != rows:
+                return f"the sinks disagree about window {window_id}: {first[window_id]}, {rows}"
+            if rows[0].get("before", before) != before:
+                return f"the state disagrees with sink {name} before window {window_id}"
+            before = rows[0]["stamp"]
+            if not setting.deterministic and _decider(world, window_id) not in (before, PURGED):
+                return f"sink {name} shows window {window_id} without its durable decision (I9)"
     return None
+
+
+def _decider(world: World, window_id: int) -> str | None:
+    if window_id < max(records.attempts_by_record(world.folder(f"log/{records.MARKS}")), default=0):
+        return PURGED
+    record = world.records.get((f"log/{records.DECISIONS}", records.record_name(window_id)))
+    if record is None or record.seen is None or record.others:
+        return None
+    return codec.decode(record.seen, kind="decision", record_id=window_id, name="")["run"]
 
 
 def misplaced(world: World, setting: Setting) -> str | None:
