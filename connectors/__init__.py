@@ -4,7 +4,9 @@ import logging
 
 from connectors.files import FileInput
 from connectors.kafka import KafkaInput, KafkaSink
+from connectors.rabbit import RabbitInput
+from connectors.table import TableInput
 
-__all__ = ["FileInput", "KafkaInput", "KafkaSink"]
+__all__ = ["FileInput", "KafkaInput", "KafkaSink", "RabbitInput", "TableInput"]
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -24,6 +24,7 @@ PREFIXES = {
     "lake_sink": "LS",
     "connectors.files": "FI",
     "connectors.kafka": "KF",
+    "connectors.rabbit": "RB",
 }
 TEXT = (ROOT / "docs/errors.md").read_text()
 
@@ -94,6 +95,7 @@ def test_every_entry_says_something() -> None:
         "lake_sink.errors",
         "connectors.kafka.errors",
         "connectors.kafka.sink_errors",
+        "connectors.rabbit.errors",
     ],
 )
 def test_the_tree_at_the_top_of_a_module_is_complete(module: str) -> None:

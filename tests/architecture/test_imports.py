@@ -18,7 +18,7 @@ from tests.architecture.source import PRODUCT, ROOT, Source, none_of, product
 # Clients of the outside, and what only commands or tests need: they come when they are used.
 LATE = {"pyspark", "duckdb", "duckdb_sqlalchemy", "sqlalchemy", "rich", "typer", "pytest"}
 LATE |= {"hdfs", "kafka", "requests", "psycopg", "pgpq", "pymysql", "prometheus_client", "jinja2"}
-LATE |= {"obstore", "deltalake", "pyiceberg", "confluent_kafka"}
+LATE |= {"obstore", "deltalake", "pyiceberg", "confluent_kafka", "pika"}
 # A JdbcSink is made of SQLAlchemy; who imports that package uses it.
 LOADED_BY = {"jdbc_sink": {"sqlalchemy"}}
 # What only a session with a JVM of its own has: Spark Connect has none of it.

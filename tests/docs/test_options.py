@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import typer
 
-from connectors import FileInput, KafkaInput, KafkaSink
+from connectors import FileInput, KafkaInput, KafkaSink, RabbitInput
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
 from lake_sink import DeltaSink, IcebergSink
@@ -39,6 +39,7 @@ CALLED: dict[str, Callable[..., Any]] = {
     "FileInput": FileInput,
     "KafkaInput": KafkaInput,
     "KafkaSink": KafkaSink,
+    "RabbitInput": RabbitInput,
     "JdbcSink": JdbcSink,
     "FileSink": FileSink,
     "DeltaSink": DeltaSink,

@@ -1,0 +1,283 @@
+"""One connection to a queue. A thread of its own receives messages and answers heartbeats."""
+
+from __future__ import annotations
+
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
+from connectors.rabbit.messages import Message
+from windowlog.errors import BadArgument, KitError
+from windowlog.redaction import redacted
+
+# ----------------------------------------------------------------------------
+# Where the queue is
+
+_PORTS = {"amqp": 5672, "amqps": 5671}
+_NAME_BYTES_MAX = 255
+
+
+@dataclass(frozen=True, slots=True)
+class Queue:
+    """A queue and its broker. Only `url` holds secrets. `place` is stored and must not change."""
+
+    url: str = field(repr=False)
+    name: str
+    address: str
+    place: str
+
+
+def checked_queue(url: object, name: object) -> Queue:
+    """Validate the URL and the queue's name, or raise BadArgument, which never shows the URL."""
+    if not isinstance(name, str) or not 0 < len(name.encode()) <= _NAME_BYTES_MAX:
+        raise BadArgument(argument="queue", value=name, allowed="Pass the name of one queue")
+    with suppress(ValueError, KeyError):
+        parts = urlsplit(url if isinstance(url, str) else "")
+        default_port, path = _PORTS[parts.scheme], parts.path[1:]
+        # A later @ means that a / or ? in the password has ended the host too early.
+        if parts.hostname and "@" not in path + parts.query + parts.fragment and "/" not in path:
+            place = f"queue {name} of virtual host {unquote(path) or '/'}"
+            return Queue(str(url), name, f"{parts.hostname}:{parts.port or default_port}", place)
+    allowed = (
+        "Pass amqp://USER:PASSWORD@HOST:PORT/VHOST, or the same with amqps. Percent-encode special"
+        " characters in the password and the virtual host, such as %2F for /"
+    )
+    raise BadArgument(argument="url", value="…", allowed=allowed)
+
+
+def _parameters(queue: Queue, input_name: str) -> Any:
+    try:
+        import pika
+    except ImportError:
+        raise PikaMissing(input=input_name) from None
+    try:
+        parameters = pika.URLParameters(queue.url)
+    except (ValueError, TypeError, SyntaxError, AttributeError, OSError) as error:
+        allowed = f"Correct the options after its question mark: {redacted(error)}"
+        raise BadArgument(argument="url", value="…", allowed=allowed) from None
+    named = {"connection_name": f"windowed input {input_name}"}
+    parameters.client_properties = named | (parameters.client_properties or {})
+    return parameters
+
+
+# ----------------------------------------------------------------------------
+# Errors
+
+# pika wraps the broker's replies in several ways, so they are recognised by their text.
+_REMEDIES = {
+    "Login was refused": "Correct the user and the password in the URL.",
+    "NOT_ALLOWED - vhost": "Correct the virtual host, which is the URL's path. Write / as %2F.",
+    "NOT_ALLOWED - access to vhost": "Grant this user permissions in the virtual host.",
+    "ACCESS_REFUSED": "The user needs the read permission, and the queue no exclusive consumer.",
+    "RESOURCE_LOCKED": "Use a queue that is not exclusive to another connection.",
+    "CERTIFICATE_VERIFY_FAILED": (
+        "Use a host name that the broker's certificate has. To trust a private authority, add"
+        " ?ssl_options={'cafile':'PATH'} to the URL."
+    ),
+}
+_REFUSED_FOR_NOW = ("is down", "limit (")
+
+
+def _explained(cause: object, queue: Queue, input_name: str) -> KitError:
+    text = cause if isinstance(cause, str) else getattr(cause, "reply_text", repr(cause))
+    where: dict[str, Any] = {"input": input_name, "place": queue.place, "address": queue.address}
+    reason = redacted(text).rstrip(".")
+    if "NOT_FOUND - no queue" in text:
+        return QueueMissing(**where)
+    for phrase, remedy in _REMEDIES.items():
+        if phrase in text and not any(words in text for words in _REFUSED_FOR_NOW):
+            return RabbitRefused(**where, reason=reason, remedy=remedy)
+    return RabbitUnavailable(**where, reason=reason)
+
+
+# ----------------------------------------------------------------------------
+# The consumer
+
+# Expected messages may have expired or gone to another consumer. After this long without a
+# delivery, the broker is asked whether any are left.
+_SILENCE_S = 1.0
+_CLOSE_S_MAX = 5.0
+
+
+class Consumer:
+    """Receives a queue's messages and holds them until they are acknowledged.
+
+    Messages are numbered from 1, as their delivery tags are. A consumer never reconnects, so a
+    number cannot be used on the wrong channel. Only its own thread calls pika.
+
+    Attributes:
+        token: Tells this connection from all others.
+        settled: The number of the last message that was passed to `settle`.
+        failure: Why the connection has ended, or None while it works.
+
+    Raises:
+        RabbitUnavailable, RabbitRefused, QueueMissing: From each method that waits for the broker.
+    """
+
+    def __init__(self, queue: Queue, input_name: str, prefetch: int, timeout_s: float) -> None:
+        self.token = secrets.token_hex(8)
+        self.settled = 0
+        self.failure: KitError | None = None
+        self._queue, self._input_name = queue, input_name
+        self._prefetch, self._timeout_s = prefetch, timeout_s
+        self._held: list[Message] = []
+        self._received = self._wanted = 0
+        self._consuming = False
+        self._wake: Callable[[], None] | None = None
+        self._changed = threading.Condition()
+        self._connection: Any = None
+        self._channel: Any = None
+        arguments = (_parameters(queue, input_name),)
+        self._thread = threading.Thread(None, self._run, "windowed-rabbit", arguments, daemon=True)
+        self._thread.start()
+
+    def last_number(self) -> int:
+        """Return the number that the queue's last message has or will have. Consumes nothing."""
+        # Messages on their way here are in neither count. By the second answer they have arrived.
+        return max(self._ask_last_number() for _ in range(1 + self._consuming))
+
+    def receive(self, last: int) -> list[Message]:
+        """Return the unsettled messages up to number `last`, or fewer if the queue has no more."""
+        self._consume()
+        self._wanted = last
+        received, progress_s = self._received, time.monotonic()
+        while not self._wait(lambda: self._received >= last, _SILENCE_S):
+            if self._received > received:
+                received, progress_s = self._received, time.monotonic()
+            elif self.last_number() == received or self._received == received > self.settled:
+                break
+            elif time.monotonic() - progress_s > self._timeout_s:
+                reason = f"it has messages, but delivered none for {self._timeout_s:g} s"
+                self._fail(f"{reason}. Another consumer may be its single active one")
+        return self._held[: last - self.settled]
+
+    def settle(self, last: int, *, acknowledge: bool) -> None:
+        """Drop the messages up to number `last`. If the connection is lost, they come again."""
+        del self._held[: last - self.settled]
+        self.settled = last
+        if acknowledge:
+            self._post(lambda: self._channel.basic_ack(last, multiple=True))
+
+    def watch(self, wake: Callable[[], None]) -> None:
+        """Call `wake` once there is an unsettled message or the connection has ended."""
+        self._consume()
+        self._wake = wake
+        if self._held or self.failure is not None:
+            wake()
+
+    def close(self) -> None:
+        """Send the last acknowledgements and disconnect. The broker requeues all other messages."""
+        self._wake = None
+        self._post(lambda: self._end("the connection was closed"))
+        self._thread.join(_CLOSE_S_MAX)
+
+    def _ask_last_number(self) -> int:
+        answers: list[int] = []
+
+        def answered(frame: Any) -> None:
+            answers.append(self._received + frame.method.message_count)
+            self._notify()
+
+        def ask() -> None:
+            self._channel.queue_declare(self._queue.name, passive=True, callback=answered)
+
+        self._expect(lambda: self._channel is not None)
+        self._post(ask)
+        self._expect(lambda: bool(answers))
+        return answers[0]
+
+    def _consume(self) -> None:
+        def start() -> None:
+            self._channel.add_on_cancel_callback(lambda _: self._end("the consumer was cancelled"))
+            self._channel.basic_qos(prefetch_count=self._prefetch)
+            self._channel.basic_consume(self._queue.name, self._on_message)
+
+        if not self._consuming:
+            self._consuming = True
+            self._post(start)
+
+    def _expect(self, done: Callable[[], bool]) -> None:
+        if not self._wait(done, self._timeout_s):
+            self._fail(f"it did not answer within {self._timeout_s:g} s")
+            self._wait(done, 0)
+
+    def _wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
+        with self._changed:
+            self._changed.wait_for(lambda: done() or self.failure is not None, timeout_s)
+        if self.failure is not None:
+            raise self.failure
+        return done()
+
+    def _post(self, action: Callable[[], object]) -> None:
+        """Have the connection's thread perform an action, unless the connection has ended."""
+
+        def guarded() -> None:
+            try:
+                action()
+            except Exception as error:  # noqa: BLE001 (the next wait raises it)
+                self._end(error)
+
+        # The lock keeps the thread from closing its loop in between.
+        with self._changed:
+            if self._connection is not None:
+                self._connection.ioloop.add_callback_threadsafe(guarded)
+
+    def _fail(self, cause: object) -> None:
+        self.failure = self.failure or _explained(cause, self._queue, self._input_name)
+        self._notify()
+
+    def _notify(self) -> None:
+        with self._changed:
+            self._changed.notify_all()
+        wake = self._wake
+        if wake is not None and (self._held or self.failure is not None):
+            self._wake = None
+            wake()
+
+    # The connection's thread
+
+    def _run(self, parameters: Any) -> None:
+        import pika
+
+        try:
+            self._connection = pika.SelectConnection(
+                parameters, self._on_open, self._on_closed, self._on_closed
+            )
+            self._connection.ioloop.start()
+        except Exception as error:  # noqa: BLE001 (the next wait raises it)
+            self._fail(error)
+        finally:
+            with self._changed:
+                connection, self._connection = self._connection, None
+            if connection is not None:
+                connection.ioloop.close()
+
+    def _on_open(self, connection: Any) -> None:
+        channel = connection.channel(on_open_callback=self._on_channel)
+        channel.add_on_close_callback(lambda _, cause: self._end(cause))
+
+    def _on_channel(self, channel: Any) -> None:
+        self._channel = channel
+        self._notify()
+
+    def _on_message(self, _: Any, method: Any, properties: Any, body: bytes) -> None:
+        message = Message(body, properties, method.exchange, method.routing_key, method.redelivered)
+        self._held.append(message)
+        self._received = method.delivery_tag
+        if self._received == self._wanted or self._wake is not None:
+            self._notify()
+
+    def _end(self, cause: object) -> None:
+        self._fail(cause)
+        if not (self._connection.is_closing or self._connection.is_closed):
+            self._connection.close()
+
+    def _on_closed(self, connection: Any, cause: BaseException) -> None:
+        self._fail(cause)
+        connection.ioloop.stop()
