@@ -8,6 +8,7 @@ import os
 import secrets
 import shutil
 import socket
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -105,7 +106,10 @@ class RabbitService(LocalService):
         """Open a pika channel on a connection of its own."""
         import pika
 
-        with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "BlockingConnection is deprecated")
+            connection = pika.BlockingConnection(pika.URLParameters(self.url))
+        with connection:
             yield connection.channel()
 
     def create_queue(
