@@ -29,7 +29,6 @@ from jdbc_sink.databases.base import (
     process_name,
     quote,
 )
-from jdbc_sink.databases.descriptors import borrow
 from jdbc_sink.guard import Guard
 from jdbc_sink.values import (
     broken_text,
@@ -45,7 +44,7 @@ from jdbc_sink.values import (
     shown_value,
     sqlite_values,
 )
-from windowlog.access.urls import engine_for_file, make_engine
+from windowlog.access.sqlite_engines import sqlite_engine
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -83,16 +82,10 @@ class Sqlite(Database):
 
     def engine(self, given: Any, password: Any = None) -> tuple[Engine, bool]:
         """Accept a URL, or an engine for a file."""
-        by_url = isinstance(given, str)
-        if by_url:
-            given = make_engine(given)
-        if not is_memory(given):
-            named = by_url and not str(given.url.database).startswith("file:")
-            engine = engine_for_file(given, str(given.url.database)) if named else given
-            if named:
-                sql.event.listen(engine, "do_connect", lambda *_: _refuse_open_duckdb(engine))
+        engine = sqlite_engine(given)
+        if engine is not None:
             return engine, False
-        if by_url:
+        if isinstance(given, str):
             return _shared(), True
         # Its database belongs to one connection of its pool, which a failed window would close.
         allowed = (
@@ -472,12 +465,6 @@ def _pragma(driver: Any, name: str) -> Any:
 # Databases in memory
 
 
-def is_memory(engine: Engine) -> bool:
-    """Is the database in memory?"""
-    name = engine.url.database or ":memory:"
-    return name in (":memory:", "file::memory:") or "memory" in engine.url.query.get("mode", "")
-
-
 def _shared() -> Engine:
     name = f"file:windowed-{uuid4().hex}?mode=memory&cache=shared"
 
@@ -496,16 +483,6 @@ def _shared() -> Engine:
 _BUSY = ("database is locked", "database table is locked", "database schema is locked")
 # The messages for sums that overflow, in SQLite itself and in the decimal functions.
 _REFUSED = ("integer overflow", "user-defined function raised", "user-defined aggregate")
-
-
-def _refuse_open_duckdb(engine: Engine) -> None:
-    """Refuse the file before SQLite does, since SQLite would close it and so unlock it."""
-    descriptor, magic = borrow(Path(str(engine.url.database))), b""
-    if descriptor is not None:
-        with suppress(OSError):  # Another thread has just closed it.
-            magic = os.pread(descriptor, 4, 8)
-    if magic == b"DUCK":
-        raise ValueError("it is a DuckDB database")
 
 
 def _in_transaction(driver: Any) -> bool:

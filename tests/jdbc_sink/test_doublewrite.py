@@ -12,11 +12,12 @@ from typing import Any
 import duckdb
 import pytest
 
-from jdbc_sink.databases import database_of, duckdb_recovery
-from jdbc_sink.databases.duckdb_recovery import Doublewrite
+from jdbc_sink.databases import database_of
 from jdbc_sink.errors import DatabaseFailed
 from tests.jdbc_sink.processes import another_process
 from tests.jdbc_sink.windows import Bench, ask
+from windowlog.access import duckdb_recovery
+from windowlog.access.duckdb_recovery import Doublewrite
 from windowlog.errors import NotHeld
 
 HEADER, BLOCK, PAGE = 3 * 4096, 2**18, 4096

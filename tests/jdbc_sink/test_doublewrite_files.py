@@ -8,9 +8,9 @@ import duckdb
 import pytest
 
 from jdbc_sink.databases import database_of
-from jdbc_sink.databases.duckdb_recovery import Doublewrite
 from tests.jdbc_sink.test_doublewrite import HEADER, TABLES, Moment, lay, opens, through_the_kit
 from tests.jdbc_sink.windows import Bench
+from windowlog.access.duckdb_recovery import Doublewrite
 
 
 def rebuilt(path: Path, factor: int) -> Path:

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
-from jdbc_sink.databases.duckdb_recovery import Doublewrite
 from tests.kill.moments import MOMENTS
 from tests.kill.place import Place
+from windowlog.access.duckdb_recovery import Doublewrite
 
 # Window id -> word -> how often it was in that window.
 Windows = Mapping[int, Counter[str]]
