@@ -24,6 +24,7 @@ PREFIXES = {
     "lake_sink": "LS",
     "connectors.files": "FI",
     "connectors.kafka": "KF",
+    "connectors.table": "TI",
     "connectors.rabbit": "RB",
 }
 TEXT = (ROOT / "docs/errors.md").read_text()
@@ -95,6 +96,7 @@ def test_every_entry_says_something() -> None:
         "lake_sink.errors",
         "connectors.kafka.errors",
         "connectors.kafka.sink_errors",
+        "connectors.table.errors",
         "connectors.rabbit.errors",
     ],
 )

@@ -19,7 +19,7 @@ FACADES = [
 # The public API; a name may be added, none may go.
 PROMISED = {
     "windowlog": {"KitError", "WindowLog"},
-    "connectors": {"FileInput", "KafkaInput", "KafkaSink"},
+    "connectors": {"FileInput", "KafkaInput", "KafkaSink", "TableInput"},
     "jdbc_sink": {"JdbcSink", "accumulate", "append"},
     "file_sink": {"FileSink"},
     "lake_sink": {"DeltaSink", "IcebergSink"},

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import typer
 
-from connectors import FileInput, KafkaInput, KafkaSink, RabbitInput
+from connectors import FileInput, KafkaInput, KafkaSink, RabbitInput, TableInput
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
 from lake_sink import DeltaSink, IcebergSink
@@ -40,6 +40,7 @@ CALLED: dict[str, Callable[..., Any]] = {
     "KafkaInput": KafkaInput,
     "KafkaSink": KafkaSink,
     "RabbitInput": RabbitInput,
+    "TableInput": TableInput,
     "JdbcSink": JdbcSink,
     "FileSink": FileSink,
     "DeltaSink": DeltaSink,

@@ -1,0 +1,420 @@
+"""Reads a table in the order of (cursor, key). Only the database compares values, so its
+collations apply."""
+
+from __future__ import annotations
+
+import operator
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Any, TypeVar
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.errors import NullInOrder, OrderUnsuitable, ValueUnsupported
+from connectors.table.link import Link
+from connectors.table.settings import Limit, Settings, Value
+from windowlog.errors import BadArgument, Choice
+
+TEXT = pyarrow.string()
+INSTANT = pyarrow.timestamp("us", "UTC")
+LOCAL_TIME = pyarrow.timestamp("us")
+DECIMAL_DIGITS_MAX = 38
+
+# A window is fetched in several statements. The first is small, to learn the width of the rows.
+_FIRST_ROWS = 1000
+_STATEMENT_BYTES = 16 * 2**20
+# SQLite refuses an expression that is more than 1,000 levels deep.
+_DELETED_AT_ONCE = 200
+_OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
+_Result = TypeVar("_Result")
+Select = sql.Select[Any]
+Expression = sql.ColumnElement[Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A column with its type in Arrow, and with a name for its type in the database.
+
+    Attributes:
+        unordered: Why it cannot be part of the cursor or key, if that is so.
+    """
+
+    name: str
+    type: pyarrow.DataType
+    native: str = ""
+    unordered: str = ""
+
+
+class Source(ABC):
+    """A table or query in one database. Its columns are looked up once in each run.
+
+    Attributes:
+        needs_lag: Late commits can only be excluded by `lag_s`.
+        margin_s: How far a timestamp cursor is held back beyond `lag_s`.
+        quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
+    """
+
+    needs_lag = True
+    margin_s = 0.0
+    quotes: bool | None = True
+
+    def __init__(self, engine: sql.Engine, settings: Settings) -> None:
+        if self.needs_lag and settings.lag_s is None:
+            allowed = (
+                f"The open transactions of {engine.dialect.name} cannot be seen, so a row that"
+                " commits late could be lost. Pass the seconds that the longest writing"
+                " transaction may take, or 0 if only one connection writes"
+            )
+            raise BadArgument(argument="lag_s", value=None, allowed=allowed)
+        self.settings = settings
+        self.link = Link(engine, settings.lock_wait_s, self.set_up)
+        self._columns: dict[str, Column] = {}
+        self._order: list[str] = []
+        self._primary_key: list[str] = []
+        self._relation = self.relation([])
+
+    # What a database defines
+
+    @abstractmethod
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Return the columns of the table or query."""
+
+    def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Return the table's primary key, whose columns cannot be NULL, or an empty list."""
+        return sql.inspect(connection).get_pk_constraint(name, schema)["constrained_columns"]
+
+    def set_up(self, connection: sql.Connection) -> None:  # noqa: B027 (optional)
+        """Configure a new connection."""
+
+    def begin(self, connection: sql.Connection) -> None:  # noqa: B027 (optional)
+        """Configure a transaction that reads or deletes rows."""
+
+    def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
+        """Return the database's clock: in UTC for an INSTANT, else in the session's zone."""
+        found: datetime = connection.execute(sql.select(sql.func.current_timestamp())).scalar_one()
+        return found.astimezone(UTC) if kind.tz else found.replace(tzinfo=None)
+
+    def open_transactions(self) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the running and the prepared transactions of others, as descriptions by id."""
+        return {}, {}
+
+    def selected(self, column: Column) -> Expression:
+        """Return the expression by which a column is read."""
+        return self.column(column.name)
+
+    def bound(self, column: Column, value: Value) -> Expression:
+        """Return a parameter that the database compares with the column in the column's type."""
+        return sql.bindparam(None, parsed(column.type, value), type_=sql.types.NullType())
+
+    def fetch(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> pyarrow.Table:
+        """Run a statement that selects these columns."""
+        rows = connection.execute(select).all()
+        by_column = zip(*rows, strict=True) if rows else [()] * len(columns)
+        arrays = []
+        for column, values in zip(columns, by_column, strict=True):
+            try:
+                arrays.append(self.array(column, values))
+            except (ValueError, TypeError, OverflowError) as error:
+                raise self.unsupported(column, error) from None
+        return pyarrow.table(arrays, schema=schema_of(columns))
+
+    def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
+        """Convert the driver's values of one column."""
+        return pyarrow.array(values, column.type)
+
+    def comparison(
+        self, sign: str, left: Sequence[Expression], right: Sequence[Expression]
+    ) -> Expression:
+        """Compare two rows of values in a way that can use an index on the first."""
+        found: Expression = _OPERATORS[sign](left[-1], right[-1])
+        strict, loose = _OPERATORS[sign[0]], _OPERATORS[f"{sign[0]}="]
+        for column, value in reversed(list(zip(left[:-1], right[:-1], strict=True))):
+            found = sql.and_(loose(column, value), sql.or_(strict(column, value), found))
+        return found
+
+    # Columns
+
+    @property
+    def columns(self) -> dict[str, Column]:
+        """The columns by name. Empty while they cannot be known. Raises OrderUnsuitable."""
+        if not self._columns:
+            self._read(self._look_up)
+        return self._columns
+
+    @property
+    def order(self) -> list[str]:
+        """The cursor's column, then those of the key."""
+        return self._order if self.columns else []
+
+    @property
+    def schema(self) -> pyarrow.Schema:
+        """The schema of the rows."""
+        return schema_of(list(self.columns.values()))
+
+    def _look_up(self, connection: sql.Connection) -> None:
+        found = self.describe(connection)
+        if not found:
+            return
+        columns = {column.name: column for column in found}
+        if len(columns) < len(found):
+            raise self.unsuitable("two columns have the same name", "Rename one with AS.")
+        if self.settings.table is not None:
+            schema, _, name = self.settings.table.rpartition(".")
+            self._primary_key = self.primary_key(connection, name, schema or None)
+        key = self._primary_key if self.settings.key is None else self.settings.key
+        names = [self._spelled(each, columns) for each in (self.settings.cursor, *key)]
+        self._order = list(dict.fromkeys(names))
+        self.check_order(connection, [columns[name] for name in self._order])
+        self._relation = self.relation(list(columns))
+        self._columns = columns
+
+    def _spelled(self, name: str, columns: dict[str, Column]) -> str:
+        alike = [each for each in columns if each.lower() == name.lower()]
+        if name not in columns and len(alike) != 1:
+            remedy = f"Its columns are {', '.join(columns)}."
+            raise self.unsuitable(f"it has no column {name}", remedy)
+        return name if name in columns else alike[0]
+
+    def check_order(self, connection: sql.Connection, order: Sequence[Column]) -> None:
+        """Raise OrderUnsuitable if rows could be lost in this order."""
+        for column in order:
+            if reason := column.unordered or ("is nested" * arrow.is_nested(column.type)):
+                remedy = "Choose another column, or cast it with query=."
+                raise self.unsuitable(f"column {column.name} {reason}", remedy)
+        cursor = order[0]
+        if arrow.is_date(cursor.type):
+            reason = f"the cursor {cursor.name} is a date, which later rows of that day share"
+            raise self.unsuitable(reason, "Choose a timestamp, or a number from a sequence.")
+        if arrow.is_timestamp(cursor.type) and self.settings.key is None and not self._primary_key:
+            reason = f"it has no primary key to tell rows with the same {cursor.name} apart"
+            raise self.unsuitable(reason, "Pass key= with the columns that identify a row.")
+
+    # Statements
+
+    def relation(self, names: Sequence[str]) -> sql.FromClause:
+        """Return the table or the query, with these columns."""
+        columns: list[Any] = [sql.column(sql.quoted_name(name, self.quotes)) for name in names]
+        if self.settings.table is not None:
+            parts = [sql.quoted_name(each, self.quotes) for each in self.settings.table.split(".")]
+            return sql.table(parts[-1], *columns, schema=parts[0] if parts[1:] else None)
+        # A colon would begin a parameter, and a final comment would swallow the parenthesis.
+        text = str(self.settings.query).strip().rstrip(";").replace(":", r"\:") + "\n"
+        return sql.text(text).columns(*columns).subquery("source")
+
+    def everything(self) -> Select:
+        """Return SELECT * of the table or query."""
+        return sql.select(sql.literal_column("*")).select_from(self.relation([]))
+
+    def column(self, name: str) -> Expression:
+        """Return a column for use in a statement."""
+        return self._relation.c[name]
+
+    def _where(self, limits: Sequence[Limit]) -> list[Expression]:
+        found = []
+        for limit in limits:
+            pairs = list(zip(self.order, limit.values, strict=False))
+            left = [self.column(name) for name, _ in pairs]
+            right = [self.bound(self.columns[name], value) for name, value in pairs]
+            if limit.operator == "=":
+                found += map(operator.eq, left, right)
+            else:
+                found.append(self.comparison(limit.operator, left, right))
+        return found
+
+    def _read(self, work: Callable[[sql.Connection], _Result]) -> _Result:
+        def attempt(connection: sql.Connection) -> _Result:
+            self.begin(connection)
+            return work(connection)
+
+        return self.link.run(f"read {self.settings.source}", attempt)
+
+    def _rows(self, limits: Sequence[Limit], count: int, *, last: bool = False) -> pyarrow.Table:
+        """Return the first rows within the limits, or the cursor and key of the last ones."""
+        columns = [self.columns[name] for name in (self.order if last else self.columns)]
+        order = [self.column(name).desc() if last else self.column(name) for name in self.order]
+        # Unique labels keep ORDER BY on the table's columns, not on their casts.
+        labelled = (self.selected(each).label(f"value_{at}") for at, each in enumerate(columns))
+        select = sql.select(*labelled).where(*self._where(limits)).order_by(*order).limit(count)
+        rows = self._read(lambda connection: self.fetch(connection, select, columns))
+        for name in self.order:
+            if rows[name].null_count:
+                raise self._null(name)
+        return rows
+
+    def _count(self, conditions: Sequence[Expression], at_most: int | None) -> int:
+        ones: Select = sql.select(sql.literal_column("1").label("one")).select_from(self._relation)
+        rows = ones.where(*conditions).limit(at_most).subquery("counted")
+        select = sql.select(sql.func.count()).select_from(rows)
+        return int(self._read(lambda connection: connection.execute(select).scalar_one()))
+
+    # What the input asks
+
+    def count(self, limits: Sequence[Limit], at_most: int | None = None) -> int:
+        """Count the rows within the limits."""
+        return self._count(self._where(limits), at_most) if self.columns else 0
+
+    def last(self, limits: Sequence[Limit]) -> list[Value] | None:
+        """Return the greatest (cursor, key) within the limits, or None if there is no row."""
+        rows = self._rows(limits, 1, last=True) if self.columns else None
+        return self.position_of(rows) if rows else None
+
+    def position_of(self, rows: pyarrow.Table) -> list[Value]:
+        """Return the cursor and key of the last of these rows."""
+        return [as_value(rows[name][-1].as_py()) for name in self.order]
+
+    def window(self, start: Sequence[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
+        """Return the first rows within the limits that fit into a window, or None."""
+        pieces: list[pyarrow.Table] = []
+        rows_left, bytes_left = self.settings.max_rows, self.settings.max_bytes
+        count = min(_FIRST_ROWS, rows_left)
+        while count > 0 and (rows := self._rows([*start, *ends], count)):
+            width = max(1, -(-rows.nbytes // len(rows)))
+            if rows.nbytes > bytes_left and (pieces or len(rows) > 1):
+                count = max(bytes_left // width, 0 if pieces else 1)
+                continue
+            last = self.position_of(rows)
+            self._check_cut(last, start)
+            pieces.append(rows)
+            if len(rows) < count:
+                break
+            start = [Limit(">", last)]
+            rows_left, bytes_left = rows_left - len(rows), bytes_left - rows.nbytes
+            # Without the margin, slightly wider rows would have to be fetched twice.
+            fitting = min(_STATEMENT_BYTES, bytes_left * 9 // 10) // width
+            is_full = bytes_left < self.settings.max_bytes // 8
+            count = 0 if is_full else min(rows_left, max(1, fitting))
+        return pyarrow.concat_tables(pieces) if pieces else None
+
+    def _check_cut(self, last: list[Value], start: Sequence[Limit]) -> None:
+        """Refuse to continue after `last` if that would pass over a row, or repeat one forever."""
+        cursor, *key = self.order
+        for name in set(key) - set(self._primary_key):
+            if self._count([*self._where([Limit("=", last[:1])]), self.column(name).is_(None)], 1):
+                raise self._null(name)
+        is_unique = self._primary_key and set(self._primary_key) <= set(self.order)
+        if not is_unique and self.count([Limit("=", last)], 2) > 1:
+            shown = ", ".join(map("{}={}".format, self.order, last))
+            remedy = "Pass key= with the columns that identify a row."
+            raise self.unsuitable(f"several rows have {shown}", remedy)
+        if list(start) == [Limit(">", last)]:
+            reason = f"the driver returns {cursor} or the key with fewer digits than are stored"
+            raise self.unsuitable(reason, "Cast the column to a coarser type with query=.")
+
+    def refuse_null_cursors(self) -> None:
+        """Raise NullInOrder if a row has no cursor."""
+        for name in set(self.order[:1]) - set(self._primary_key):
+            if self._count([self.column(name).is_(None)], 1):
+                raise self._null(name)
+
+    def clock(self) -> datetime | None:
+        """Return the time that a row written now would get, or None if the cursor is no time."""
+        kind = self.columns[self.order[0]].type if self.columns else TEXT
+        if not arrow.is_timestamp(kind):
+            return None
+        return self.link.run("read the clock", lambda connection: self.now(connection, kind))
+
+    def time_value(self, moment: datetime) -> Value:
+        """Return a time of `clock` as a value of the cursor."""
+        return as_value(moment)
+
+    def cursor_value(self, text: str) -> Value:
+        """Check the user's value of the cursor. A time without a zone is UTC for an INSTANT."""
+        kind = self.columns[self.order[0]].type if self.columns else TEXT
+        try:
+            value = parsed(kind, text)
+        except (ValueError, ArithmeticError):
+            allowed = f"Pass 'beginning', 'end' or a value of {self.settings.cursor} ({kind})"
+            raise BadArgument(argument="to", value=text, allowed=allowed) from None
+        if isinstance(value, datetime) and kind.tz:
+            value = value.astimezone(UTC) if value.tzinfo else value.replace(tzinfo=UTC)
+        elif isinstance(value, datetime) and value.tzinfo:
+            allowed = f"Column {self.settings.cursor} has no time zone. Pass a time without one"
+            raise BadArgument(argument="to", value=text, allowed=allowed)
+        return as_value(value)
+
+    def delete(self, rows: pyarrow.Table) -> None:
+        """Delete, in one transaction, the rows that still have one of these cursors and keys."""
+        columns = [self.columns[self._spelled(name, self.columns)] for name in rows.column_names]
+
+        def work(connection: sql.Connection) -> None:
+            self.begin(connection)
+            table: Any = self._relation
+            for start in range(0, len(rows), _DELETED_AT_ONCE):
+                some = rows.slice(start, _DELETED_AT_ONCE)
+                values = [
+                    [self.bound(column, as_value(value)) for value in array.to_pylist()]
+                    for column, array in zip(columns, some.columns, strict=True)
+                ]
+                left = [self.column(column.name) for column in columns]
+                same = (sql.and_(*map(operator.eq, left, row)) for row in zip(*values, strict=True))
+                among = left[0].in_(values[0]) if len(left) == 1 else sql.or_(*same)
+                connection.execute(sql.delete(table).where(among))
+
+        self.link.run(f"delete from {self.settings.source}", work, commits=True)
+
+    def close(self) -> None:
+        """Close the connection and forget the columns."""
+        self.link.drop()
+        self._columns = {}
+
+    # Errors
+
+    def unsuitable(self, reason: str, remedy: str, choices: Sequence[Choice] = ()) -> Exception:
+        """Build OrderUnsuitable."""
+        place = {"input": self.link.input, "source": self.settings.source}
+        return OrderUnsuitable(choices=choices, reason=reason, remedy=remedy, **place)
+
+    def unsupported(self, column: Column, reason: object) -> Exception:
+        """Build ValueUnsupported."""
+        return ValueUnsupported(
+            input=self.link.input,
+            source=self.settings.source,
+            column=column.name,
+            kind=str(column.type),
+            reason=str(reason)[:200].rstrip("."),
+        )
+
+    def _null(self, name: str) -> Exception:
+        role = "cursor" if name == self.order[0] else "key"
+        source = self.settings.source
+        return NullInOrder(input=self.link.input, source=source, role=role, column=name)
+
+
+def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
+    """Return the Arrow schema of these columns."""
+    return pyarrow.schema([(column.name, column.type) for column in columns])
+
+
+def decimal_or_text(precision: int | None, scale: int | None) -> pyarrow.DataType:
+    """Return a decimal type if Spark has one for every value, and otherwise text."""
+    if precision and scale is not None and 0 <= scale <= precision <= DECIMAL_DIGITS_MAX:
+        return pyarrow.decimal128(precision, scale)
+    return TEXT
+
+
+def as_value(value: Any) -> Value:
+    """Return a value of an Arrow column as a position holds it."""
+    if isinstance(value, bytes):
+        return value.hex()
+    return value if isinstance(value, int | float) else str(value)
+
+
+def parsed(kind: pyarrow.DataType, value: Value) -> Any:
+    """Undo `as_value`."""
+    parsers: list[tuple[Callable[[Any], bool], Callable[[str], Any]]] = [
+        (arrow.is_timestamp, datetime.fromisoformat),
+        (arrow.is_date, date.fromisoformat),
+        (arrow.is_decimal, Decimal),
+        (arrow.is_binary, bytes.fromhex),
+        (arrow.is_integer, int),
+        (arrow.is_floating, float),
+    ]
+    parse = next((each for applies, each in parsers if applies(kind)), str)
+    return parse(value) if isinstance(value, str) else value

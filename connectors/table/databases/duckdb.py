@@ -1,0 +1,120 @@
+"""DuckDB, which returns Arrow and lets one process at a time open a file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.databases.base import (
+    INSTANT,
+    LOCAL_TIME,
+    TEXT,
+    Column,
+    Expression,
+    Select,
+    Source,
+    schema_of,
+)
+from connectors.table.settings import Value
+from windowlog.access.duckdb_engines import doublewrite_of
+
+# Spark has no such types, but wider ones.
+_WIDER = {
+    "UTINYINT": pyarrow.int16(),
+    "USMALLINT": pyarrow.int32(),
+    "UINTEGER": pyarrow.int64(),
+    "UBIGINT": pyarrow.decimal128(20, 0),
+    "TIMESTAMP_S": LOCAL_TIME,
+    "TIMESTAMP_MS": LOCAL_TIME,
+    "TIMESTAMP WITH TIME ZONE": INSTANT,
+}
+# A column with any other type in it, however deeply nested, arrives as DuckDB's text.
+_AS_TEXT = re.compile(
+    r"\b(U?HUGEINT|U(TINY|SMALL|BIG)INT|UINTEGER|BIGNUM|VARINT|BIT|UUID|ENUM|UNION|VARIANT|GEOMETRY"
+    r"|INTERVAL|TIME(?! ZONE)|TIME_NS|TIMESTAMP_(S|MS|NS))\b"
+)
+
+
+class DuckDb(Source):
+    """A table or query in a DuckDB file, or behind the user's own connection."""
+
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Take the types from an empty result."""
+        result = _execute(connection, self.everything().limit(0))
+        natives = [str(each[1]) for each in result.description]
+        columns = []
+        for field, native in zip(result.to_arrow_table().schema, natives, strict=True):
+            kind = TEXT if _AS_TEXT.search(native) else field.type
+            if arrow.is_fixed_size_list(kind):
+                kind = pyarrow.list_(kind.value_type)
+            columns.append(Column(field.name, _WIDER.get(native, kind), native))
+        return columns
+
+    def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Look the key up in DuckDB's own catalog, ignoring case."""
+        select = sql.text(
+            "SELECT constraint_column_names FROM duckdb_constraints()"
+            " WHERE constraint_type = 'PRIMARY KEY' AND database_name = current_database()"
+            " AND lower(table_name) = lower(:name)"
+            " AND lower(schema_name) = lower(coalesce(:schema, current_schema()))"
+        )
+        return list(connection.execute(select, {"name": name, "schema": schema}).scalar() or ())
+
+    def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
+        """Read the clock as text, since the driver needs pytz for an instant."""
+        clock = "now() AT TIME ZONE 'UTC'" if kind.tz else "now()::TIMESTAMP"
+        text = connection.exec_driver_sql(f"SELECT ({clock})::VARCHAR").scalar_one()
+        return datetime.fromisoformat(text).replace(tzinfo=UTC if kind.tz else None)
+
+    def selected(self, column: Column) -> Expression:
+        """Have DuckDB print the types that Spark lacks."""
+        plain = self.column(column.name)
+        return sql.cast(plain, _Native("VARCHAR")) if column.type == TEXT else plain
+
+    def bound(self, column: Column, value: Value) -> Expression:
+        """Cast the value, so that an enum or a UUID is not compared as text."""
+        plain = value if not arrow.is_binary(column.type) else bytes.fromhex(str(value))
+        return sql.cast(sql.bindparam(None, plain, _Native("")), _Native(column.native))
+
+    def fetch(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> pyarrow.Table:
+        """Take DuckDB's Arrow table."""
+        rows = _execute(connection, select).to_arrow_table()
+        return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
+
+    def close(self) -> None:
+        """Also delete the doublewrite file if it is no longer needed."""
+        was_used = bool(self._columns)
+        super().close()
+        copy = doublewrite_of(self.link.engine)
+        if was_used and copy is not None:
+            with suppress(OSError):
+                copy.forget()
+
+
+class _Native(sql.types.UserDefinedType[Any]):
+    """A type by the name that DuckDB has reported."""
+
+    cache_ok = True
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def get_col_spec(self, **_: Any) -> str:
+        """Return the name."""
+        return self.name
+
+
+def _execute(connection: sql.Connection, select: Select) -> Any:
+    compiled = select.compile(connection)
+    driver: Any = connection.connection.driver_connection
+    driver.execute(str(compiled), [compiled.params[name] for name in compiled.positiontup or ()])
+    return driver

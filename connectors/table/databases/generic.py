@@ -1,0 +1,94 @@
+"""Any other database that has a SQLAlchemy dialect."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import Decimal
+from typing import Any
+
+import pyarrow
+import sqlalchemy as sql
+
+from connectors.table.databases.base import (
+    INSTANT,
+    LOCAL_TIME,
+    TEXT,
+    Column,
+    Expression,
+    Source,
+    decimal_or_text,
+)
+from connectors.table.settings import Value
+
+# By the Python type of the values. Every other type arrives as text.
+_TYPES = {
+    bool: pyarrow.bool_(),
+    int: pyarrow.int64(),
+    float: pyarrow.float64(),
+    bytes: pyarrow.binary(),
+    date: pyarrow.date32(),
+    datetime: LOCAL_TIME,
+}
+_SAMPLE_ROWS = 1000
+
+
+class Generic(Source):
+    """A table, whose types SQLAlchemy reflects, or a query, whose first rows show its types."""
+
+    # Some databases fold names to upper case, which SQLAlchemy reports in lower case.
+    quotes = None
+
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Return no columns for a query without rows."""
+        if self.settings.table is not None:
+            schema, _, name = self.settings.table.rpartition(".")
+            found = sql.inspect(connection).get_columns(name, schema or None)
+            return [_declared(each["name"], each["type"]) for each in found]
+        result = connection.execute(self.everything().limit(_SAMPLE_ROWS))
+        names, rows = list(result.keys()), result.all()
+        return list(map(_inferred, names, zip(*rows, strict=True)))
+
+    def bound(self, column: Column, value: Value) -> Expression:
+        """Pass a decimal as a number, even if it arrives as text."""
+        if column.native == Decimal.__name__:
+            return sql.bindparam(None, Decimal(value), type_=sql.types.NullType())
+        return super().bound(column, value)
+
+    def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
+        """Let Arrow find the type first, so that the cast refuses to change a value."""
+        if column.type == TEXT:
+            return pyarrow.array(map(_text, values), TEXT)
+        try:
+            return pyarrow.array(values).cast(column.type)
+        except pyarrow.ArrowNotImplementedError as error:
+            raise ValueError(error) from None
+
+
+def _declared(name: str, declared: Any) -> Column:
+    python: type = str
+    with suppress(NotImplementedError):
+        python = declared.python_type
+    if isinstance(declared, sql.Float):
+        python = float
+    if python is Decimal:
+        return Column(name, decimal_or_text(declared.precision, declared.scale), python.__name__)
+    is_instant = python is datetime and declared.timezone
+    return Column(name, INSTANT if is_instant else _TYPES.get(python, TEXT))
+
+
+def _inferred(name: str, values: Sequence[Any]) -> Column:
+    first = next((value for value in values if value is not None), "")
+    is_instant = isinstance(first, datetime) and first.tzinfo is not None
+    kind = INSTANT if is_instant else _TYPES.get(type(first), TEXT)
+    return Column(name, kind, type(first).__name__)
+
+
+def _text(value: Any) -> str | None:
+    if isinstance(value, dict | list):
+        return json.dumps(value, default=str)
+    if isinstance(value, Decimal):
+        return format(value, "f")
+    return None if value is None else str(value)

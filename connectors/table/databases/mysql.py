@@ -1,0 +1,111 @@
+"""MySQL and MariaDB, through PyMySQL."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import pyarrow
+import sqlalchemy as sql
+
+from connectors.table.databases.base import (
+    INSTANT,
+    LOCAL_TIME,
+    TEXT,
+    Column,
+    Expression,
+    Source,
+    decimal_or_text,
+    parsed,
+)
+from connectors.table.settings import Value
+from windowlog.retry import Backoff
+
+# By the type numbers of the protocol. Every other type is text or binary.
+_TYPES = {
+    1: pyarrow.int16(),
+    2: pyarrow.int32(),
+    3: pyarrow.int32(),
+    4: pyarrow.float32(),
+    5: pyarrow.float64(),
+    7: INSTANT,
+    8: pyarrow.int64(),
+    9: pyarrow.int32(),
+    10: pyarrow.date32(),
+    12: LOCAL_TIME,
+    13: pyarrow.int32(),
+}
+_UNSIGNED_TYPES = {3: pyarrow.int64(), 8: pyarrow.decimal128(20, 0)}
+_DECIMALS, _TIME, _BIT, _JSON = (0, 246), 11, 16, 245
+_UNSIGNED, _ENUM_OR_SET = 32, 256 | 2048
+_BINARY_CHARSET = 63
+
+
+class MySql(Source):
+    """A table or query in MySQL or MariaDB. A TIMESTAMP is an instant, and a DATETIME is not."""
+
+    _zone = "SYSTEM"
+
+    def set_up(self, connection: sql.Connection) -> None:
+        """Switch to UTC, in which no TIMESTAMP is ambiguous, and read only committed rows."""
+        connection.execution_options(isolation_level="READ COMMITTED")
+        self._zone = connection.exec_driver_sql("SELECT @@time_zone").scalar_one()
+        wait_s = min(max(1, int(Backoff(self.settings.lock_wait_s).timeout_s)), 86400)
+        setting = "SET time_zone = '+00:00', lock_wait_timeout = :s, innodb_lock_wait_timeout = :s"
+        connection.execute(sql.text(setting), {"s": wait_s})
+
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Take the types from an empty result."""
+        result = connection.execute(self.everything().limit(0))
+        cursor: Any = result.cursor
+        # The public description does not tell unsigned from signed, or bytes from text.
+        columns = [_column(field) for field in cursor._result.fields]
+        result.close()
+        return columns
+
+    def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
+        """Read the clock, for a DATETIME in the zone that the session had at first."""
+        select = sql.text("SELECT CONVERT_TZ(UTC_TIMESTAMP(6), '+00:00', :zone)")
+        zone = "+00:00" if kind.tz else self._zone
+        found: datetime = connection.execute(select, {"zone": zone}).scalar_one()
+        return found.replace(tzinfo=UTC) if kind.tz else found
+
+    def selected(self, column: Column) -> Expression:
+        """Read a FLOAT as a double, since the server prints only six of its digits."""
+        plain = self.column(column.name)
+        if column.type == pyarrow.float32():
+            return plain.op("+")(sql.literal_column("0e0"))
+        return sql.func.concat(plain, type_=sql.types.NullType()) if column.native else plain
+
+    def bound(self, column: Column, value: Value) -> Expression:
+        """Pass a wide decimal as a number. As text it would be compared as a double."""
+        if column.native == "decimal":
+            value = parsed(pyarrow.decimal128(1), value)
+            return sql.bindparam(None, value, type_=sql.types.NullType())
+        return super().bound(column, value)
+
+    def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
+        """Name a zero date, which the driver returns as text."""
+        if pyarrow.types.is_temporal(column.type):
+            for value in values:
+                if isinstance(value, str):
+                    raise ValueError(f"{value} is not a date")
+        return super().array(column, values)
+
+
+def _column(field: Any) -> Column:
+    code, is_unsigned = field.type_code, bool(field.flags & _UNSIGNED)
+    if code in _DECIMALS:
+        # The length counts the sign and the point.
+        kind = decimal_or_text(field.length - (not is_unsigned) - (field.scale > 0), field.scale)
+        return Column(field.name, kind, "decimal" if kind == TEXT else "")
+    if code in _TYPES:
+        kind = _UNSIGNED_TYPES.get(code, _TYPES[code]) if is_unsigned else _TYPES[code]
+        return Column(field.name, kind)
+    if code == _TIME:
+        return Column(field.name, TEXT, "time")
+    kind = pyarrow.binary() if field.charsetnr == _BINARY_CHARSET and code != _JSON else TEXT
+    is_unordered = field.flags & _ENUM_OR_SET or code == _BIT
+    reason = "is an ENUM, SET or BIT, which is sorted in one way and compared in another"
+    return Column(field.name, kind, unordered=reason if is_unordered else "")

@@ -1,0 +1,232 @@
+"""PostgreSQL, which shows its open transactions and sends rows quickly with COPY."""
+
+from __future__ import annotations
+
+import io
+import operator
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import pyarrow
+import pyarrow.csv
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.databases.base import (
+    INSTANT,
+    LOCAL_TIME,
+    TEXT,
+    Column,
+    Expression,
+    Select,
+    Source,
+    decimal_or_text,
+    schema_of,
+)
+from connectors.table.settings import Value
+from windowlog.retry import Backoff
+
+# By type id. Every other type arrives as the text that PostgreSQL prints.
+_TYPES = {
+    16: pyarrow.bool_(),
+    17: pyarrow.binary(),
+    20: pyarrow.int64(),
+    21: pyarrow.int16(),
+    23: pyarrow.int32(),
+    700: pyarrow.float32(),
+    701: pyarrow.float64(),
+    1082: pyarrow.date32(),
+    1114: LOCAL_TIME,
+    1184: INSTANT,
+}
+_NUMERIC = 1700
+_ELEMENTS = sql.text("SELECT typarray, oid FROM pg_type WHERE typarray <> 0 AND typdelim = ','")
+# These last for one transaction, so they also work behind pgbouncer.
+_SETTINGS = sql.text(
+    "SELECT set_config('TimeZone', 'UTC', true), set_config('DateStyle', 'ISO', true),"
+    " set_config('extra_float_digits', '3', true), set_config('bytea_output', 'hex', true),"
+    " set_config('lock_timeout', :wait_ms, true)"
+)
+# A transaction has its now() or its nextval before it has an xid, but never before its virtual xid.
+# Any user sees these columns. Autovacuum has no user.
+_RUNNING = sql.text(
+    "SELECT l.virtualxid, l.pid, a.usename, a.application_name"
+    " FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid"
+    " WHERE l.locktype = 'virtualxid' AND l.virtualxid = l.virtualtransaction"
+    " AND a.datname = current_database() AND a.usesysid IS NOT NULL AND l.pid <> pg_backend_pid()"
+)
+_PREPARED = sql.text(
+    "SELECT transaction::text, gid FROM pg_prepared_xacts WHERE database = current_database()"
+)
+_ELEMENT = re.compile(r'"((?:[^"\\]|\\.)*)"|([^,]+)', re.DOTALL)
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_SIGNS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
+
+
+class PostgreSql(Source):
+    """A table or query in PostgreSQL, through psycopg or psycopg2."""
+
+    needs_lag = False
+    # A session reads the clock for now() a moment before its transaction shows in pg_locks.
+    margin_s = 0.1
+
+    def set_up(self, connection: sql.Connection) -> None:
+        """Use transactions, whatever the engine says. Refuse a standby without `lag_s`."""
+        connection.execution_options(isolation_level="READ COMMITTED")
+        is_standby = connection.exec_driver_sql("SELECT pg_is_in_recovery()").scalar()
+        if is_standby and self.settings.lag_s is None:
+            raise self.unsuitable(
+                "the server is a standby, which cannot see the primary's open transactions",
+                "Read from the primary, or pass lag_s= with the seconds that the longest writing"
+                " transaction and the replication may take together.",
+            )
+
+    def begin(self, connection: sql.Connection) -> None:
+        """Fix how values are printed, and how long a lock is waited for."""
+        wait_ms = min(max(1, int(Backoff(self.settings.lock_wait_s).timeout_s * 1000)), 2**31 - 1)
+        connection.execute(_SETTINGS, {"wait_ms": str(wait_ms)})
+
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Take the types from an empty result, where a domain has its base type."""
+        elements = {array: element for array, element in connection.execute(_ELEMENTS)}  # noqa: C416
+        result = connection.execute(self.everything().limit(0))
+        cursor: Any = result.cursor
+        columns = []
+        for at, each in enumerate(cursor.description):
+            element = elements.get(each.type_code, each.type_code)
+            kind = _TYPES.get(element, TEXT)
+            if element == _NUMERIC and hasattr(cursor, "pgresult"):
+                digits = cursor.pgresult.fmod(at) - 4
+                kind = decimal_or_text(digits >> 16, digits & 0xFFFF)
+            elif element == _NUMERIC:
+                kind = decimal_or_text(each.precision, each.scale)
+            columns.append(
+                Column(each.name, kind if element == each.type_code else pyarrow.list_(kind))
+            )
+        result.close()
+        return columns
+
+    def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
+        """Read the clock in the session's own zone, in which a column's default is stored."""
+        clock = "clock_timestamp() AT TIME ZONE 'UTC'" if kind.tz else "clock_timestamp()"
+        select = f"SELECT to_char({clock}, 'YYYY-MM-DD HH24:MI:SS.US')"
+        found = datetime.fromisoformat(connection.exec_driver_sql(select).scalar_one())
+        return found.replace(tzinfo=UTC) if kind.tz else found
+
+    def open_transactions(self) -> tuple[dict[str, str], dict[str, str]]:
+        """Look at the running transactions first, since one may be prepared in between."""
+
+        def look(connection: sql.Connection) -> tuple[dict[str, str], dict[str, str]]:
+            running = {
+                name: f"the open transaction of pid {pid} ({', '.join(filter(None, who))})"
+                for name, pid, *who in connection.execute(_RUNNING)
+            }
+            rows = connection.execute(_PREPARED)
+            return running, {name: f"the prepared transaction {gid!r}" for name, gid in rows}
+
+        return self.link.run("list the open transactions", look)
+
+    def bound(self, column: Column, value: Value) -> Expression:
+        """Pass text without a type, which the server reads in the column's type."""
+        text = rf"\x{value}" if arrow.is_binary(column.type) else str(value)
+        return sql.bindparam(None, text, type_=_Untyped())
+
+    def comparison(
+        self, sign: str, left: Sequence[Expression], right: Sequence[Expression]
+    ) -> Expression:
+        """Compare rows, which an index answers even if millions of rows share a cursor."""
+        found: Expression = _SIGNS[sign](sql.tuple_(*left), sql.tuple_(*right))
+        return found
+
+    def fetch(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> pyarrow.Table:
+        """Have the server send CSV, and let Arrow parse it."""
+        compiled = select.compile(connection)
+        statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, HEADER, ENCODING 'UTF8')"
+        driver: Any = connection.connection.driver_connection
+        with driver.cursor() as cursor:
+            if connection.dialect.driver == "psycopg2":
+                file = io.BytesIO()
+                cursor.copy_expert(cursor.mogrify(statement, compiled.params), file)
+                return self._parse(file.getbuffer(), columns)
+            data = bytearray()
+            with cursor.copy(statement, compiled.params) as copy:
+                for row in copy:
+                    data += row
+        return self._parse(memoryview(data), columns)
+
+    def _parse(self, data: memoryview, columns: Sequence[Column]) -> pyarrow.Table:
+        try:
+            rows = _read_csv(data, [TEXT if _is_encoded(c.type) else c.type for c in columns])
+        except pyarrow.ArrowInvalid as error:
+            found = re.match(r"In CSV column #(\d+): (?:Row #\d+: )?(.*)", str(error))
+            if found is None:
+                raise
+            raise self.unsupported(columns[int(found[1])], found[2]) from None
+        arrays = []
+        for column, array in zip(columns, rows.columns, strict=True):
+            try:
+                is_encoded = _is_encoded(column.type)
+                arrays.append(_decoded(array.to_pylist(), column.type) if is_encoded else array)
+            except ValueError as error:
+                raise self.unsupported(column, error) from None
+        return pyarrow.table(arrays, schema=schema_of(columns))
+
+
+class _Untyped(sql.types.UserDefinedType[str]):
+    """Keeps SQLAlchemy from guessing a parameter's type and adding a cast."""
+
+    cache_ok = True
+
+
+def _read_csv(data: memoryview, kinds: Sequence[pyarrow.DataType]) -> pyarrow.Table:
+    """The header is only there because Arrow would drop a byte order mark at the very start."""
+    names = [str(at) for at in range(len(kinds))]
+    return pyarrow.csv.read_csv(
+        pyarrow.BufferReader(pyarrow.py_buffer(data)),
+        # A row must not be longer than a block.
+        pyarrow.csv.ReadOptions(
+            use_threads=False,
+            block_size=min(len(data) + 1, 2**31 - 1),
+            skip_rows=1,
+            column_names=names,
+        ),
+        pyarrow.csv.ParseOptions(newlines_in_values=True, ignore_empty_lines=False),
+        pyarrow.csv.ConvertOptions(
+            column_types=dict(zip(names, kinds, strict=True)),
+            null_values=[""],
+            true_values=["t"],
+            false_values=["f"],
+            strings_can_be_null=True,
+            quoted_strings_can_be_null=False,
+        ),
+    )
+
+
+def _is_encoded(kind: pyarrow.DataType) -> bool:
+    return bool(arrow.is_list(kind) or arrow.is_binary(kind))
+
+
+def _decoded(texts: Sequence[str | None], kind: pyarrow.DataType) -> pyarrow.Array:
+    """Convert values from the text that PostgreSQL prints."""
+    if arrow.is_binary(kind):
+        return pyarrow.array([text and bytes.fromhex(text[2:]) for text in texts], kind)
+    if arrow.is_boolean(kind):
+        return pyarrow.array([text and text == "t" for text in texts], kind)
+    if not arrow.is_list(kind):
+        return pyarrow.array(texts, TEXT).cast(kind)
+    lists = pyarrow.array([text and _elements(text) for text in texts], pyarrow.list_(TEXT))
+    values = _decoded(lists.values.to_pylist(), kind.value_type)
+    return pyarrow.ListArray.from_arrays(lists.offsets, values, kind, mask=lists.is_null())
+
+
+def _elements(text: str) -> list[str | None]:
+    if text.startswith(("[", "{{")):
+        raise ValueError("the array has several dimensions, or does not start at index 1")
+    return [
+        None if plain == "NULL" else plain or _ESCAPE.sub(r"\1", quoted)
+        for quoted, plain in _ELEMENT.findall(text[1:-1])
+    ]

@@ -1,0 +1,100 @@
+"""SQLite, which has one writer at a time, and whose columns may hold values of any type."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.databases.base import TEXT, Column, Source
+from connectors.table.settings import Value
+from windowlog.errors import BadArgument
+
+_PROBE = "temp.windowed_probe"
+# By affinity. A column of any other affinity arrives as text.
+_TYPES = {"INT": pyarrow.int64(), "REAL": pyarrow.float64(), "TEXT": TEXT}
+_TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
+
+
+class Sqlite(Source):
+    """A table or query in SQLite. A cursor of ISO text is a time, by default in UTC."""
+
+    needs_lag = False
+    _separator = " "
+
+    def set_up(self, connection: sql.Connection) -> None:
+        """Leave the waiting for locks to the link, where it can be interrupted."""
+        connection.exec_driver_sql("PRAGMA busy_timeout = 100")
+
+    def describe(self, connection: sql.Connection) -> list[Column]:
+        """Copy no rows to learn each column's affinity. Only a view keeps the declared BLOB."""
+        select = self.everything().where(sql.false()).compile(connection)
+        found = []
+        for kind in ("TABLE", "VIEW"):
+            connection.exec_driver_sql(f"CREATE {kind} {_PROBE} AS {select}")
+            found.append(connection.exec_driver_sql("PRAGMA temp.table_info(windowed_probe)").all())
+            connection.exec_driver_sql(f"DROP {kind} {_PROBE}")
+        columns = []
+        for copied, viewed in zip(*found, strict=True):
+            is_blob = not copied.type and "BLOB" in viewed.type.upper()
+            kind = pyarrow.binary() if is_blob else _TYPES.get(copied.type, TEXT)
+            reason = "" if copied.type or is_blob else "has no declared type"
+            columns.append(Column(copied.name, kind, unordered=reason))
+        return columns
+
+    def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Return the declared primary key."""
+        select = sql.text("SELECT name FROM pragma_table_info(:name, :schema) WHERE pk ORDER BY pk")
+        return list(connection.execute(select, {"name": name, "schema": schema}).scalars())
+
+    def check_order(self, connection: sql.Connection, order: Sequence[Column]) -> None:
+        """Also refuse to delete by a row id that SQLite would hand out again."""
+        super().check_order(connection, order)
+        cursor, name = order[0], str(self.settings.table).rpartition(".")[2]
+        if not (self.settings.deletes and arrow.is_integer(cursor.type)):
+            return
+        select = sql.text("SELECT sql FROM sqlite_master WHERE name = :name COLLATE NOCASE")
+        definition = str(connection.execute(select, {"name": name}).scalar()).upper()
+        is_row_id = self.primary_key(connection, name, None) == [cursor.name]
+        if is_row_id and not re.search(r"AUTOINCREMENT|WITHOUT\s+ROWID", definition):
+            raise self.unsuitable(
+                f"SQLite reuses the values of {cursor.name} once their rows are deleted",
+                "Declare the column as INTEGER PRIMARY KEY AUTOINCREMENT.",
+            )
+
+    def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
+        """Write numbers as text where needed, and refuse a value that Arrow would convert."""
+        if column.type == TEXT:
+            values = [str(each) if isinstance(each, int | float) else each for each in values]
+        wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
+        if others := set(map(type, values)) - {wanted, type(None)}:
+            raise ValueError(f"it is of type {others.pop().__name__}")
+        return super().array(column, values)
+
+    def clock(self) -> datetime | None:
+        """Return this machine's time, if the greatest cursor is written as a time."""
+        last = self.last([])
+        if last is None or not _TIME.fullmatch(text := str(last[0])):
+            return None
+        self._separator = text[10]
+        return datetime.now(datetime.fromisoformat(text).tzinfo or UTC)
+
+    def time_value(self, moment: datetime) -> Value:
+        """Leave out final zeros, so that no spelling of the same time sorts before this one."""
+        text = moment.replace(tzinfo=None).isoformat(self._separator, "microseconds")
+        return text.rstrip("0").rstrip(".")
+
+    def cursor_value(self, text: str) -> Value:
+        """Spell a time as the table does, because it is compared as text."""
+        if self.clock() is None:
+            return super().cursor_value(text)
+        try:
+            return self.time_value(datetime.fromisoformat(text))
+        except ValueError:
+            allowed = "Pass 'beginning', 'end' or a time such as '2026-01-31 12:00:00'"
+            raise BadArgument(argument="to", value=text, allowed=allowed) from None

@@ -1,0 +1,56 @@
+"""Errors and warnings of the table input. An error's docstring is its message template.
+
+KitError
+├── TableUnavailable  TI1  the database is unreachable, busy or locked
+├── TableUnreadable   TI2  it refused the login or a statement
+├── OrderUnsuitable   TI3  the cursor and the key cannot order the rows safely
+├── NullInOrder       TI4  a row has NULL in its cursor or key
+└── ValueUnsupported  TI5  a value does not fit its column's Spark type
+
+FutureRows is a warning.
+"""
+
+from __future__ import annotations
+
+from windowlog.errors import KitError
+
+
+class TableUnavailable(KitError):
+    """Input {input}: {database} is unavailable (waited {waited_s} s): {reason}. {remedy} Nothing
+    was lost: the next run continues from the same position."""
+
+    code = "TI1"
+    passing = True
+
+
+class TableUnreadable(KitError):
+    """Input {input} cannot {action} in {database}: {reason}. The position has not moved.
+    {remedy}"""
+
+    code = "TI2"
+
+
+class OrderUnsuitable(KitError):
+    """Input {input} cannot follow {source}: {reason}. The position has not moved. {remedy}"""
+
+    code = "TI3"
+
+
+class NullInOrder(KitError):
+    """Input {input}: a row of {source} has NULL in the {role} column {column}, so it would never be
+    read. The position has not moved. Give such rows a value and make the column NOT NULL, or leave
+    them out with query=."""
+
+    code = "TI4"
+
+
+class ValueUnsupported(KitError):
+    """Input {input}: column {column} of {source} has a value that cannot be read as {kind}:
+    {reason}. The position has not moved. Correct the value, or cast the column to text with
+    query=."""
+
+    code = "TI5"
+
+
+class FutureRows(UserWarning):
+    """Some rows have a cursor in the future. They are read when that time has come."""

@@ -1,0 +1,286 @@
+"""TableInput, which follows a table by a cursor column and records what it reads."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from connectors.table.cleanup import Cleanup
+from connectors.table.errors import FutureRows
+from connectors.table.holdback import HoldBack, Top
+from connectors.table.settings import Limit, Position, Settings, checked_key
+from connectors.tasks import as_dataframe
+from windowlog.contracts import Input
+from windowlog.errors import BadArgument, pipeline_command, warn
+from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowlog.wiring import InputIdentity
+
+if TYPE_CHECKING:
+    from sqlalchemy import Engine
+
+    from windowlog.access.servers import Password
+    from windowlog.contracts import Frame, InputContext
+
+# The id of a plan's only part.
+PART = "rows"
+# A run counts its backlog after each window, which must stay cheap.
+_LAG_ROWS_MAX = 100_000
+# A column of whole seconds may round the present up.
+_PRESENT = timedelta(seconds=1)
+
+
+class TableInput(Input):
+    """Reads the new and changed rows of a table or query, in the order of a cursor column.
+
+    The position is the (cursor, key) of the last row, so rows with equal cursors are neither
+    repeated nor lost. A window's rows are recorded in the log, and a replay reads that copy. Every
+    insert and update must raise the row's cursor. Deletes are not seen, and of several updates
+    between two windows only the last is. docs/table_input.md lists the assumptions.
+
+    Args:
+        database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
+        table: TABLE or SCHEMA.TABLE. It may be a view.
+        query: A SELECT statement to read instead of a table.
+        cursor: The column that grows: a timestamp, or a number from a sequence.
+        key: The columns that tell rows with equal cursors apart. Default: the primary key.
+        password: Replaces the URL's password. A function is called for each connection.
+        lag_s: The most seconds from taking a cursor value to committing its row. Required unless
+            the database is SQLite or a PostgreSQL primary, where the default is 0.
+        on_committed: "delete" deletes the rows that every sink holds. Default: None keeps them.
+        max_rows_per_window: Default: 1,000,000.
+        max_bytes_per_window: The rows' size in memory; a larger row comes alone. Default: 64 MiB.
+        lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
+
+    Raises:
+        BadArgument: An argument is invalid. The database is not contacted yet.
+
+    Example:
+        >>> orders = TableInput("postgresql://app@db/shop", table="orders", cursor="updated_at")
+        >>> orders.identity().place
+        'postgresql://db/shop, table orders by updated_at'
+    """
+
+    is_recorded = True
+
+    def __init__(
+        self,
+        database: str | Engine | Any,
+        *,
+        table: str | None = None,
+        query: str | None = None,
+        cursor: str,
+        key: str | Sequence[str] | None = None,
+        password: Password = None,
+        lag_s: float | None = None,
+        on_committed: str | None = None,
+        max_rows_per_window: int = 1_000_000,
+        max_bytes_per_window: int = 64 * 2**20,
+        lock_wait_s: float = 30.0,
+    ) -> None:
+        from connectors.table.databases import source_of
+
+        if on_committed not in (None, "delete"):
+            allowed = "Pass 'delete', or None to keep the rows"
+            raise BadArgument(argument="on_committed", value=on_committed, allowed=allowed)
+        self._settings = Settings(
+            table, query, cursor, checked_key(key), lag_s, on_committed == "delete",
+            max_rows_per_window, max_bytes_per_window, lock_wait_s,
+        )  # fmt: skip
+        self._source = source_of(database, password, self._settings)
+        self._context: InputContext | None = None
+        self._reset_state()
+
+    def _reset_state(self) -> None:
+        self._hold_back = HoldBack(self._source, self._settings.lag_s or 0.0)
+        self._cleanup: Cleanup | None = None
+        self._last_committed: int | None = None
+        self._waiting: list[str] = []
+        self._has_warned = False
+
+    @property
+    def _opened(self) -> InputContext:
+        assert self._context is not None, "open() comes first"
+        return self._context
+
+    def identity(self) -> InputIdentity:
+        """Identify the input by its database, its table or a digest of its query, and cursor."""
+        query = self._settings.query
+        what = f"query {_digest(' '.join(query.split()))}" if query else self._settings.source
+        return InputIdentity(
+            "table", f"{self._source.link.name}, {what} by {self._settings.cursor}"
+        )
+
+    def clashes(self, other: object) -> str | None:
+        """Refuse another input of a table from which this one deletes."""
+        if not (self._settings.deletes and isinstance(other, TableInput)):
+            return None
+        mine, theirs = ((each._source.link.name, each._settings.table) for each in (self, other))
+        advice = "One deletes rows that the other may not have read. Read the table with one input"
+        return advice if mine == theirs else None
+
+    def standing(self, position: Json) -> str | None:
+        """Describe a position briefly, for `show`."""
+        return None if position is None else str(Position.from_json(position))
+
+    def open(self, context: InputContext) -> None:
+        """Begin a run. The connection is made on first use, which a replay does not need."""
+        self._context = context
+        self._source.close()
+        self._source.link.input = context.name
+        self._reset_state()
+        if self._settings.deletes and context.in_run:
+            self._cleanup = Cleanup(self._source, context, _digest(self.identity().place))
+
+    def bounds(self) -> Bounds:
+        """Return the greatest (cursor, key) that is not in the future. Raises NullInOrder."""
+        with self._source.link.in_use():
+            self._source.refuse_null_cursors()
+            now, present = self._source.clock(), []
+            if now is not None:
+                present = [Limit("<=", [self._source.time_value(now + _PRESENT)])]
+                self._warn_of_future(Limit(">", present[0].values))
+            last = self._source.last(present)
+        return Bounds(None if last is None else Top(last))
+
+    def _warn_of_future(self, future: Limit) -> None:
+        if not self._has_warned and self._source.count([future], 1):
+            self._has_warned = True
+            text = (
+                f"Input {self._opened.name}: {self._settings.source} has rows whose"
+                f" {self._settings.cursor} is after {future.values[0]}, which is in the future."
+                " They are read when that time has come. Check the writer's clock and time zone."
+            )
+            warn(FutureRows(text))
+
+    def waiting(self, bounds: Bounds) -> list[str]:
+        """Name what held rows back from the last plan, such as an open transaction."""
+        # Asking the database again could end a drained run just as those rows become readable.
+        return self._waiting
+
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """Fetch and record the next rows that no open transaction can precede."""
+        with self._source.link.in_use():
+            start = self._start(after)
+            rows = self._next_rows(start, bounds.detail)
+            order = self._source.order
+            if rows is None:
+                first = Position(order, None, self._source.schema)
+                return Plan((), first.to_json() if after is None else after, bytes=0, records=0)
+            end = Position(order, Limit(">", self._source.position_of(rows)), rows.schema)
+        recorded = self._opened.recorder.record(rows)
+        part = Part(PART, {"rows": recorded, "origin": _digest(self.identity().place)})
+        return Plan((part,), end.to_json(), bytes=rows.nbytes, records=len(rows))
+
+    def _start(self, after: Json) -> list[Limit]:
+        """Return the limit that selects the unread rows, or none at the beginning."""
+        position = None if after is None else Position.from_json(after)
+        if position is None or position.start is None:
+            return []
+        if list(position.order) != self._source.order:
+            was, now = ", ".join(position.order), ", ".join(self._source.order)
+            reset = pipeline_command(
+                "reset", self._opened.name, "--to", str(position.start.values[0])
+            )
+            raise self._source.unsuitable(
+                f"its position is by ({was}), but the cursor and key are now ({now})",
+                "Restore the key, or reset the position.",
+                [("read again from the last cursor value", reset)],
+            )
+        return [position.start]
+
+    def _next_rows(self, start: list[Limit], top: object) -> pyarrow.Table | None:
+        self._waiting = []
+        if not isinstance(top, Top) or start == [Limit(">", top.values)]:
+            return None
+        within = [*start, Limit("<=", top.values)]
+        if not self._opened.in_run:
+            # A preview logs nothing, and cannot wait.
+            return self._source.window(start, within[-1:])
+        safe = self._hold_back.limit(top)
+        rows = None if safe is None else self._source.window(start, [within[-1], safe])
+        if rows is None and self._hold_back.reason and self._source.count(within, 1):
+            self._waiting = [f"{self._hold_back.reason} for {self._settings.source}"]
+        return rows
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False while a query whose types are inferred has no rows."""
+        return len(Position.from_json(plan.end).schema) > 0
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """Return the recorded rows, without contacting the database."""
+        context = self._opened
+        if plan.empty or any((skip.input, skip.part) == (context.name, PART) for skip in skips):
+            rows = Position.from_json(plan.end).schema.empty_table()
+        else:
+            rows = context.recorder.rows(plan.parts[0].detail["rows"])
+        if context.spark is None:
+            return rows
+        from pyspark.sql.pandas.types import from_arrow_schema
+
+        # Spark would otherwise read a timestamp without a zone in the session's zone.
+        schema = from_arrow_schema(rows.schema, prefer_timestamp_ntz=True)
+        return as_dataframe(context.spark, rows, schema)
+
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Do nothing, because a recording cannot change."""
+
+    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
+        """Note the newest window. Its plan's end is the whole position."""
+        for window_id, _ in windows:
+            self._last_committed = max(window_id, self._last_committed or 0)
+
+    def release_windows(self, window_id: int) -> None:
+        """Delete the rows of the windows up to this one, if `on_committed` says so."""
+        if self._cleanup is not None:
+            with self._source.link.in_use():
+                self._cleanup.release(window_id)
+
+    def folded(self) -> int | None:
+        """Return the newest committed window whose rows need not be deleted any more."""
+        if self._cleanup is None or self._last_committed is None:
+            return self._last_committed
+        return min(self._last_committed, self._cleanup.finished_window()) or None
+
+    def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
+        """Count the unread rows. A run stops counting at 100,000."""
+        top = bounds.detail
+        with self._source.link.in_use():
+            start = self._start(after)
+            if not isinstance(top, Top) or start == [Limit(">", top.values)]:
+                return Lag(records=0)
+            at_most = _LAG_ROWS_MAX if self._opened.in_run else None
+            return Lag(records=self._source.count([*start, Limit("<=", top.values)], at_most))
+
+    def seek(self, to: str, after: Json) -> Seek:
+        """Resolve `reset --to`: "beginning", "end", or the first cursor value to read."""
+        source = self._source
+        with source.link.in_use():
+            start = None
+            if to == "end":
+                top = self.bounds().detail
+                start = Limit(">", top.values) if isinstance(top, Top) else None
+            elif to != "beginning":
+                start = Limit(">=", [source.cursor_value(to)])
+            end = Position(source.order, start, source.schema, is_reset=True).to_json()
+            before = None if after is None else Position.from_json(after)
+            if before is not None and list(before.order) != source.order:
+                return Seek(end, None, None)
+            old = [before.start] if before is not None and before.start else []
+            new = [start] if start else []
+            both = source.count([*old, *new])
+            # Rows may arrive between the counts.
+            again, passed_over = (max(0, source.count(each) - both) for each in (new, old))
+        return Seek(end, again, passed_over)
+
+    def close(self) -> None:
+        """Close the connection. The input can be opened again."""
+        self._source.close()
+        self._context = None
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:12]

@@ -1,0 +1,128 @@
+"""The connection of a TableInput: opened on first use, and retried after locks and outages."""
+
+from __future__ import annotations
+
+import logging
+import re
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TypeVar
+
+import sqlalchemy as sql
+
+from connectors.table.errors import TableUnavailable, TableUnreadable
+from windowlog.access.server_errors import UNREACHABLE, Trouble, diagnose
+from windowlog.access.servers import describe_engine
+from windowlog.access.urls import redacted
+from windowlog.errors import KitError
+from windowlog.retry import Backoff
+
+logger = logging.getLogger(__name__)
+
+_Result = TypeVar("_Result")
+_FILE_BUSY = re.compile(r"is locked|Could not set lock|[Cc]onflict|different configuration")
+_LOCKED = Trouble(True, "Close the connection that holds the lock, or raise lock_wait_s.")
+_UNKNOWN = Trouble(False, "Check the input's arguments and this user's rights.")
+
+
+class Link:
+    """One connection, which is never left inside a transaction.
+
+    Attributes:
+        name: The database, without secrets.
+        input: The input's name, for messages.
+    """
+
+    def __init__(
+        self, engine: sql.Engine, wait_s: float, set_up: Callable[[sql.Connection], None]
+    ) -> None:
+        self.engine = engine
+        self.input = "(not open)"
+        self._wait_s = wait_s
+        self._set_up = set_up
+        self._connection: sql.Connection | None = None
+        self._in_file = engine.dialect.name in ("duckdb", "sqlite")
+        file = f"{engine.dialect.name}:///{redacted(engine.url.database or ':memory:')}"
+        self.name = file if self._in_file else describe_engine(engine)
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Release a DuckDB file after the block, since it locks out every other process."""
+        try:
+            yield
+        finally:
+            if self.engine.dialect.name == "duckdb":
+                self.drop()
+
+    def run(
+        self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
+    ) -> _Result:
+        """Do repeatable work in a transaction, or raise TableUnavailable or TableUnreadable."""
+        backoff = Backoff(self._wait_s)
+        while True:
+            reused = self._connection is not None
+            try:
+                connection = self._connect(action)
+                result = work(connection)
+                connection.commit() if commits else connection.rollback()
+                return result
+            except BaseException as error:
+                self.drop()
+                driver_error = self.engine.dialect.loaded_dbapi.Error
+                known = (sql.exc.SQLAlchemyError, driver_error, OSError, ValueError)
+                if isinstance(error, KitError) or not isinstance(error, known):
+                    raise
+                reason = " ".join(redacted(getattr(error, "orig", None) or error).split())
+                trouble = self._trouble(error, reason)
+            # A connection that died while it was idle says nothing about the server.
+            if not (reused and trouble is UNREACHABLE):
+                self._pause_or_raise(backoff, trouble, action, reason.rstrip(" .!"))
+
+    def _trouble(self, error: BaseException, reason: str) -> Trouble:
+        if self._in_file:
+            return _LOCKED if _FILE_BUSY.search(reason) else _UNKNOWN
+        return diagnose(error) or _UNKNOWN
+
+    def _pause_or_raise(self, backoff: Backoff, trouble: Trouble, action: str, reason: str) -> None:
+        if not trouble.transient:
+            raise self._unreadable(action, reason, trouble.remedy)
+        pause_s = backoff.next_pause_s()
+        if pause_s is None:
+            raise TableUnavailable(
+                input=self.input,
+                database=self.name,
+                waited_s=f"{backoff.timeout_s:g}",
+                reason=reason,
+                remedy=trouble.remedy,
+            )
+        if backoff.failures == 1:
+            message = "%s is unavailable: %s. Trying again for up to %s s."
+            logger.warning(message, self.name, reason, backoff.timeout_s)
+        time.sleep(pause_s)
+
+    def _unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
+        return TableUnreadable(
+            input=self.input, action=action, database=self.name, reason=reason, remedy=remedy
+        )
+
+    def _connect(self, action: str) -> sql.Connection:
+        if self._connection is None:
+            name = self.engine.url.database or ":memory:"
+            # Connecting would create the file. A name with a colon is a URI or a service.
+            is_path = self._in_file and ":" not in name.partition("/")[0]
+            if is_path and not Path(name).expanduser().exists():
+                raise self._unreadable(action, "there is no such file", "Correct the path.")
+            self._connection = self.engine.connect()
+            self._set_up(self._connection)
+        return self._connection
+
+    def drop(self) -> None:
+        """Close the connection. It has settings of its own, so it never returns to a pool."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            with suppress(Exception):
+                connection.invalidate()
+            with suppress(Exception):
+                connection.close()

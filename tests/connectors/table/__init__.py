@@ -1,0 +1,1 @@
+"""Tests of TableInput, on real databases."""

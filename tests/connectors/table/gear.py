@@ -1,0 +1,87 @@
+"""A pipeline that copies a table, and a database that tests write with its own driver."""
+
+import sqlite3
+from contextlib import closing
+
+import duckdb
+
+from connectors import TableInput
+from tests import servers
+from windowed import Listener, Pipeline
+from windowed.testing import ListSink
+
+DATABASES = ("postgresql", "mariadb", "sqlite", "duckdb")
+
+
+def url_of(request, name):
+    """Return the URL of an empty database."""
+    if name in ("sqlite", "duckdb"):
+        return f"{name}:///{request.getfixturevalue('tmp_path')}/shop.{name}"
+    return request.getfixturevalue(f"{name}_url")
+
+
+def ask(url, *statements):
+    """Run and commit each statement, and return the rows of the last."""
+    dialect, _, path = url.partition(":///")
+    if dialect not in ("sqlite", "duckdb"):
+        with servers.connect(url) as connection:
+            return [servers.run(connection, each) for each in statements][-1]
+    opened = duckdb.connect(path) if dialect == "duckdb" else sqlite3.connect(path, 5, 0, None)
+    with closing(opened) as connection:
+        return [connection.execute(each).fetchall() for each in statements][-1]
+
+
+class Killed(BaseException):
+    """Ends a run as a kill would."""
+
+
+class Waits(Listener):
+    """Calls `then` with the names whenever the run waits for something."""
+
+    def __init__(self, then):
+        self.then = then
+
+    def waiting(self, names):
+        if names:
+            self.then(list(names))
+
+
+class Copy:
+    """Runs of one pipeline, each with a new input. `rows` are those that its sink holds."""
+
+    def __init__(self, url, folder, **options):
+        self.url, self.log, self.sink = url, folder / "log", ListSink()
+        source = {} if "query" in options else {"table": "orders"}
+        lag = {} if str(url).startswith(("postgres", "sqlite")) else {"lag_s": 0}
+        self.options = {"cursor": "id", **source, **lag, **options}
+
+    def pipeline(self, transform=lambda orders: orders, **options):
+        inputs = {"orders": TableInput(self.url, **self.options)}
+        sinks = {"out": self.sink}
+        return Pipeline(
+            "copy", inputs=inputs, transform=transform, sinks=sinks, log=self.log, **options
+        )
+
+    def run(self, spark=None, **options):
+        """Drain the table, and return the rows that this added to the sink."""
+        before = len(self.rows)
+        self.pipeline().run(spark, progress=False, **options)
+        return self.rows[before:]
+
+    def kill_after_logging(self):
+        def transform(orders):
+            raise Killed
+
+        try:
+            self.pipeline(transform).run(None, progress=False)
+        except Killed:
+            return
+        raise AssertionError("no window was logged")
+
+    @property
+    def rows(self):
+        return list(self.sink.rows)
+
+
+def ids(rows):
+    return [row["id"] for row in rows]
