@@ -48,6 +48,7 @@ NAMES = (
     "kafka_memory",
     "kafka_throughput",
     "kafka_sink",
+    "rabbit_input",
 )
 # Names that stand for several benchmarks.
 GROUPS = {
