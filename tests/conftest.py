@@ -261,16 +261,22 @@ def mariadb(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MariaDbService
 
 @pytest.fixture(scope="session")
 def rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitService]:
-    """One real RabbitMQ for the whole run. Work on queues of your own, and leave it running."""
+    """One real RabbitMQ for the whole run. Work on queues of your own, and leave it running. Its
+    `settings` name a TLS listener and the authority that certifies it."""
+    from tests.authority import Authority
     from windowed.testing.services import RabbitService
+    from windowed.testing.services.daemon import free_port
 
-    yield from _serving(RabbitService(tmp_path_factory.mktemp("rabbitmq")))
-
-
-@pytest.fixture(scope="session")
-def windowed_rabbitmq(rabbitmq: RabbitService) -> RabbitService:
-    """Let examples from the manual, which use the kit's fixture, run on the shared broker."""
-    return rabbitmq
+    folder = tmp_path_factory.mktemp("rabbitmq")
+    authority = Authority(folder / "authority")
+    issued = authority.issue()
+    tls = {
+        "listeners.ssl.1": f"127.0.0.1:{free_port()}",
+        "ssl_options.cacertfile": authority.file,
+        "ssl_options.certfile": issued.certificate,
+        "ssl_options.keyfile": issued.key,
+    }
+    yield from _serving(RabbitService(folder, settings=tls))
 
 
 @pytest.fixture(scope="session")

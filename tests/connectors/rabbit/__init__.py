@@ -1,0 +1,1 @@
+"""Tests of RabbitInput, on a real broker."""

@@ -1,0 +1,131 @@
+"""Arguments, logins, TLS, and that no password is shown or stored."""
+
+import secrets
+import sys
+import traceback
+
+import pytest
+
+from connectors import RabbitInput
+from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
+from tests.connectors.rabbit.world import World, until
+from windowed import Pipeline, forever
+from windowed.testing import ListSink
+from windowlog import WindowLog
+from windowlog.errors import BadArgument
+
+# Constructors never connect.
+URL = "amqp://broker.invalid"
+
+
+def told(caught):
+    return "".join(traceback.format_exception(caught.value))
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"queue": ""},
+        {"queue": ["a", "b"]},
+        {"id": "order_id"},
+        {"id": None},
+        {"id": "value."},
+        {"keep_ids": 0},
+        {"max_records_per_window": 65_536},
+        {"value": "avro"},
+        {"value": "utf8", "unwrap": "payload"},
+        {"schema": "n int"},
+        {"on_bad_record": "ignore"},
+    ],
+    ids=str,
+)
+def test_bad_arguments(options):
+    with pytest.raises(BadArgument, match=f"^{next(iter(options))}="):
+        RabbitInput(URL, **{"queue": "orders", **options})
+
+
+@pytest.mark.parametrize(
+    "url", ["http://u:{}@h", "u:{}@h", "amqp://u:{}/x@h", "amqp://u:1/{}@h", "amqp://u:{}@h:x"]
+)
+def test_a_bad_url_is_not_shown(url):
+    word = secrets.token_hex(8)
+    with pytest.raises(BadArgument, match="Percent-encode") as caught:
+        RabbitInput(url.format(word), queue="orders")
+    assert word not in told(caught)
+
+
+def test_two_inputs_cannot_share_a_queue():
+    inputs = {name: RabbitInput(URL, queue="orders") for name in "ab"}
+    with pytest.raises(BadArgument, match="Both read queue orders"):
+        Pipeline("p", inputs=inputs, sinks={"out": ListSink()}, log=WindowLog.in_memory())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kind", "words"),
+    [
+        ("@", "x@", RabbitRefused, "Correct the user and the password"),
+        ("%2F", "shop", RabbitRefused, "Correct the virtual host"),
+        ("%2F", "%2F?heartbeats=1", BadArgument, "heartbeats"),
+    ],
+)
+def test_a_wrong_url_is_explained(world, old, new, kind, words):
+    with pytest.raises(kind, match=words) as caught:
+        world.run(url=world.broker.url.replace(old, new))
+    assert not caught.value.passing
+    assert world.broker.password not in told(caught)
+
+
+def test_a_missing_queue_is_not_created(rabbitmq):
+    for _ in range(2):
+        with pytest.raises(QueueMissing, match="queue absent of virtual host / does not exist"):
+            World(rabbitmq, queue="absent").run()
+
+
+def test_a_deleted_queue_ends_the_run(world):
+    world.publish(["a"])
+    run = world.pipeline().start(None, until=forever(), progress=False)
+    until(lambda: world.ids)
+    with world.broker.channel() as channel:
+        channel.queue_delete(world.queue)
+    with pytest.raises(QueueMissing):
+        run.wait()
+
+
+def test_a_frozen_broker_times_out(world):
+    world.broker.broker.pause()
+    try:
+        with pytest.raises(RabbitUnavailable, match="did not answer within 1 s") as caught:
+            world.run(stall_timeout_s=1)
+    finally:
+        world.broker.broker.resume()
+    assert caught.value.passing
+
+
+def test_tls(world):
+    broker = world.broker
+    url = f"amqps://{broker.user}:{broker.password}@{broker.settings['listeners.ssl.1']}"
+    world.publish(["a"])
+    with pytest.raises(RabbitRefused, match="To trust a private authority"):
+        world.run(url=url)
+    world.run(url=f"{url}?ssl_options={{'cafile':'{broker.settings['ssl_options.cacertfile']}'}}")
+    assert world.ids == ["a"]
+
+
+def test_the_log_and_the_logger_get_no_password(world, tmp_path, caplog):
+    caplog.set_level("INFO")
+    world.publish(["a"])
+    inputs = {"orders": RabbitInput(world.broker.url, queue=world.queue)}
+    sinks = {"out": ListSink()}
+    pipeline = Pipeline(
+        "p", inputs=inputs, transform=lambda orders: orders, sinks=sinks, log=tmp_path
+    )
+    pipeline.run(None, progress=False)
+    stored = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
+    assert world.queue.encode() in stored
+    assert world.broker.password not in f"{stored} {caplog.text} {vars(inputs['orders'])}"
+
+
+def test_without_pika(world, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pika", None)
+    with pytest.raises(PikaMissing, match=r"\[rabbitmq\]"):
+        world.run()

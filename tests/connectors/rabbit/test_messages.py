@@ -1,0 +1,199 @@
+"""Ids, columns, decoding, rejects and the commands."""
+
+import hashlib
+import sys
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
+
+from connectors.kafka.errors import NoKeyMatches
+from connectors.rabbit.errors import BadMessage, IdMissing, TooManyBadMessages
+from tests.connectors.rabbit.world import names
+from windowed.commands.app import main
+
+JSON = {"value": "json", "schema": "n int"}
+
+
+@pytest.fixture
+def command(world, monkeypatch, capsys):
+    """Run a command on the world's pipeline, and return its output."""
+
+    def run(verb, *words, **options):
+        monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(job=world.pipeline(**options)))
+        status = main([verb, "shop:job", *words])
+        output = "".join(capsys.readouterr())
+        assert status == 0, output
+        return output
+
+    return run
+
+
+def test_columns(world):
+    headers = {"text": "é", "n": 7, "yes": True, "none": None, "deep": {"a": [1, b"\xff"]}}
+    texts = {"correlation_id": "c", "reply_to": "r", "type": "t", "content_type": "text/plain"}
+    world.send(b"\x00\xff", message_id="a", timestamp=1_700_000_000, headers=headers, **texts)
+    world.send(b"", message_id=b"\xfe", timestamp=1_700_000_000_000)
+    world.run()
+    full, bare = world.rows
+    assert dict(full.pop("headers")) == {
+        "text": "é",
+        "n": "7",
+        "yes": "true",
+        "none": None,
+        "deep": '{"a": [1, "\\\\xff"]}',
+    }
+    assert full == texts | {
+        "id": "a",
+        "value": b"\x00\xff",
+        "exchange": "",
+        "routing_key": world.queue,
+        "timestamp": datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC),
+        "message_id": "a",
+        "content_encoding": None,
+    }
+    assert (bare["id"], bare["value"], bare["timestamp"]) == ("\\xfe", b"", None)
+
+
+BODY = b'{"order": {"number": 17}}'
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"id": "correlation_id"}, "c"),
+        ({"id": "headers.event.id"}, "0"),
+        ({"id": "value.order.number"}, "17"),
+        ({"id": "value.number", "unwrap": "order", "value": "json", "schema": "number int"}, "17"),
+        ({"id": "value"}, hashlib.sha256(BODY).hexdigest()),
+        ({"id": lambda message: len(message.body)}, "25"),
+    ],
+)
+def test_other_ids(world, options, expected):
+    for message_id in "ab":
+        world.send(BODY, message_id=message_id, correlation_id="c", headers={"event.id": 0})
+    world.run(**options)
+    assert world.ids == [expected]
+
+
+@pytest.mark.parametrize(
+    ("rule", "reason"),
+    [
+        ("message_id", "id='message_id' found nothing"),
+        ("value.n", "id='value.n' needs JSON, but the body is not JSON"),
+        (lambda message: 1.5, "found a float"),
+        (lambda message: message.properties.headers["x"], "raised TypeError"),
+    ],
+)
+def test_a_missing_id_is_explained(world, rule, reason):
+    world.send(b"text", message_id="")
+    with pytest.raises(IdMissing, match="Pass id=") as caught:
+        world.run(id=rule)
+    assert reason in str(caught.value)
+    world.wait_for_count(1)
+
+
+def test_messages_without_an_id_stop_the_run_until_they_are_set_aside(world):
+    world.broker.publish(world.queue, [("a", "1"), (None, "2"), (None, "2"), ("b", "3")])
+    with pytest.raises(IdMissing):
+        world.run()
+    assert world.ids == ["a"]
+    world.wait_for_count(3)
+    world.run(
+        on_bad_record="set_aside", transform=lambda orders, orders_rejects: orders, only_rows=True
+    )
+    assert world.ids == ["a", "b"]
+
+
+def test_rejects_without_an_id_are_not_repeated_after_a_crash(world):
+    world.broker.publish(world.queue, [(None, "x"), (None, "x"), ("a", "y")])
+    with world.pipeline(on_bad_record="set_aside").open(None) as abandoned:
+        abandoned.next()
+    world.wait_for_count(3)
+    world.broker.publish(world.queue, [(None, "x")])
+    assert world.run(on_bad_record="set_aside").set_aside == 3
+    assert world.ids == ["a"]
+    found = [(row["id"], row["value"], row["reason"]) for row in world.rejects]
+    assert found == [(None, b"x", "id='message_id' found nothing")] * 3
+
+
+def test_text(world):
+    world.broker.publish(world.queue, [("a", "é"), ("b", b"\xff")])
+    world.run(value="utf8", on_bad_record="set_aside")
+    assert [row["value"] for row in world.rows] == ["é"]
+    assert [(row["value"], row["reason"]) for row in world.rejects] == [
+        (b"\xff", "value is not UTF-8")
+    ]
+
+
+def test_a_corrected_schema_applies_to_the_replay(world):
+    world.broker.publish(world.queue, [("a", '{"n": 1}'), ("b", '{"n": "two"}')])
+    with pytest.raises(BadMessage, match=r"message 2 of window 1, with id 'b': value\.n is a str"):
+        world.run(**JSON)
+    assert world.run(value="json", schema="n string").windows_replayed == 1
+    assert [row["value"] for row in world.rows] == [{"n": "1"}, {"n": "two"}]
+
+
+def test_too_many_rejects(world):
+    world.publish(names(0, 3))
+    with pytest.raises(TooManyBadMessages, match="raise max_rejects= to 3"):
+        world.run(**JSON, on_bad_record="set_aside", max_rejects=2)
+
+
+def test_a_schema_without_any_of_the_keys_is_reported(world):
+    world.send(b'{"payload": {"n": 1}}', message_id="a")
+    with pytest.warns(NoKeyMatches, match="unwrap='payload'"):
+        world.run(**JSON)
+
+
+def test_skipped_messages_stay_skipped_when_they_are_redelivered(world, command):
+    world.broker.publish(world.queue, [("a", "?"), ("b", '{"n": 1}'), ("c", "?")])
+    for part in ("messages@1", "messages@3"):
+        with pytest.raises(BadMessage, match=f"1 orders --part {part} "):
+            world.run(**JSON)
+        command("skip", "1", "orders", "--part", part, "--reason", "broken", "--apply")
+    world.wait_for_count(3)
+    assert world.run(**JSON).records == 1
+    assert world.ids == ["b"]
+    assert world.broker.count(world.queue) == 0
+
+
+def test_a_lost_recording_that_is_skipped_is_read_from_the_queue_again(world, command):
+    world.publish(["a", "b"])
+    with world.pipeline().open(None) as abandoned:
+        abandoned.next()
+    rows = world.storage.within("rows")
+    rows.delete(*rows.list())
+    command("skip", "1", "orders", "--part", "messages", "--reason", "lost", "--apply")
+    world.wait_for_count(2)
+    world.run()
+    assert world.ids == ["a", "b"]
+
+
+def test_show_and_reset(world, command):
+    world.publish(names(0, 3))
+    world.run()
+    world.publish(names(2, 9))
+    shown = " ".join(command("show").split())
+    assert "3 messages read" in shown
+    assert world.broker.password not in shown
+    command("reset", "orders", "--to", "beginning", "--apply")
+    world.run()
+    assert world.ids == names(0, 9)
+
+
+@pytest.mark.spark
+def test_with_spark(world, spark):
+    body = b'{"n": 1, "at": "2024-03-01T12:00:00"}'
+    world.send(body, message_id="a", timestamp=86_400, headers={"shop": "north"})
+    world.send(b"?", message_id="b")
+
+    def transform(orders, orders_rejects):
+        columns = ["value.n", "string(value.at) at", "headers.shop", "bigint(timestamp) seconds"]
+        return {"out": orders.selectExpr(*columns), "bad": orders_rejects.select("id", "value")}
+
+    options = {"value": "json", "schema": "n int, at timestamp_ntz", "on_bad_record": "set_aside"}
+    world.run(spark, transform=transform, **options)
+    assert world.rows == [{"n": 1, "at": "2024-03-01 12:00:00", "shop": "north", "seconds": 86_400}]
+    assert world.rejects == [{"id": "b", "value": b"?"}]
+    assert world.pipeline(transform=transform, **options).preview(spark)["out"].count() == 0
