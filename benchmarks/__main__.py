@@ -42,6 +42,7 @@ NAMES = (
     "file_sink",
     "file_windows",
     "state_windows",
+    "recording",
     "lake",
     "kafka_small_windows",
     "kafka_readers",

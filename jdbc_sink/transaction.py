@@ -272,7 +272,8 @@ class Committer:
             if re.search("(?i)unique|duplicate (key|entry)", reason):
                 advice = "Or keep the newest row of each key with mode=upsert([KEY])"
                 choices.append(change_of_mode(advice, sink, window))
-        return NotHeld(sink=sink, window_id=window.id, reason=one_line(reason), choices=choices)
+        values = {"sink": sink, "window_id": window.id, "reason": one_line(reason)}
+        return NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
 
 
 def _position(found: Held | None) -> str:

@@ -45,6 +45,11 @@ _CORE = {
         "test_both_loads_store_the_same_values",
         "test_a_variant_is_refused_instead_of_stored_as_bytes",
     ],
+    "windowed/recorded/test_spark.py": [
+        "test_files_from_a_recording_equal_those_written_directly",
+        "test_outputs_of_one_frame_share_its_values",
+        "test_jobs_warn_too",
+    ],
     "windowed/jobs/test_batch_spark.py": [],
     "windowed/jobs/test_stream_spark.py": [
         "test_every_kind_of_sink_gets_each_batch_once",

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.errors import DecisionRefused
-from windowed.frames import arrow_schema, cached
+from windowed.frames import arrow_schema, cached, convertible
 from windowed.spark_plans import shared_parts
 from windowed.state import Made, NextState, State
-from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, RecordingLost
+from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -105,6 +105,7 @@ class TwoPhases:
     def _collected(self, frame: Frame, *, alone: bool) -> _Rows:
         if isinstance(frame, pyarrow.Table):
             return _Rows(frame, None)
+        frame = convertible(frame)
         try:
             # A frame whose plan was already optimized ignores later caches, but its copy does not.
             table = (frame if alone else frame.alias("recorded")).toArrow()
@@ -191,18 +192,24 @@ class TwoPhases:
         except (Fenced, CommitUnknown):
             raise
         except Exception as error:
-            is_passing = (
-                error.passing if isinstance(error, KitError) else isinstance(error, OSError)
-            )
-            if self.decided is None or is_passing:
+            if self.decided is None:
                 raise
-            raise self._refusal(error, what, holders(), discarding(self.decided)) from error
+            refusal = self._refusal(error, what, holders(), discarding(self.decided))
+            if not _may_pass(error):
+                raise refusal from error
+            if type(error) is NotHeld:
+                # It is retried. If it keeps coming back, the user needs the same way out.
+                choices = [*error.choices, refusal.choices[-1]]
+                raise NotHeld(choices=choices, **error.values) from error
+            raise
 
     def _refusal(
         self, error: Exception, what: str, holders: Collection[str], discard: Choice
     ) -> DecisionRefused:
         cause = str(error).partition("\n")[0]
-        if not isinstance(error, KitError | _Unfit):
+        if isinstance(error, NotHeld):
+            cause = f"sink {error.values['sink']} answered: {error.values['reason']}"
+        elif not isinstance(error, KitError | _Unfit):
             cause = f"{type(error).__name__}: {cause}"
         names = ", ".join(sorted(holders))
         cost = f". The rows in {names} stay, and may then differ from the others" if names else ""
@@ -217,6 +224,12 @@ class TwoPhases:
             cause=cause,
             choices=[(fix, ""), (again, discard[1])],
         )
+
+
+def _may_pass(error: Exception) -> bool:
+    if isinstance(error, KitError):
+        return error.passing and not (isinstance(error, NotHeld) and error.refuses_rows)
+    return isinstance(error, OSError)
 
 
 def _place_of(name: str, sink: Sink, recorded: Mapping[str, Any]) -> Any:

@@ -15,6 +15,7 @@ from windowlog.values import Plan
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import DataType
 
     from windowlog.contracts import Frame, Input, Output, Schema, Sink
     from windowlog.window import Window
@@ -234,6 +235,29 @@ def _unconvertible_columns(frame: DataFrame) -> list[str]:
     if fails(StructField("any", IntegerType())):
         return []
     return [field.name for field in frame.schema if fails(field)]
+
+
+def convertible(frame: DataFrame) -> DataFrame:
+    """Allow NULL in the fields of structs that may be NULL themselves, which `toArrow` needs."""
+    for field, nullable in zip(frame.schema, frame.schema.toNullable(), strict=True):
+        if _has_required_field(field.dataType, may_be_null=field.nullable):
+            column = frame[f"`{field.name.replace('`', '``')}`"]
+            frame = frame.withColumn(field.name, column.cast(nullable.dataType))
+    return frame
+
+
+def _has_required_field(kind: DataType, *, may_be_null: bool) -> bool:
+    from pyspark.sql.types import ArrayType, MapType, StructType
+
+    if isinstance(kind, ArrayType):
+        return _has_required_field(kind.elementType, may_be_null=kind.containsNull)
+    if isinstance(kind, MapType):
+        return _has_required_field(kind.valueType, may_be_null=kind.valueContainsNull)
+    return isinstance(kind, StructType) and any(
+        (may_be_null and not field.nullable)
+        or _has_required_field(field.dataType, may_be_null=field.nullable)
+        for field in kind
+    )
 
 
 class Stager:

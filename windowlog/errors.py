@@ -171,6 +171,11 @@ class NotHeld(KitError):
     code = "WL9"
     passing = True
 
+    @property
+    def refuses_rows(self) -> bool:
+        """Whether the sink has said, by `refuses_rows=True`, that the same rows would fail again."""
+        return self.values.get("refuses_rows") is True
+
 
 class CommitUnknown(KitError):
     """Sink {sink} sent the commit of window {window_id}, but cannot find out whether it took

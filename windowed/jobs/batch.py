@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 from windowed.decisions import TwoPhases
@@ -251,6 +250,7 @@ class _Call:
         self._replaced: list[str] = []
         self._has_staged = False
         self._has_looked = False
+        self._made: dict[str, Output] = {}
 
     def complete(self) -> RunResult:
         """Write what is missing, and tell the listener."""
@@ -307,7 +307,7 @@ class _Call:
 
     def _write_directly(self, due: Sequence[str]) -> None:
         with self._timing.step("transform"):
-            outputs = {name: self._outputs[name] for name in due}
+            outputs = {name: self._outputs()[name] for name in due}
             for name in set(due) - self._schemas.keys():
                 self._schemas[name] = arrow_schema(outputs[name], self._job.name)
         if len(self._job.sinks) > 1:
@@ -322,7 +322,7 @@ class _Call:
         self._has_looked = True
         if phases.decided is None:
             with self._timing.step("transform"):
-                made = Made(self._outputs)
+                made = Made(self._outputs())
             with self._timing.step("stage"), cached(self._shared_source(made.outputs)):
                 phases.compute(made)
 
@@ -355,9 +355,10 @@ class _Call:
         again = found.keys() - self._written.keys() if self._redo else ()
         return [name for name, held in found.items() if held is None or name in again]
 
-    @cached_property
     def _outputs(self) -> dict[str, Output]:
-        return self._job.outputs(self._frame, cast("Window", None))
+        # Not a cached_property, which on Python 3.11 makes all threads' transforms take turns.
+        self._made = self._made or self._job.outputs(self._frame, cast("Window", None))
+        return self._made
 
     def _write(self, outputs: Mapping[str, Output], staged: Callable[[], None]) -> None:
         """Stage the outputs in their sinks, call `staged`, and commit them."""

@@ -247,6 +247,7 @@ def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
         checkpoint_every=pipeline.checkpoint_every if state is not None else None,
         keep=pipeline.keep,
         retry=pipeline.retry,
+        deterministic=pipeline.deterministic,
     )
 
 

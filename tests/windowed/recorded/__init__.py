@@ -1,0 +1,1 @@
+"""Outputs that are recorded before a sink commits them: `deterministic=False`."""

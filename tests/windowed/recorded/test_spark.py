@@ -1,0 +1,179 @@
+"""Recorded outputs on Spark: shared parts, types, state, streams, and the warning."""
+
+import random
+from uuid import uuid4
+
+import pyarrow.parquet
+import pytest
+from pyspark.sql import functions as f
+
+from file_sink import FileSink, FileState
+from tests.windowed.jobs.queries import SparkQuery
+from tests.windowed.recorded.shop import DiesAfter, never
+from windowed import Pipeline, write_once
+from windowed.errors import NotDeterministic
+from windowed.testing import Crash, ListSink, RowsInput
+
+pytestmark = pytest.mark.spark
+
+TYPES = [
+    "uuid() AS ticket",
+    "12345678901234567890.123456789 AS amount",
+    "timestamp'2026-03-29 01:30:00.000001Z' AS at",
+    "timestamp_ntz'1500-01-01 00:00:00' AS local",
+    "date'0001-01-01' AS day",
+    "array(1, NULL) AS list",
+    "map('k', array(n)) AS lookup",
+    "if(n = 1, NULL, named_struct('x', cast(NULL AS int), 'y', 'text')) AS nested",
+    "X'00FF' AS bytes",
+    "cast(NULL AS string) AS nothing",
+    "cast('-0.0' AS float) AS zero",
+]
+
+
+def pipeline(tmp_path, transform, sinks, windows=1, **options):
+    rows = [[(2 * n + 1,), (2 * n + 2,)] for n in range(windows)]
+    return Pipeline(
+        options.pop("name", "tickets"),
+        inputs={"rows": RowsInput(rows, schema="n bigint")},
+        transform=transform,
+        sinks=sinks,
+        log=tmp_path / "log",
+        **{"deterministic": False} | options,
+    )
+
+
+def published(spark, folder):
+    return sorted(spark.read.parquet(str(folder)).drop("window_id").collect())
+
+
+def test_files_from_a_recording_equal_those_written_directly(spark, tmp_path):
+    def typed(rows):
+        return rows.selectExpr("n", *TYPES)
+
+    sinks = {"a": ListSink(), "b": FileSink(tmp_path / "recorded")}
+    with pytest.raises(Crash):
+        pipeline(tmp_path, typed, sinks).run(spark, listeners=[DiesAfter("a")])
+    pipeline(tmp_path, never, sinks).run(spark)
+    direct = {"b": FileSink(tmp_path / "direct")}
+    pipeline(tmp_path / "other", typed, direct, deterministic=True).run(spark)
+    recorded, expected = (published(spark, tmp_path / name) for name in ("recorded", "direct"))
+    assert [row.ticket for row in recorded] == [row["ticket"] for row in sinks["a"].rows]
+    assert [repr(row[2:]) for row in recorded] == [repr(row[2:]) for row in expected]
+    (one,), (other,) = (list((tmp_path / n).rglob("*.parquet")) for n in ("recorded", "direct"))
+    assert pyarrow.parquet.read_schema(one).types == pyarrow.parquet.read_schema(other).types
+
+
+def test_a_window_without_rows_reaches_a_sink_that_needs_spark(spark, tmp_path):
+    sinks = {"files": FileSink(tmp_path / "files")}
+    assert pipeline(tmp_path, lambda rows: rows.where("n < 0"), sinks).run(spark).windows_run == 1
+
+
+def test_outputs_of_one_frame_share_its_values(spark, tmp_path):
+    # Spark takes a UDF for deterministic, and calls it again for each output.
+    service = f.udf(lambda n: random.SystemRandom().randrange(2**62), "bigint")
+
+    def split(rows):
+        scored = rows.withColumn("score", service("n")).withColumn("at", f.current_timestamp())
+        return {"a": scored.select("score", "at"), "b": scored.where("n > 0").drop("n")}
+
+    sinks = {"a": ListSink(), "b": ListSink()}
+    pipeline(tmp_path, split, sinks).run(spark)
+    assert sinks["a"].rows == sinks["b"].rows
+    assert len(sinks["a"].rows) == 2
+    assert spark._jsparkSession.sharedState().cacheManager().isEmpty()
+
+
+def test_the_state_is_rebuilt_with_the_tickets_that_the_sink_has(spark, tmp_path):
+    def remember(rows, state):
+        made = rows.selectExpr("n", "uuid() AS ticket")
+        return made.where("n > 0"), state.change(put=made)
+
+    def build(windows):
+        state = FileState(tmp_path / "state", schema="n bigint, ticket string", key=["n"])
+        return pipeline(tmp_path, remember, sinks, windows, state=state)
+
+    sinks = {"a": ListSink()}
+    with pytest.raises(Crash):
+        build(1).run(spark, listeners=[DiesAfter("a")])
+    build(2).run(spark)
+    stored = sorted(build(2).read_state(spark).collect())
+    assert [row.asDict() for row in stored] == sinks["a"].rows
+    assert len(stored) == 4
+
+
+def test_a_stateful_stream_continues_after_a_replay_from_the_recording(spark, tmp_path):
+    query, sinks = SparkQuery(tmp_path, spark), {"a": ListSink(), "b": Refusing()}
+    query.shape = lambda stream: stream.dropDuplicates(["n"]).selectExpr("n", "uuid() AS ticket")
+    options = {"sinks": sinks, "deterministic": False, "record_in": tmp_path / "recordings"}
+    with pytest.raises(Exception, match="committed in a"):
+        query.write(1, 2, **options)
+    query.write(2, 3, **options)
+    assert sinks["a"].rows == sinks["b"].rows
+    assert sorted(row["n"] for row in sinks["b"].rows) == [1, 2, 3]
+
+
+class Refusing(ListSink):
+    has_refused = False
+
+    def hold(self, window):
+        if not self.has_refused:
+            self.has_refused = True
+            raise ValueError("not now")
+        super().hold(window)
+
+
+def with_column(expression):
+    return lambda rows: rows.selectExpr("n", f"{expression} AS x").where("n > 0")
+
+
+def two_sinks():
+    return {"a": ListSink(), "b": ListSink()}
+
+
+def test_a_random_plan_for_two_sinks_warns_once(spark, tmp_path):
+    options = {"deterministic": True, "name": uuid4().hex}
+    transform = with_column("upper(uuid())")
+    with pytest.warns(NotDeterministic, match="uses uuid. .*deterministic=False") as caught:
+        pipeline(tmp_path / "first", transform, two_sinks(), 2, **options).run(spark)
+    assert len([one for one in caught if one.category is NotDeterministic]) == 1
+    # Here, another warning would be an error.
+    pipeline(tmp_path / "second", transform, two_sinks(), **options).run(spark)
+
+
+def test_a_random_state_warns(spark, tmp_path):
+    def remember(rows, state):
+        return rows, state.replace(rows.selectExpr("rand() AS x"))
+
+    options = {"state": FileState(tmp_path / "state", schema="x double"), "name": uuid4().hex}
+    with pytest.warns(NotDeterministic, match="uses rand"):
+        pipeline(tmp_path, remember, {"a": ListSink()}, deterministic=True, **options).run(spark)
+
+
+def test_jobs_warn_too(spark, tmp_path):
+    with pytest.warns(NotDeterministic):
+        write_once(spark.range(1).selectExpr("uuid() AS x"), uuid4().hex, run=1, sinks=two_sinks())
+    query = SparkQuery(tmp_path, spark)
+    query.shape = with_column("uuid()")
+    with pytest.warns(NotDeterministic):
+        query.write(1, name=uuid4().hex, sinks=two_sinks())
+
+
+class Marked(RowsInput):
+    """Marks its plan as KafkaInput does for JSON, although its rows are repeatable."""
+
+    def read(self, plan, skips):
+        return super().read(plan, skips).where(f.monotonically_increasing_id() >= 0)
+
+
+@pytest.mark.parametrize(
+    ("kind", "expression", "names"),
+    [(RowsInput, "uuid()", "a"), (RowsInput, "input_file_name()", "ab"), (Marked, "n + 1", "ab")],
+)
+def test_what_is_safe_does_not_warn(spark, tmp_path, recwarn, kind, expression, names):
+    sinks = {name: ListSink() for name in names}
+    inputs = {"rows": kind([[(1,)]], schema="n bigint")}
+    transform = with_column(expression)
+    Pipeline(uuid4().hex, inputs=inputs, transform=transform, sinks=sinks, log=tmp_path).run(spark)
+    assert len(sinks["a"].rows) == 1
+    assert not [one for one in recwarn if one.category is NotDeterministic]
