@@ -28,7 +28,7 @@ class Sizes:
     rounds: int
 
 
-FULL = Sizes(60_000, rounds=3)
+FULL = Sizes(40_000, rounds=3)
 QUICK = Sizes(20_000, rounds=1)
 _WARM_UP_MESSAGES = 100
 

@@ -35,8 +35,9 @@ class IdMemory:
 
     def __init__(self, context: InputContext, keep: int) -> None:
         self._context = context
-        self.saved, data = context.memory.newest() or (None, None)
-        self.seen = SeenIds(keep) if data is None else SeenIds.from_bytes(data, keep)
+        newest = context.memory.newest()
+        self.saved = newest[0] if newest else None
+        self.seen = SeenIds.from_bytes(newest[1], keep) if newest else SeenIds(keep)
         self._newest = self.saved or 0
         self._unsaved = 0
         lost = None

@@ -17,7 +17,8 @@ import json
 from collections import deque
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
-from itertools import islice
+from io import BytesIO
+from itertools import chain, islice
 
 # The chance that a new id matches one of a million is below 1e-32.
 _HASH_BYTES = 16
@@ -74,7 +75,10 @@ class SeenIds:
         """Return a line of JSON, followed by the recent and the doubtful hashes, oldest first."""
         recent, doubtful = self._recent.order, self._doubtful.order
         head = {"connection": self._connection, "held": self._held, "recent": len(recent)}
-        return b"".join([json.dumps(head).encode(), b"\n", *recent, *doubtful])
+        # bytes.join would need 80 bytes of scratch space for each hash.
+        data = BytesIO()
+        data.writelines(chain([json.dumps(head).encode(), b"\n"], recent, doubtful))
+        return data.getvalue()
 
     @classmethod
     def from_bytes(cls, data: bytes, keep: int) -> SeenIds:

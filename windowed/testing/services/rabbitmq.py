@@ -27,6 +27,8 @@ _PACKAGES = ["rabbitmq-server"]
 _UNWRAPPED = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
 # These also apply to the short-lived Erlang nodes that the broker starts.
 _ERLANG_FLAGS = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
+# The broker is slow to commit much larger transactions.
+_TRANSACTION_MESSAGES = 1000
 
 
 class RabbitService(LocalService):
@@ -129,9 +131,11 @@ class RabbitService(LocalService):
         with self.channel() as channel:
             # A transaction waits for the disk once. Confirms would wait for each message.
             channel.tx_select()
-            for message_id, body in messages:
+            for number, (message_id, body) in enumerate(messages, 1):
                 properties = pika.BasicProperties(message_id=message_id, delivery_mode=2)
                 channel.basic_publish("", queue, body, properties)
+                if number % _TRANSACTION_MESSAGES == 0:
+                    channel.tx_commit()
             channel.tx_commit()
 
     def count(self, queue: str) -> int:
