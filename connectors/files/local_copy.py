@@ -15,11 +15,11 @@ import os
 import re
 import shutil
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, reduce
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
@@ -28,6 +28,7 @@ from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
@@ -44,6 +45,8 @@ _SPLIT_SETTINGS = (
 )
 # The JVM treats buffers from 512 KiB on as huge objects, and a batch of lines has about 1 MiB.
 _ROW_GROUPS_PER_BATCH = 3
+_LINES = "value string, path string, offset bigint"
+_Task = TypeVar("_Task")
 
 
 def local_cores(spark: SparkSession) -> int:
@@ -69,13 +72,34 @@ def copy_lines(
 
     The JVM deletes the files once nothing can read them, at the latest when the session stops.
     """
+    return _copy(spark, tasks, _write, _LINES)
+
+
+def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame:
+    """Like `copy_lines`, for a table without nested columns whose types in Spark are `schema`."""
+    from pyspark.sql.types import StructField, StructType
+
+    # Spark's reader ignores the case of names, so two columns could be confused.
+    names = [f"c{at}" for at in range(table.num_columns)]
+    stored = StructType([StructField(name, schema[at].dataType) for at, name in enumerate(names)])
+    rows, share = table.rename_columns(names), -(-len(table) // local_cores(spark))
+    tasks = [rows.slice(start, share) for start in range(0, len(rows), share)]
+    return _copy(spark, tasks, _write_table, stored)[0].toDF(*table.column_names)
+
+
+def _copy(
+    spark: SparkSession,
+    tasks: Sequence[_Task],
+    write: Callable[[str, _Task], int],
+    schema: StructType | str,
+) -> tuple[DataFrame, int]:
     stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
     paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
         with ThreadPoolExecutor(len(tasks)) as pool:
-            rows = sum(pool.map(_write, paths, tasks))
+            rows = sum(pool.map(write, paths, tasks))
         pyarrow.default_memory_pool().release_unused()  # it would keep 25 MB for each thread
-        return _read_in_order(spark, paths), rows
+        return _read_in_order(spark, paths, schema), rows
     except BaseException:
         for path in paths:
             with suppress(OSError):
@@ -141,7 +165,17 @@ def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
     return rows
 
 
-def _read_in_order(spark: SparkSession, paths: Sequence[str]) -> DataFrame:
+def _write_table(path: str, table: pyarrow.Table) -> int:
+    from pyarrow.parquet import write_table
+
+    options = {"compression": "none", "use_dictionary": False, "write_statistics": False}
+    write_table(table, path, store_decimal_as_integer=True, **options)
+    return len(table)
+
+
+def _read_in_order(
+    spark: SparkSession, paths: Sequence[str], schema: StructType | str
+) -> DataFrame:
     """Spark sorts the pieces of one scan by size, so only equal, unsplit files keep their order.
 
     That sort is stable, and starts from the order of the paths however Spark has listed them.
@@ -149,15 +183,15 @@ def _read_in_order(spark: SparkSession, paths: Sequence[str]) -> DataFrame:
     size = max(map(os.path.getsize, paths))
     tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
     if tuned or size > _UNSPLIT_BYTES_MAX or len(paths) < local_cores(spark):
-        scans = [_scan(spark, [path]) for path in paths]
+        scans = [_scan(spark, [path], schema) for path in paths]
         return reduce(lambda first, second: first.union(second), scans)
     for path in paths:
         _pad(path, size)
-    return _scan(spark, paths)
+    return _scan(spark, paths, schema)
 
 
-def _scan(spark: SparkSession, paths: Sequence[str]) -> DataFrame:
-    reader = spark.read.schema("value string, path string, offset bigint")
+def _scan(spark: SparkSession, paths: Sequence[str], schema: StructType | str) -> DataFrame:
+    reader = spark.read.schema(schema).option("datetimeRebaseMode", "CORRECTED")
     # Whatever the session says, a lost copy must fail the job instead of giving fewer rows.
     reader = reader.options(ignoreMissingFiles=False, ignoreCorruptFiles=False)
     urls = ["file://" + re.sub(r"[][{}*?\\]", r"\\\g<0>", path) for path in paths]

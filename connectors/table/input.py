@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_table, local_cores
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows
 from connectors.table.holdback import HoldBack, Top
@@ -20,6 +21,7 @@ from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
     from sqlalchemy import Engine
 
     from windowlog.access.servers import Password
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 PART = "rows"
 # A run counts its backlog after each window, which must stay cheap.
 _LAG_ROWS_MAX = 100_000
+# A local Spark reads a large window from Parquet in under half the time that it needs for Arrow.
+_COPY_BYTES_MIN = 2**21
 # A column of whole seconds may round the present up.
 _PRESENT = timedelta(seconds=1)
 
@@ -217,13 +221,7 @@ class TableInput(Input):
             rows = Position.from_json(plan.end).schema.empty_table()
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
-        if context.spark is None:
-            return rows
-        from pyspark.sql.pandas.types import from_arrow_schema
-
-        # Spark would otherwise read a timestamp without a zone in the session's zone.
-        schema = from_arrow_schema(rows.schema, prefer_timestamp_ntz=True)
-        return as_dataframe(context.spark, rows, schema)
+        return rows if context.spark is None else _frame(context.spark, rows)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
@@ -280,6 +278,18 @@ class TableInput(Input):
         """Close the connection. The input can be opened again."""
         self._source.close()
         self._context = None
+
+
+def _frame(spark: SparkSession, rows: pyarrow.Table) -> DataFrame:
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    # Spark would otherwise read a timestamp without a zone in the session's zone.
+    schema = from_arrow_schema(rows.schema, prefer_timestamp_ntz=True)
+    is_flat = not any(map(pyarrow.types.is_nested, rows.schema.types))
+    is_large = _COPY_BYTES_MIN <= rows.nbytes <= COPY_BYTES_MAX
+    if is_flat and is_large and local_cores(spark) and can_copy(spark):
+        return copy_table(spark, rows, schema)
+    return as_dataframe(spark, rows, schema)
 
 
 def _digest(text: str) -> str:

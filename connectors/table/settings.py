@@ -40,7 +40,10 @@ class Settings:
         if self.lag_s is not None:
             check_seconds("lag_s", self.lag_s)
         check_seconds("lock_wait_s", self.lock_wait_s)
-        limits = {"max_rows_per_window": self.max_rows, "max_bytes_per_window": self.max_bytes}
+        limits: dict[str, object] = {
+            "max_rows_per_window": self.max_rows,
+            "max_bytes_per_window": self.max_bytes,
+        }
         for argument, value in limits.items():
             if isinstance(value, bool) or not isinstance(value, int) or value < 1:
                 allowed = "Pass a whole number of 1 or more"

@@ -217,7 +217,7 @@ class Source(ABC):
         return self._relation.c[name]
 
     def _where(self, limits: Sequence[Limit]) -> list[Expression]:
-        found = []
+        found: list[Expression] = []
         for limit in limits:
             pairs = list(zip(self.order, limit.values, strict=False))
             left = [self.column(name) for name, _ in pairs]

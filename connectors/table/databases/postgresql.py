@@ -5,7 +5,9 @@ from __future__ import annotations
 import io
 import operator
 import re
-from collections.abc import Sequence
+import selectors
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from typing import Any
 
@@ -60,6 +62,9 @@ _RUNNING = sql.text(
 _PREPARED = sql.text(
     "SELECT transaction::text, gid FROM pg_prepared_xacts WHERE database = current_database()"
 )
+# Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
+_FIRST_LINE = b"-\n"
+_PIECE_BYTES = 2**21
 _ELEMENT = re.compile(r'"((?:[^"\\]|\\.)*)"|([^,]+)', re.DOTALL)
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _SIGNS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
@@ -97,11 +102,8 @@ class PostgreSql(Source):
         for at, each in enumerate(cursor.description):
             element = elements.get(each.type_code, each.type_code)
             kind = _TYPES.get(element, TEXT)
-            if element == _NUMERIC and hasattr(cursor, "pgresult"):
-                digits = cursor.pgresult.fmod(at) - 4
-                kind = decimal_or_text(digits >> 16, digits & 0xFFFF)
-            elif element == _NUMERIC:
-                kind = decimal_or_text(each.precision, each.scale)
+            if element == _NUMERIC:
+                kind = decimal_or_text(*_precision_and_scale(cursor, at))
             columns.append(
                 Column(each.name, kind if element == each.type_code else pyarrow.list_(kind))
             )
@@ -145,20 +147,18 @@ class PostgreSql(Source):
     ) -> pyarrow.Table:
         """Have the server send CSV, and let Arrow parse it."""
         compiled = select.compile(connection)
-        statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, HEADER, ENCODING 'UTF8')"
+        statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
         driver: Any = connection.connection.driver_connection
-        with driver.cursor() as cursor:
-            if connection.dialect.driver == "psycopg2":
-                file = io.BytesIO()
-                cursor.copy_expert(cursor.mogrify(statement, compiled.params), file)
-                return self._parse(file.getbuffer(), columns)
-            data = bytearray()
-            with cursor.copy(statement, compiled.params) as copy:
-                for row in copy:
-                    data += row
-        return self._parse(memoryview(data), columns)
+        copy = _copy_psycopg2 if connection.dialect.driver == "psycopg2" else _copy_psycopg
+        # The server is the slowest part, so it must not wait while a piece is parsed.
+        with ThreadPoolExecutor(1) as parser:
+            pieces = copy(driver, statement, compiled.params)
+            tables = [parser.submit(self._parse, memoryview(each), columns) for each in pieces]
+        return pyarrow.concat_tables(each.result() for each in tables)
 
     def _parse(self, data: memoryview, columns: Sequence[Column]) -> pyarrow.Table:
+        if len(data) == len(_FIRST_LINE):
+            return schema_of(columns).empty_table()
         try:
             rows = _read_csv(data, [TEXT if _is_encoded(c.type) else c.type for c in columns])
         except pyarrow.ArrowInvalid as error:
@@ -182,8 +182,54 @@ class _Untyped(sql.types.UserDefinedType[str]):
     cache_ok = True
 
 
+def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
+    """Yield pieces of whole rows. psycopg's own loop costs several times as much for each row."""
+    import psycopg
+
+    line = driver.pgconn
+    text = psycopg.ClientCursor(driver).mogrify(statement, values)  # type: ignore[arg-type]
+    result = line.exec_(text.encode(driver.info.encoding))
+    piece, take = bytearray(_FIRST_LINE), line.get_copy_data
+    with selectors.DefaultSelector() as socket:
+        socket.register(line.socket, selectors.EVENT_READ)
+        while result.status == psycopg.pq.ExecStatus.COPY_OUT:
+            size, row = take(1)
+            while size > 0:
+                piece += row
+                size, row = take(1)
+            if size < 0:
+                result = line.get_result()
+            elif len(piece) >= _PIECE_BYTES:
+                yield piece
+                piece = bytearray(_FIRST_LINE)
+            else:
+                socket.select()
+                line.consume_input()
+    if result.status != psycopg.pq.ExecStatus.COMMAND_OK:
+        error = psycopg.errors.error_from_result(result, driver.info.encoding)
+        raise error if error.sqlstate else psycopg.OperationalError(str(error))
+    while line.get_result() is not None:
+        pass
+    yield piece
+
+
+def _copy_psycopg2(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
+    file = io.BytesIO()
+    with driver.cursor() as cursor:
+        cursor.copy_expert(cursor.mogrify(statement, values), file)
+    yield bytearray(_FIRST_LINE) + file.getbuffer()
+
+
+def _precision_and_scale(cursor: Any, at: int) -> tuple[int | None, int | None]:
+    """Decode the modifier of a numeric column. For an array, psycopg2 reports it as the size."""
+    column = cursor.description[at]
+    if column.type_code == _NUMERIC:
+        return column.precision, column.scale
+    modifier = cursor.pgresult.fmod(at) - 4 if hasattr(cursor, "pgresult") else column.internal_size
+    return modifier >> 16, modifier & 0xFFFF
+
+
 def _read_csv(data: memoryview, kinds: Sequence[pyarrow.DataType]) -> pyarrow.Table:
-    """The header is only there because Arrow would drop a byte order mark at the very start."""
     names = [str(at) for at in range(len(kinds))]
     return pyarrow.csv.read_csv(
         pyarrow.BufferReader(pyarrow.py_buffer(data)),
