@@ -21,6 +21,7 @@ _SERVERS = (
     "postgresql_upsert",
     "postgresql_memory",
     "postgresql_log",
+    "table_input",
     "mariadb_append",
     "server_small_windows",
 )

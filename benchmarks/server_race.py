@@ -58,6 +58,12 @@ def jdbc_writer(
     spark: SparkSession, database: str, table: str, options: Mapping[str, str]
 ) -> Callable[[DataFrame], None]:
     """Add the JDBC driver to the session, and return a function that calls `df.write.jdbc`."""
+    address, login = jdbc_login(spark, database)
+    return lambda frame: frame.write.jdbc(address, table, "append", {**options, **login})
+
+
+def jdbc_login(spark: SparkSession, database: str) -> tuple[str, dict[str, str]]:
+    """Add the JDBC driver to the session, and return the JDBC URL and its properties."""
     scheme = "postgresql" if is_postgresql(database) else "mysql"
     driver, module = _DRIVERS[scheme]
     for jar in fetch_jars("The JDBC driver", *module).glob(f"{module[1]}-*.jar"):
@@ -65,7 +71,7 @@ def jdbc_writer(
     url = server_url(database)
     address = f"jdbc:{scheme}://{url.host}:{url.port}/{url.database}"
     login = {"driver": driver, "user": url.username or "", "password": url.password or ""}
-    return lambda frame: frame.write.jdbc(address, table, "append", {**options, **login})
+    return address, login
 
 
 @dataclass(slots=True)
