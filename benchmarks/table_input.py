@@ -133,7 +133,7 @@ def _result(sizes: Sizes, timings: Mapping[str, list[Timing]], python_mb: float)
         [
             (
                 "Both sides hash every value in Spark. spark.read.jdbc uses one connection and the"
-                " faster of its fetch sizes. TableInput also sorts the rows and syncs them to its log."
+                " faster of its fetch sizes. TableInput also sorts and records the rows."
             )
         ],
     )
