@@ -119,6 +119,7 @@ soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --input kafka --producer confluent-kafka --rounds 200 --spark-rounds 0
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 300 --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 10 --seed $(SEED) --spark
+	$(PYTHON_WITH_JAVA) -m tests.kill.outbox --rounds 500 --restarts 5 --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.stream --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark
 	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark --rollup 3

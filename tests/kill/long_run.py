@@ -35,6 +35,12 @@ PARTS = {
     "kafka-sink": f"{PLAIN} --sink kafka --producer kafka-python",
     "kafka-sink-fast": f"{PLAIN} --sink kafka --producer confluent-kafka",
     "kafka-to-kafka": f"{PLAIN} --sink kafka --input kafka",
+    "outbox": "tests.kill.outbox --relay-to sqlite",
+    "outbox-kafka": "tests.kill.outbox --relay-to kafka",
+    # These also kill and restart servers, which does not count towards --kills.
+    "outbox-restarts": "tests.kill.outbox --relay-to sqlite --restarts 3",
+    "outbox-quorum": "tests.kill.outbox --relay-to sqlite --restarts 3 --queue quorum",
+    "s3-restarts": f"{PLAIN} --sink delta --mode append --s3-rounds 5",
 }
 
 
@@ -51,6 +57,7 @@ def run_part(name, kills):
         "kills": kills,
         "seconds": round(time.monotonic() - started_s),
         "passed": done.returncode == 0,
+        "last_line": done.stdout.strip().rpartition("\n")[2],
     }
 
 
