@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pika
+
 from benchmarks.command import alone
 from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import median
@@ -53,9 +55,15 @@ def measure(sizes: Sizes, folder: Path) -> Result:
 
 
 def _filled(broker: RabbitService, count: int) -> str:
+    """Publish without the transactions of `broker.publish`, which would take most of the time."""
     queue = broker.create_queue()
-    bodies = (f"order {number} ".encode().ljust(BODY_BYTES, b".") for number in range(count))
-    broker.publish(queue, ((f"{queue}-{number}", body) for number, body in enumerate(bodies)))
+    with broker.channel() as channel:
+        for number in range(count):
+            body = f"order {number} ".encode().ljust(BODY_BYTES, b".")
+            properties = pika.BasicProperties(message_id=f"{queue}-{number}", delivery_mode=2)
+            channel.basic_publish("", queue, body, properties)
+        while channel.queue_declare(queue, passive=True).method.message_count != count:
+            time.sleep(0.05)
     return queue
 
 
