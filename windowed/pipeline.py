@@ -246,10 +246,9 @@ class Pipeline:
         self.deterministic = deterministic
         self._in_use = threading.Lock()
         self._locator = locator
-        parts = self.parts
+        parts, has_state = self.parts, state is not None
         self._call = validation.Call({name: name for name in frame_names(parts.inputs)})
         if transform is not None:
-            has_state = state is not None
             self._call = validation.check_transform(transform, parts.inputs, state=has_state)
         validation.check_paths(parts.inputs, self.log, parts.sinks, state)
 

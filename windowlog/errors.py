@@ -173,7 +173,7 @@ class NotHeld(KitError):
 
     @property
     def refuses_rows(self) -> bool:
-        """Whether the sink has said, by `refuses_rows=True`, that the same rows would fail again."""
+        """Whether the sink passed `refuses_rows=True`: the same rows would fail again."""
         return self.values.get("refuses_rows") is True
 
 

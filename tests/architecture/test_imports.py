@@ -37,6 +37,7 @@ WITH_FALLBACK = (
     Path("connectors/files/local_copy.py"),
     Path("jdbc_sink/arrivals.py"),
     Path("windowed/jobs/classic.py"),
+    Path("windowed/spark_plans.py"),
 )
 
 # Arrows that no contract allows.

@@ -2,10 +2,13 @@
 
 import random
 import shutil
+from pathlib import Path
 
 import pyarrow
 import pytest
 
+from windowed.decisions import TwoPhases
+from windowed.testing import ListSink
 from windowlog.errors import Fenced, RecordingLost, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.recordings import PIECE_BYTES, Recordings
@@ -95,3 +98,13 @@ def test_the_mirror_has_the_recordings(tmp_path, required):
     log.close()
     shutil.rmtree(tmp_path / "log")
     assert Recordings(open_storage(tmp_path / "mirror")).read(names) == SMALL
+
+
+def test_a_recording_of_format_1_is_read():
+    recordings = Recordings(open_storage(Path(__file__).parents[1] / "golden/recordings-1"))
+    decided, _ = recordings.decision(7, "digest of window 7")
+    sinks = {"a": ListSink(), "b": ListSink()}
+    outputs = TwoPhases(recordings, 7, "digest of window 7", "later").frames(None, sinks)
+    assert decided.attempt == 2
+    assert outputs["a"].to_pydict() == {"n": [1, None], "ticket": ["é", "x"]}
+    assert outputs["b"].to_pydict() == {"n": [3]}

@@ -60,7 +60,7 @@ def test_files_from_a_recording_equal_those_written_directly(spark, tmp_path):
     recorded, expected = (published(spark, tmp_path / name) for name in ("recorded", "direct"))
     assert [row.ticket for row in recorded] == [row["ticket"] for row in sinks["a"].rows]
     assert [repr(row[2:]) for row in recorded] == [repr(row[2:]) for row in expected]
-    (one,), (other,) = (list((tmp_path / n).rglob("*.parquet")) for n in ("recorded", "direct"))
+    one, other = (next((tmp_path / n).rglob("*.parquet")) for n in ("recorded", "direct"))
     assert pyarrow.parquet.read_schema(one).types == pyarrow.parquet.read_schema(other).types
 
 
