@@ -83,7 +83,8 @@ _REMEDIES = {
 }
 
 
-def _remedies(*reasons: str) -> list[tuple[str, str]]:
+def remedies_for(*reasons: str) -> list[tuple[str, str]]:
+    """Return the choices that suit these reasons for bad records."""
     found = (text for phrase, text in _REMEDIES.items() if any(phrase in one for one in reasons))
     return [(text, "") for text in dict.fromkeys(found)]
 
@@ -221,7 +222,7 @@ def too_many_rejects(
         max_rejects=limit,
         first="; ".join(shown),
         choices=[
-            *_remedies(*(row["reason"] for row in first)),
+            *remedies_for(*(row["reason"] for row in first)),
             ("Correct value=, key= or schema= if they do not match the topic", ""),
             (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
@@ -250,7 +251,7 @@ def _bad_record(
         reason=reason,
         window_id=window_id,
         choices=[
-            *_remedies(reason),
+            *remedies_for(reason),
             *([(correct, ""), (keep, "")] if may_be_kept else []),
             ("Skip this record", skip),
         ],
@@ -325,16 +326,18 @@ def _decoder(
     how = decoding.key if name == "key" else decoding.value
     if parse is not None:
         kind = arrow_type(decoding.kind(name))
-        return lambda column: _structs(column, parse, kind)
-    return _texts if how == UTF8 else lambda column: (column, [None] * len(column))
+        return lambda column: as_structs(column, parse, kind)
+    return as_texts if how == UTF8 else lambda column: (column, [None] * len(column))
 
 
-def _structs(column: pyarrow.Array, decoder: _Parse, kind: pyarrow.DataType) -> _Column:
+def as_structs(column: pyarrow.Array, decoder: _Parse, kind: pyarrow.DataType) -> _Column:
+    """Parse each value, and give the reason for each that fails."""
     found = [decoder(data) for data in column.to_pylist()]
     return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
 
 
-def _texts(column: pyarrow.Array) -> _Column:
+def as_texts(column: pyarrow.Array) -> _Column:
+    """Decode each value as UTF-8, and give the reason for each that fails."""
     try:
         return column.cast(pyarrow.string()), [None] * len(column)
     except pyarrow.ArrowInvalid:

@@ -10,7 +10,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.json_values import JsonDecoder
-from connectors.kafka.decode import SHOWN, Decoded, _remedies, _structs, _texts
+from connectors.kafka.decode import SHOWN, Decoded, as_structs, as_texts, remedies_for
 from connectors.kafka.settings import JSON, UTF8, Decoding
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.schema import arrow_type, spark_type
@@ -84,9 +84,9 @@ class Decoder:
         if decoding.value == JSON:
             self._keys.check_keys(self._name, bodies[:1].to_pylist)
             parse = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
-            values, problems = _structs(bodies, parse, arrow_type(decoding.schema))
+            values, problems = as_structs(bodies, parse, arrow_type(decoding.schema))
         elif decoding.value == UTF8:
-            values, problems = _texts(bodies)
+            values, problems = as_texts(bodies)
         else:
             return bodies, recorded["why_no_id"]
         reasons = pyarrow.array([why and f"value{why}" for why in problems], pyarrow.string())
@@ -100,7 +100,7 @@ class Decoder:
             part = f"{PART}@{number}"
             skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
             keep = f"Set on_bad_record='set_aside' to receive such messages in {name}_rejects"
-            ways = [*_remedies(first[0]["reason"]), correct, (keep, ""), ("Skip it", skip)]
+            ways = [*remedies_for(first[0]["reason"]), correct, (keep, ""), ("Skip it", skip)]
             raise BadMessage(
                 input=name, number=number, window_id=window_id, choices=ways, **first[0]
             )
@@ -112,7 +112,7 @@ class Decoder:
                 window_id=window_id,
                 max_rejects=limit,
                 first="; ".join(f"id {row['id']!r}: {row['reason']}" for row in first),
-                choices=[*_remedies(*(row["reason"] for row in first)), correct, more],
+                choices=[*remedies_for(*(row["reason"] for row in first)), correct, more],
             )
 
 
