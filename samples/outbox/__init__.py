@@ -1,0 +1,1 @@
+"""Orders from a queue change the stock and fill an outbox table, which is relayed to Kafka."""
