@@ -25,8 +25,8 @@ from windowlog.values import Json
 # A piece must fit into one statement of a log in MariaDB, whose default limit is 16 MiB and whose
 # driver may send each byte as two.
 PIECE_BYTES = 6 * 2**20
-_ROWS_KIND = "rows"
-_DECISION_KIND = "decision"
+ROWS_KIND = "rows"
+DECISION_KIND = "decision"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,9 +55,7 @@ class Recordings:
             for piece in _pieces(rows):
                 names.append(records.new_staged_name(window_id, run_id))
                 # The name is unique, so it exists only if the reply to this request was lost.
-                records.create_once(
-                    self._rows, names[-1], codec.frame(_ROWS_KIND, window_id, piece)
-                )
+                records.create_once(self._rows, names[-1], codec.frame(ROWS_KIND, window_id, piece))
                 self.written_bytes += len(piece)
         except Exception:
             # Otherwise each retry on a full disk would leave more pieces behind.
@@ -75,7 +73,7 @@ class Recordings:
         assert window_id is not None, "the name comes from write()"
         try:
             data = self._rows.read(name)
-            piece = codec.unframe(data, kind=_ROWS_KIND, record_id=window_id, name=name)
+            piece = codec.unframe(data, kind=ROWS_KIND, record_id=window_id, name=name)
         except (RecordNotFound, RecordTorn) as error:
             raise _lost(name, self._rows, error) from error
         return pyarrow.ipc.open_stream(piece).read_all()
@@ -99,7 +97,7 @@ class Recordings:
         try:
             data = self._decisions.read(name)
             self._decisions.sync(name)  # Its writer may have died before it was durable.
-            body = codec.decode(data, kind=_DECISION_KIND, record_id=window_id, name=name)
+            body = codec.decode(data, kind=DECISION_KIND, record_id=window_id, name=name)
         except RecordNotFound as gone:
             raise self._fenced("deleted", name) from gone
         except RecordTorn as error:
@@ -134,7 +132,7 @@ class Recordings:
 
     def _create(self, window_id: int, attempt: int, body: Json) -> bytes:
         name = records.record_name(window_id, attempt)
-        data = codec.encode(_DECISION_KIND, window_id, body)
+        data = codec.encode(DECISION_KIND, window_id, body)
         if not records.create_exclusively(self._decisions, name, data):
             raise self._fenced("created", name)
         return data

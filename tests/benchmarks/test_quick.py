@@ -28,6 +28,8 @@ from benchmarks import (
     postgresql_log,
     postgresql_memory,
     postgresql_upsert,
+    rabbit_input,
+    recording,
     result,
     server_race,
     server_small_windows,
@@ -36,6 +38,7 @@ from benchmarks import (
     state_windows,
     stream_batches,
     stream_overhead,
+    table_input,
 )
 from benchmarks.against_stream import Sizes
 from benchmarks.kafka_topic import filled
@@ -258,3 +261,13 @@ def test_micro_batches_on_postgresql(module, spark, postgresql_url, tmp_path, mo
     )
     _check(found, tmp_path, monkeypatch)
     assert not spark.streams.active
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+def test_recorded_rows(spark, postgresql_url, tmp_path, monkeypatch):
+    """Each benchmark checks that its sides have all rows."""
+    _check(recording.compare(spark, recording.Sizes(1000, 1, 2), tmp_path), tmp_path, monkeypatch)
+    table = table_input.compare(postgresql_url, server_race.Sizes(rows=1000, rounds=1), tmp_path)
+    _check(table, tmp_path, monkeypatch)
+    _check(rabbit_input.measure(rabbit_input.Sizes(200, rounds=1), tmp_path), tmp_path, monkeypatch)

@@ -57,6 +57,15 @@ def batch(remote, home, url, run):
     return str(windowed.write_once(lines, "copy", run=run, sinks=_sinks(home, url)))
 
 
+def recorded(remote, home, url):
+    def rows(lines):
+        return lines.selectExpr("concat(value, uuid()) AS value")
+
+    options = {"transform": rows, "deterministic": False, "record_in": home / "recordings"}
+    lines = _session(remote).read.text(f"{home}/in")
+    return str(windowed.write_once(lines, "random", run=1, sinks=_sinks(home, url), **options))
+
+
 def _start(writer, checkpoint):
     """Return None if a busy machine missed Spark's fixed ten seconds for starting Python."""
     try:

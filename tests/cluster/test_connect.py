@@ -70,6 +70,14 @@ def test_a_repeated_batch_job_writes_nothing(run, tmp_path, assert_written):
     assert_written(lines)
 
 
+def test_recorded_outputs_reach_every_sink(run, tmp_path, postgresql_url, assert_written):
+    lines = world.write_lines(tmp_path / "in" / "a.txt", 50)
+    run("recorded")
+    written = world.values_in_table(postgresql_url, "by_driver")
+    assert sorted(value[:-36] for value in written) == sorted(lines)
+    assert_written(list(written))
+
+
 def test_a_replayed_batch_is_skipped_and_rebuilds_sparks_state(run, tmp_path, assert_written):
     checkpoint = tmp_path / "checkpoint"
     lines = world.write_lines(tmp_path / "in" / "a.txt", 50)

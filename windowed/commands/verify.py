@@ -15,6 +15,7 @@ from windowed.commands.skip import amount_named
 from windowed.progress import count_text
 from windowlog import codec, records
 from windowlog.errors import KitError, RecordNotFound
+from windowlog.recordings import DECISION_KIND, ROWS_KIND
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
@@ -89,6 +90,8 @@ PLURALS = {
     "skip": "skips",
     "adoption": "adoptions",
     records.MEMORY_KIND: "input memories",
+    DECISION_KIND: "decisions",
+    ROWS_KIND: "pieces of recorded rows",
 }
 
 
@@ -118,6 +121,7 @@ def inspect(opened: Opened) -> Report:
     _header_and_marks(opened, report)
     _notes(opened, report)
     _memories(opened, report)
+    _recordings(opened, report)
     report.findings += differences(opened)
     for one in opened.facts.state.checkpoints if opened.facts.state is not None else ():
         report.checked["checkpoints"] += 1
@@ -198,6 +202,16 @@ def _memories(opened: Opened, report: Report) -> None:
             if version > log.newest:
                 ahead = f"the memory of input {name} is at window {version}"
                 report.findings.append(f"{ahead}, but the log ends at window {log.newest}")
+
+
+def _recordings(opened: Opened, report: Report) -> None:
+    storage, mark = opened.parts.log.storage, opened.facts.log.mark
+    _decode_all(storage.within(records.DECISIONS), DECISION_KIND, report, floor=mark)
+    rows = storage.within(records.ROWS)
+    for name in rows.list():
+        if (number := records.staged_window(name) or 0) >= mark:
+            check = partial(_unframe, rows, name, ROWS_KIND, number)
+            report.check(ROWS_KIND, f"recording {name}", check)
 
 
 def _ledger(opened: Opened, report: Report, sink: SinkFacts) -> Iterator[str]:

@@ -95,7 +95,7 @@ class PostgreSql(Source):
 
     def describe(self, connection: sql.Connection) -> list[Column]:
         """Take the types from an empty result, where a domain has its base type."""
-        elements = {array: element for array, element in connection.execute(_ELEMENTS)}  # noqa: C416
+        elements = {row[0]: row[1] for row in connection.execute(_ELEMENTS)}
         result = connection.execute(self.everything().limit(0))
         cursor: Any = result.cursor
         columns = []

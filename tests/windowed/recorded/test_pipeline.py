@@ -154,10 +154,13 @@ def test_skip_refuses_a_decided_window_and_names_discard(halfway, capsys):
 
 
 @pytest.mark.parametrize("folder", ["rows", "decisions"])
-def test_a_damaged_recording_stops_the_run_until_it_is_discarded(halfway, folder):
+def test_a_damaged_recording_stops_the_run_until_it_is_discarded(halfway, folder, capsys):
+    assert command("verify", locator(halfway)) == 0
     (file,) = (halfway / "log" / folder).iterdir()
     data = file.read_bytes()
     file.write_bytes(data[:-9] + bytes([data[-9] ^ 1]) + data[-8:])
+    assert command("verify", locator(halfway)) == 1
+    assert file.name in "".join(capsys.readouterr())
     with pytest.raises(KitError, match=f"{file.name} .* is damaged"):
         run(halfway)
     assert command("discard", locator(halfway), "1", "--apply") == 0
