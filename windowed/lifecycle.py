@@ -376,7 +376,8 @@ def open_and_read(
 def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     """Warn on a first run if another job may already have written the inputs' data to a target."""
     filled = [sink for sink in facts.sinks if sink.target.rows]
-    if not filled or facts.log.newest > 0 or facts.header.positions:
+    shared = [name for name, source in parts.inputs.items() if not source.is_consumed]
+    if not filled or not shared or facts.log.newest > 0 or facts.header.positions:
         return
     parts = parts.located()
     found = " and ".join(
@@ -386,7 +387,7 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     )
     commands = "".join(
         f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n"
-        for name in parts.inputs
+        for name in shared
     )
     logger.warning("%s: this is the first run, but %s", parts.pipeline, found)
     text = (

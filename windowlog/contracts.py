@@ -227,11 +227,14 @@ class Input(_Interface):
         sets_aside: True if `read_aside` is to be called in place of `read`. It must never change.
         is_recorded: True if the source cannot return the same rows twice. `plan` then fetches them
             and passes them to `InputContext.recorder`, from which `read` gets them back.
+        is_consumed: True if reading removes the records, as from a queue. No other job can then
+            have written them already.
     """
 
     remembers: bool = False
     sets_aside: bool = False
     is_recorded: bool = False
+    is_consumed: bool = False
 
     @required
     def identity(self) -> InputIdentity:

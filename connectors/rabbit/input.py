@@ -105,6 +105,7 @@ class RabbitInput(Input):
 
     remembers = True
     is_recorded = True
+    is_consumed = True
 
     def __init__(
         self,

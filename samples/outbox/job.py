@@ -9,8 +9,7 @@ Set RABBITMQ_URL, POSTGRESQL_URL and KAFKA_BOOTSTRAP, or export those of `make s
     python job.py relay         # outbox -> topic, then delete the relayed rows
     python shop.py show
 
-The first intake warns that the stock already has rows, which is intended here. Both pipelines can
-run at the same time. Replace `drained` with `forever` to keep them running.
+Both pipelines can run at the same time. Replace `drained` with `forever` to keep them running.
 """
 
 import argparse

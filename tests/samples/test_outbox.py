@@ -11,7 +11,6 @@ import pytest
 
 from tests import servers
 from tests.connectors.kafka.broker import Broker
-from windowed.errors import TargetNotEmpty
 
 SAMPLE = Path(__file__).parents[2] / "samples" / "outbox"
 
@@ -40,8 +39,7 @@ def test_each_order_changes_the_stock_and_reaches_the_topic_once(
     python("shop.py setup")
     orders = [json.loads(line) for line in python("shop.py send 30").splitlines()]
     assert (len(orders), rabbitmq.count("orders")) == (30, 33)
-    with pytest.warns(TargetNotEmpty):
-        python("job.py intake")
+    python("job.py intake")  # A warning about the rows in the stock would be an error here.
     event_ids = dict(servers.ask(postgresql_url, "SELECT order_id, event_id FROM outbox"))
     python("job.py relay")
     python("shop.py setup")  # Repeating it changes nothing.
