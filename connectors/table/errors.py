@@ -7,7 +7,7 @@ KitError
 ├── NullInOrder       TI4  a row has NULL in its cursor or key
 └── ValueUnsupported  TI5  a value does not fit its column's Spark type
 
-FutureRows is a warning.
+FutureRows and PositionAhead are warnings.
 """
 
 from __future__ import annotations
@@ -54,3 +54,7 @@ class ValueUnsupported(KitError):
 
 class FutureRows(UserWarning):
     """Some rows have a cursor in the future. They are read when that time has come."""
+
+
+class PositionAhead(UserWarning):
+    """The position is above every row of the table, which may have been emptied or restored."""

@@ -75,7 +75,9 @@ class HoldBack:
                 now - timedelta(seconds=self._lag_s + self._source.margin_s), newest
             )
             covered = datetime.fromisoformat(newest).replace(tzinfo=None) < cut.replace(tzinfo=None)
-            limit = Limit("<", [self._source.time_value(cut)])
+            # The clock's zone may be east of the writers', which puts the cut hours ahead.
+            before_cut = Limit("<", [self._source.time_value(cut)])
+            limit = Limit("<=", top.values) if covered else before_cut
             self._candidates.append(_Candidate(limit, 0.0, top if covered else None))
             return
         limit = Limit("<=", top.values)

@@ -11,7 +11,7 @@ import pyarrow
 
 from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_table, local_cores
 from connectors.table.cleanup import Cleanup
-from connectors.table.errors import FutureRows
+from connectors.table.errors import FutureRows, PositionAhead
 from connectors.table.holdback import HoldBack, Top
 from connectors.table.settings import Limit, Position, Settings, checked_key
 from connectors.tasks import as_dataframe
@@ -104,6 +104,7 @@ class TableInput(Input):
         self._last_committed: int | None = None
         self._waiting: list[str] = []
         self._has_warned = False
+        self._has_warned_of_position = False
 
     @property
     def _opened(self) -> InputContext:
@@ -148,6 +149,8 @@ class TableInput(Input):
                 present = [Limit("<=", [self._source.time_value(now + _PRESENT)])]
                 self._warn_of_future(Limit(">", present[0].values))
             last = self._source.last(present)
+            if last is not None:
+                self._source.check_greatest(last[0])
         return Bounds(None if last is None else Top(last))
 
     def _warn_of_future(self, future: Limit) -> None:
@@ -184,6 +187,13 @@ class TableInput(Input):
         position = None if after is None else Position.from_json(after)
         if position is None or position.start is None:
             return []
+        if self._has_other_time_type(position):
+            reset = pipeline_command("reset", self._opened.name, "--to", "VALUE")
+            raise self._source.unsuitable(
+                f"the type of {position.order[0]} has changed since the position ({position})",
+                "Reset the position to the value that this row has now.",
+                [("read again from that value", reset)],
+            )
         if list(position.order) != self._source.order:
             was, now = ", ".join(position.order), ", ".join(self._source.order)
             reset = pipeline_command(
@@ -196,8 +206,36 @@ class TableInput(Input):
             )
         return [position.start]
 
+    def _has_other_time_type(self, position: Position) -> bool:
+        """Return whether the cursor became or ceased to be a time, or gained or lost its zone."""
+        if not position.order or list(position.order) != self._source.order:
+            return False
+        name = position.order[0]
+        was, now = position.schema.field(name).type, self._source.columns[name].type
+        return was != now and any(map(pyarrow.types.is_timestamp, (was, now)))
+
+    def _check_start(self, start: Limit, top: Top) -> None:
+        """Look for signs that new rows get cursors below the position."""
+        self._source.check_position(start.values[0])
+        at, greatest = start.values[0], top.values[0]
+        is_ahead = isinstance(at, int) and isinstance(greatest, int) and greatest < at
+        # In an outbox, the rows at the position have been deleted.
+        is_expected = self._settings.deletes or start.operator == ">="
+        if is_ahead and not (is_expected or self._has_warned_of_position):
+            self._has_warned_of_position = True
+            name, source = self._opened.name, self._settings.source
+            text = (
+                f"Input {name}: the greatest {self._settings.cursor} of {source} is {greatest}, but"
+                f" the position is {at}. New rows up to {at} will not be read. If the table was"
+                " restored or its sequence restarted, reset the input:"
+                f" {pipeline_command('reset', name, '--to', 'beginning')}"
+            )
+            warn(PositionAhead(text))
+
     def _next_rows(self, start: list[Limit], top: object) -> pyarrow.Table | None:
         self._waiting = []
+        if start and isinstance(top, Top):
+            self._check_start(start[0], top)
         if not isinstance(top, Top) or start == [Limit(">", top.values)]:
             return None
         within = [*start, Limit("<=", top.values)]
@@ -265,7 +303,9 @@ class TableInput(Input):
                 start = Limit(">=", [source.cursor_value(to)])
             end = Position(source.order, start, source.schema, is_reset=True).to_json()
             before = None if after is None else Position.from_json(after)
-            if before is not None and list(before.order) != source.order:
+            if before is not None and (
+                list(before.order) != source.order or self._has_other_time_type(before)
+            ):
                 return Seek(end, None, None)
             old = [before.start] if before is not None and before.start else []
             new = [start] if start else []

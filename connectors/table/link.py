@@ -87,7 +87,7 @@ class Link:
 
     def _pause_or_raise(self, backoff: Backoff, trouble: Trouble, action: str, reason: str) -> None:
         if not trouble.transient:
-            raise self._unreadable(action, reason, trouble.remedy)
+            raise self.unreadable(action, reason, trouble.remedy)
         pause_s = backoff.next_pause_s()
         if pause_s is None:
             raise TableUnavailable(
@@ -102,7 +102,8 @@ class Link:
             logger.warning(message, self.name, reason, backoff.timeout_s)
         time.sleep(pause_s)
 
-    def _unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
+    def unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
+        """Build TableUnreadable."""
         return TableUnreadable(
             input=self.input, action=action, database=self.name, reason=reason, remedy=remedy
         )
@@ -113,7 +114,7 @@ class Link:
             # Connecting would create the file. A name with a colon is a URI or a service.
             is_path = self._in_file and ":" not in name.partition("/")[0]
             if is_path and not Path(name).expanduser().exists():
-                raise self._unreadable(action, "there is no such file", "Correct the path.")
+                raise self.unreadable(action, "there is no such file", "Correct the path.")
             self._connection = self.engine.connect()
             self._set_up(self._connection)
         return self._connection

@@ -4,6 +4,7 @@ collations apply."""
 from __future__ import annotations
 
 import operator
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -31,6 +32,10 @@ _STATEMENT_BYTES = 16 * 2**20
 # SQLite refuses an expression that is more than 1,000 levels deep.
 _DELETED_AT_ONCE = 200
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
+_IS_DATE = "is a date, which later rows of that day share"
+_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)
+_RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
 _Result = TypeVar("_Result")
 Select = sql.Select[Any]
 Expression = sql.ColumnElement[Any]
@@ -56,11 +61,15 @@ class Source(ABC):
     Attributes:
         needs_lag: Late commits can only be excluded by `lag_s`.
         margin_s: How far a timestamp cursor is held back beyond `lag_s`.
+        has_null_keys: A column of the primary key can be NULL.
+        may_round: `fetch` may round the values of a column whose type changes during a run.
         quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
     """
 
     needs_lag = True
     margin_s = 0.0
+    has_null_keys = False
+    may_round = True
     quotes: bool | None = True
 
     def __init__(self, engine: sql.Engine, settings: Settings) -> None:
@@ -85,7 +94,7 @@ class Source(ABC):
         """Return the columns of the table or query."""
 
     def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
-        """Return the table's primary key, whose columns cannot be NULL, or an empty list."""
+        """Return the table's primary key, or an empty list."""
         return sql.inspect(connection).get_pk_constraint(name, schema)["constrained_columns"]
 
     def set_up(self, connection: sql.Connection) -> None:  # noqa: B027 (optional)
@@ -102,6 +111,9 @@ class Source(ABC):
     def open_transactions(self) -> tuple[dict[str, str], dict[str, str]]:
         """Return the running and the prepared transactions of others, as descriptions by id."""
         return {}, {}
+
+    def check_position(self, cursor: Value) -> None:  # noqa: B027 (optional)
+        """Raise OrderUnsuitable if a newer row is sorted before this value of the cursor."""
 
     def selected(self, column: Column) -> Expression:
         """Return the expression by which a column is read."""
@@ -190,11 +202,24 @@ class Source(ABC):
                 raise self.unsuitable(f"column {column.name} {reason}", remedy)
         cursor = order[0]
         if arrow.is_date(cursor.type):
-            reason = f"the cursor {cursor.name} is a date, which later rows of that day share"
-            raise self.unsuitable(reason, "Choose a timestamp, or a number from a sequence.")
+            raise self._no_cursor(cursor.name, _IS_DATE)
         if arrow.is_timestamp(cursor.type) and self.settings.key is None and not self._primary_key:
             reason = f"it has no primary key to tell rows with the same {cursor.name} apart"
             raise self.unsuitable(reason, "Pass key= with the columns that identify a row.")
+
+    def check_greatest(self, cursor: Value) -> None:
+        """Raise OrderUnsuitable if the greatest cursor shows that later rows would be below it."""
+        name, text = self.order[0], str(cursor)
+        if _NOT_FINITE.fullmatch(text):
+            reason = f"the greatest {name} is {text}, so no later row could follow it"
+            raise self.unsuitable(reason, "Correct that row, or leave it out with query=.")
+        if _DATE.fullmatch(text):
+            raise self._no_cursor(name, _IS_DATE)
+        if _RANDOM_UUID.fullmatch(text):
+            # One ULID in 64 looks like a random UUID.
+            greatest = self._rows([], 10, last=True)[name].to_pylist()
+            if all(map(_RANDOM_UUID.fullmatch, greatest)):
+                raise self._no_cursor(name, "holds random UUIDs, which do not grow")
 
     # Statements
 
@@ -290,12 +315,23 @@ class Source(ABC):
             fitting = min(_STATEMENT_BYTES, bytes_left * 9 // 10) // width
             is_full = bytes_left < self.settings.max_bytes // 8
             count = 0 if is_full else min(rows_left, max(1, fitting))
+        if pieces and self.may_round:
+            self._read(self._check_types)
         return pyarrow.concat_tables(pieces) if pieces else None
+
+    def _check_types(self, connection: sql.Connection) -> None:
+        """Refuse rows that were converted to a type which their column no longer has."""
+        for column in self.describe(connection):
+            was = self._columns.get(column.name, column).type
+            if was != column.type:
+                reason = f"the type of {column.name} has changed from {was} to {column.type}"
+                remedy = "Start the run again, and it will use the new type."
+                raise self.link.unreadable(f"read {self.settings.source}", reason, remedy)
 
     def _check_cut(self, last: list[Value], start: Sequence[Limit]) -> None:
         """Refuse to continue after `last` if that would pass over a row, or repeat one forever."""
         cursor, *key = self.order
-        for name in set(key) - set(self._primary_key):
+        for name in self._nullable(key):
             if self._count([*self._where([Limit("=", last[:1])]), self.column(name).is_(None)], 1):
                 raise self._null(name)
         is_unique = self._primary_key and set(self._primary_key) <= set(self.order)
@@ -309,9 +345,12 @@ class Source(ABC):
 
     def refuse_null_cursors(self) -> None:
         """Raise NullInOrder if a row has no cursor."""
-        for name in set(self.order[:1]) - set(self._primary_key):
+        for name in self._nullable(self.order[:1]):
             if self._count([self.column(name).is_(None)], 1):
                 raise self._null(name)
+
+    def _nullable(self, names: Sequence[str]) -> list[str]:
+        return [name for name in names if self.has_null_keys or name not in self._primary_key]
 
     def clock(self) -> datetime | None:
         """Return the time that a row written now would get, or None if the cursor is no time."""
@@ -380,6 +419,10 @@ class Source(ABC):
             kind=str(column.type),
             reason=str(reason)[:200].rstrip("."),
         )
+
+    def _no_cursor(self, name: str, reason: str) -> Exception:
+        remedy = "Choose a timestamp, or a number from a sequence."
+        return self.unsuitable(f"the cursor {name} {reason}", remedy)
 
     def _null(self, name: str) -> Exception:
         role = "cursor" if name == self.order[0] else "key"

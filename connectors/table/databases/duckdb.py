@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow
+import pyarrow.compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
@@ -88,6 +89,9 @@ class DuckDb(Source):
     ) -> pyarrow.Table:
         """Take DuckDB's Arrow table."""
         rows = _execute(connection, select).to_arrow_table()
+        for column, values in zip(columns, rows.columns, strict=True):
+            if not all(map(_has_real_times, values.chunks)):
+                raise self.unsupported(column, "it is infinite, or not in the years 1 to 9999")
         return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
 
     def close(self) -> None:
@@ -111,6 +115,21 @@ class _Native(sql.types.UserDefinedType[Any]):
     def get_col_spec(self, **_: Any) -> str:
         """Return the name."""
         return self.name
+
+
+def _has_real_times(values: pyarrow.Array) -> bool:
+    """Return False for a date or timestamp such as infinity, which Arrow takes for a far year."""
+    if arrow.is_struct(values.type):
+        return all(map(_has_real_times, values.flatten()))
+    if arrow.is_nested(values.type):
+        return _has_real_times(values.values)
+    if arrow.is_date(values.type) or arrow.is_timestamp(values.type):
+        plain = pyarrow.timestamp(values.type.unit) if arrow.is_timestamp(values.type) else None
+        try:
+            pyarrow.compute.min_max(values.view(plain) if plain else values).as_py()
+        except (OverflowError, ValueError):
+            return False
+    return True
 
 
 def _execute(connection: sql.Connection, select: Select) -> Any:

@@ -40,6 +40,7 @@ class Generic(Source):
 
     # Some databases fold names to upper case, which SQLAlchemy reports in lower case.
     quotes = None
+    may_round = False
 
     def describe(self, connection: sql.Connection) -> list[Column]:
         """Return no columns for a query without rows."""

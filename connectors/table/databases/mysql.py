@@ -19,6 +19,7 @@ from connectors.table.databases.base import (
     decimal_or_text,
     parsed,
 )
+from connectors.table.errors import NullInOrder
 from connectors.table.settings import Value
 from windowlog.retry import Backoff
 
@@ -40,6 +41,15 @@ _UNSIGNED_TYPES = {3: pyarrow.int64(), 8: pyarrow.decimal128(20, 0)}
 _DECIMALS, _TIME, _BIT, _JSON = (0, 246), 11, 16, 245
 _UNSIGNED, _ENUM_OR_SET = 32, 256 | 2048
 _BINARY_CHARSET = 63
+# By default, ORDER BY looks at only 1,024 bytes of a text, while a comparison looks at all.
+_SETTINGS = sql.text(
+    "SET time_zone = '+00:00', lock_wait_timeout = :s, innodb_lock_wait_timeout = :s,"
+    " max_sort_length = GREATEST(@@max_sort_length, 8192)"
+)
+_PRIMARY_KEY = sql.text(
+    "SELECT column_name FROM information_schema.statistics WHERE index_name = 'PRIMARY'"
+    " AND table_schema = COALESCE(:schema, DATABASE()) AND table_name = :name ORDER BY seq_in_index"
+)
 
 
 class MySql(Source):
@@ -52,8 +62,7 @@ class MySql(Source):
         connection.execution_options(isolation_level="READ COMMITTED")
         self._zone = connection.exec_driver_sql("SELECT @@time_zone").scalar_one()
         wait_s = min(max(1, int(Backoff(self.settings.lock_wait_s).timeout_s)), 86400)
-        setting = "SET time_zone = '+00:00', lock_wait_timeout = :s, innodb_lock_wait_timeout = :s"
-        connection.execute(sql.text(setting), {"s": wait_s})
+        connection.execute(_SETTINGS, {"s": wait_s})
 
     def describe(self, connection: sql.Connection) -> list[Column]:
         """Take the types from an empty result."""
@@ -63,6 +72,22 @@ class MySql(Source):
         columns = [_column(field) for field in cursor._result.fields]
         result.close()
         return columns
+
+    def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Ask the catalog, since SQLAlchemy warns of every type that it does not know."""
+        return list(connection.execute(_PRIMARY_KEY, {"name": name, "schema": schema}).scalars())
+
+    def refuse_null_cursors(self) -> None:
+        """Tell a zero date from NULL. In a column that is NOT NULL, IS NULL finds zero dates."""
+        try:
+            super().refuse_null_cursors()
+        except NullInOrder:
+            name = self.order[0]
+            if self._count([self.column(name).op("<=>")(sql.null())], 1):
+                raise
+            reason = f"a row has the zero date in {name}, so it would never be read"
+            remedy = "Give such rows a time, or leave them out with query=."
+            raise self.unsuitable(reason, remedy) from None
 
     def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
         """Read the clock, for a DATETIME in the zone that the session had at first."""

@@ -11,7 +11,7 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import TEXT, Column, Source
+from connectors.table.databases.base import TEXT, Column, Select, Source
 from connectors.table.settings import Value
 from windowlog.errors import BadArgument
 
@@ -19,12 +19,15 @@ _PROBE = "temp.windowed_probe"
 # By affinity. A column of any other affinity arrives as text.
 _TYPES = {"INT": pyarrow.int64(), "REAL": pyarrow.float64(), "TEXT": TEXT}
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
+_NOT_UTF8 = re.compile(r"Could not decode to UTF-8 column 'value_(\d+)'")
 
 
 class Sqlite(Source):
     """A table or query in SQLite. A cursor of ISO text is a time, by default in UTC."""
 
     needs_lag = False
+    has_null_keys = True
+    may_round = False
     _separator = " "
 
     def set_up(self, connection: sql.Connection) -> None:
@@ -66,6 +69,33 @@ class Sqlite(Source):
                 f"SQLite reuses the values of {cursor.name} once their rows are deleted",
                 "Declare the column as INTEGER PRIMARY KEY AUTOINCREMENT.",
             )
+
+    def check_position(self, cursor: Value) -> None:
+        """Look for later times that are numbers, or have a space where this one has a T."""
+        if not _TIME.fullmatch(text := str(cursor)):
+            return
+        column, day = self.column(self.order[0]), text[:10]
+        seconds = sql.cast(sql.func.strftime("%s", text), sql.Integer)
+        # Every number is less than the empty text, and "!" follows the space.
+        ranges = [(seconds, ""), *[(f"{day} {text[11:]}", f"{day}!")] * (text[10] == "T")]
+        if any(self._count([column > low, column < high], 1) for low, high in ranges):
+            raise self.unsuitable(
+                f"the times in {self.order[0]} are written in more than one way, so that a row"
+                f" which is later than {text} is sorted before it",
+                "Make every writer use that format, and convert the other rows to it.",
+            )
+
+    def fetch(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> pyarrow.Table:
+        """Name the column of a text that the driver cannot decode."""
+        try:
+            return super().fetch(connection, select, columns)
+        except sql.exc.OperationalError as error:
+            if found := _NOT_UTF8.match(str(error.orig)):
+                reason = "it is not UTF-8, and can only be read with a cast to BLOB"
+                raise self.unsupported(columns[int(found[1])], reason) from None
+            raise
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Write numbers as text where needed, and refuse a value that Arrow would convert."""

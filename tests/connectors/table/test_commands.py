@@ -50,6 +50,21 @@ def test_a_changed_key_needs_a_reset(postgresql_url, tmp_path, tell):
     assert ids(copy.run()) == [3]
 
 
+def test_a_cursor_that_has_gained_a_time_zone_needs_a_reset(postgresql_url, tmp_path, tell):
+    ask(postgresql_url, ORDERS, THREE)
+    copy = Copy(postgresql_url, tmp_path, cursor="changed")
+    copy.run()
+    ask(
+        postgresql_url,
+        "ALTER TABLE orders ALTER changed TYPE timestamptz USING changed AT TIME ZONE 'Asia/Tokyo'",
+        "INSERT INTO orders VALUES (4, '2020-01-03 01:00:00+09')",
+    )
+    with pytest.raises(OrderUnsuitable, match="type of changed has changed"):
+        copy.run()
+    tell(copy, "reset", "orders", "--to", "2020-01-03 00:00:00+09:00", "--apply")
+    assert ids(copy.run()) == [3, 4]
+
+
 def test_a_preview_does_not_wait_and_deletes_nothing(mariadb_url, tmp_path):
     ask(mariadb_url, ORDERS, THREE)
     copy = Copy(mariadb_url, tmp_path, lag_s=600, on_committed="delete")
