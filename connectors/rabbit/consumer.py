@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
-from connectors.rabbit.messages import Message
+from connectors.rabbit.messages import UNREADABLE, Message
 from windowlog.errors import BadArgument, KitError
 from windowlog.redaction import redacted
 
@@ -154,7 +154,8 @@ class Consumer:
                 break
             elif time.monotonic() - progress_s > self._timeout_s:
                 reason = f"it has messages, but delivered none for {self._timeout_s:g} s"
-                self._fail(f"{reason}. Another consumer may be its single active one")
+                causes = "Another consumer may be its single active one, or it may be a stream"
+                self._fail(f"{reason}. {causes}")
         return self._held[: last - self.settled]
 
     def settle(self, last: int, *, acknowledge: bool) -> None:
@@ -263,6 +264,7 @@ class Consumer:
         channel.add_on_close_callback(lambda _, cause: self._end(cause))
 
     def _on_channel(self, channel: Any) -> None:
+        _keep_unreadable_messages(channel)
         self._channel = channel
         self._notify()
 
@@ -281,3 +283,15 @@ class Consumer:
     def _on_closed(self, connection: Any, cause: BaseException) -> None:
         self._fail(cause)
         connection.ioloop.stop()
+
+
+def _keep_unreadable_messages(channel: Any) -> None:
+    """Stop pika from discarding a message whose headers it cannot decode. It has no such option."""
+    deliver = channel._on_deliver
+
+    def keep(method: Any, header: Any, body: bytes) -> None:
+        if header.decode_error is not None:
+            header.decode_error, header.properties.headers = None, UNREADABLE
+        deliver(method, header, body)
+
+    channel._on_deliver = keep

@@ -26,6 +26,10 @@ class Message(NamedTuple):
     redelivered: bool
 
 
+# The headers of a message whose properties pika could not decode.
+UNREADABLE = {"x-unreadable": "the headers are nested too deeply"}
+
+
 # ----------------------------------------------------------------------------
 # Ids
 
@@ -47,6 +51,8 @@ class IdRule:
 
     def __call__(self, message: Message) -> str:
         """Return the id, or raise NoId."""
+        if message.properties.headers is UNREADABLE:
+            raise NoId("its headers are nested too deeply, so none of its properties can be read")
         try:
             found = self._find(message)
         except Unfit as why:

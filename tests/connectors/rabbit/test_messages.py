@@ -117,6 +117,21 @@ def test_rejects_without_an_id_are_not_repeated_after_a_crash(world):
     assert found == [(None, b"x", "id='message_id' found nothing")] * 3
 
 
+def test_a_message_whose_headers_pika_cannot_decode_is_not_lost(world, monkeypatch):
+    headers = {}
+    for _ in range(40):
+        headers = {"cause": headers}
+    with monkeypatch.context() as publisher:
+        publisher.setattr("pika.data._MAX_FIELD_NESTING_DEPTH", 50)
+        world.send(b"deep", message_id="a", headers=headers)
+    world.publish(["b"])
+    with pytest.raises(IdMissing, match="nested too deeply"):
+        world.run()
+    world.wait_for_count(2)
+    world.run(on_bad_record="set_aside")
+    assert (world.ids, [row["value"] for row in world.rejects]) == (["b"], [b"deep"])
+
+
 def test_text(world):
     world.broker.publish(world.queue, [("a", "é"), ("b", b"\xff")])
     world.run(value="utf8", on_bad_record="set_aside")
