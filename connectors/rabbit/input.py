@@ -226,6 +226,7 @@ class RabbitInput(Input):
                 break
             offer = self._without_duplicates(consumer, messages, seen)
             if offer.messages:
+                self._limit_missing_ids(offer)
                 return offer
             # All their originals are in logged windows, so no window is needed for these.
             consumer.settle(offer.last, acknowledge=in_run)
@@ -259,13 +260,22 @@ class RabbitInput(Input):
                     break
         return offer
 
-    def _id_missing(self, message: Message, why: NoId) -> IdMissing:
+    def _limit_missing_ids(self, offer: _Offer) -> None:
+        """Refuse before the window is logged, after which a corrected `id=` would come too late."""
+        pairs = zip(offer.messages, offer.ids, strict=True)
+        missing = [(message, why) for message, why in pairs if isinstance(why, NoId)]
+        if len(missing) > self._decoding.max_rejects:
+            raise self._id_missing(*missing[0], count=len(missing))
+
+    def _id_missing(self, message: Message, why: NoId, count: int = 1) -> IdMissing:
         name = self._context.name
         other_id = (
             "Pass id= to say what identifies a message, such as id='value.order_id' for a field of"
             " a JSON body, id='headers.event_id', or id='value' if equal bodies are duplicates"
         )
         aside = f"Set on_bad_record='set_aside' to receive such messages in {name}_rejects"
+        if self.sets_aside:
+            aside = f"If {count:,} such messages in a window are expected, raise max_rejects="
         return IdMissing(
             input=name,
             place=self._queue.place,

@@ -35,6 +35,7 @@ _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": opera
 _IS_DATE = "is a date, which later rows of that day share"
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)
+_NUMBERED = re.compile(r"[A-Za-z]\D*\d+")
 _RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
 _Result = TypeVar("_Result")
 Select = sql.Select[Any]
@@ -220,6 +221,10 @@ class Source(ABC):
             greatest = self._rows([], 10, last=True)[name].to_pylist()
             if all(map(_RANDOM_UUID.fullmatch, greatest)):
                 raise self._no_cursor(name, "holds random UUIDs, which do not grow")
+        if _NUMBERED.fullmatch(text):
+            length = sql.func.char_length(sql.cast(self.column(name), sql.String))
+            if self._count([length > len(text)], 1):
+                raise self._no_cursor(name, f"is text, in which longer numbers sort before {text}")
 
     # Statements
 

@@ -105,6 +105,16 @@ def test_messages_without_an_id_stop_the_run_until_they_are_set_aside(world):
     assert world.ids == ["a", "b"]
 
 
+def test_too_many_missing_ids_leave_the_messages_for_a_corrected_rule(world):
+    world.broker.publish(world.queue, [(None, f'{{"n": {n}}}') for n in range(3)])
+    options = {**JSON, "on_bad_record": "set_aside", "max_rejects": 2}
+    with pytest.raises(IdMissing, match=r"(?s)Pass id=.*If 3 such messages"):
+        world.run(**options)
+    world.wait_for_count(3)
+    world.run(**options, id="value.n")
+    assert (world.ids, world.rejects) == (["0", "1", "2"], [])
+
+
 def test_rejects_without_an_id_are_not_repeated_after_a_crash(world):
     world.broker.publish(world.queue, [(None, "x"), (None, "x"), ("a", "y")])
     with world.pipeline(on_bad_record="set_aside").open(None) as abandoned:

@@ -43,6 +43,17 @@ def test_a_cursor_that_cannot_grow_is_refused(request, tmp_path, name, kind, lit
         Copy(url, tmp_path, cursor="c").run()
 
 
+@pytest.mark.parametrize("name", ["sqlite", "duckdb", "postgresql", "mariadb"])
+def test_numbers_in_text_are_refused_once_they_outgrow_their_order(request, tmp_path, name):
+    url = url_of(request, name)
+    create(url, "varchar(20)", "'ORD-8'", "'ORD-9'")
+    copy = Copy(url, tmp_path, cursor="c")
+    assert ids(copy.run()) == [1, 2]
+    ask(url, "INSERT INTO orders VALUES (3, 'ORD-10')")
+    with pytest.raises(OrderUnsuitable, match="longer numbers sort before ORD-9"):
+        copy.run()
+
+
 def test_a_uuid_that_begins_with_a_time_is_a_cursor(postgresql_url, tmp_path):
     create(postgresql_url, "uuid", "'018f0000-0000-7000-8000-000000000000'")
     assert ids(Copy(postgresql_url, tmp_path, cursor="c").run()) == [1]
