@@ -100,6 +100,8 @@ def _start(opened: Opened, decision: Decision) -> dict[str, Any]:
     if decision.replay:
         windows = windows_text(decision.replay[0], decision.replay[-1])
         text = f"replays {windows}, then continues with window {facts.log.newest + 1}"
+        if opened.is_decided(last := decision.replay[-1]):
+            text += f"; window {last} is decided, so its recorded outputs are written"
         return {"row": decision.row.letter, "answer": "replay", "text": text, "choices": []}
     begins = "continues with" if facts.has_windows else "begins with"
     text = f"{begins} window {facts.log.newest + 1}"

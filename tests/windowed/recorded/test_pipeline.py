@@ -147,6 +147,11 @@ def test_discard_names_the_sinks_that_keep_the_old_rows(halfway, capsys):
     assert "sink a keeps the recorded rows" in capsys.readouterr().out
 
 
+def test_show_says_that_the_window_is_decided(halfway, capsys):
+    assert command("show", locator(halfway), "--json") == 0
+    assert "window 1 is decided" in capsys.readouterr().out
+
+
 def test_skip_refuses_a_decided_window_and_names_discard(halfway, capsys):
     words = "1", "rows", "--part", "1.csv@0", "--reason", "bad"
     assert command("skip", locator(halfway), *words) == 1
