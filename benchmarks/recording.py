@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 import time
 from collections.abc import Generator
@@ -35,12 +36,14 @@ class Sizes:
     small_windows: int
 
 
-FULL = Sizes(rows=5_000_000, large_windows=3, small_windows=100)
+FULL = Sizes(rows=5_000_000, large_windows=3, small_windows=300)
 QUICK = Sizes(rows=200_000, large_windows=1, small_windows=10)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Run the benchmark in a local session."""
+    # A large window passes through the driver, and does not fit into the default heap of 1 GiB.
+    os.environ.setdefault("SPARK_DRIVER_MEMORY", "4g")
     return compare(local_session("recording"), sizes, folder)
 
 
@@ -59,7 +62,7 @@ def compare(spark: SparkSession, sizes: Sizes, folder: Path) -> Result:
             Figure(f"{sizes.rows:,} rows, speed", large[0] / large[1], "x", 0.8, at_least=True),
         ],
         [Grid("median of a window", ("rows", "direct, ms", "recorded, ms"), rows)],
-        ["Spark generates rows of 8 columns and a uuid(). The sink is a DuckDB file."],
+        ["Spark, with a heap of 4 GiB, generates 8 columns and a uuid() for a DuckDB file."],
     )
 
 

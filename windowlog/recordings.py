@@ -25,6 +25,8 @@ from windowlog.values import Json
 # A piece must fit into one statement of a log in MariaDB, whose default limit is 16 MiB and whose
 # driver may send each byte as two.
 PIECE_BYTES = 6 * 2**20
+# Starting the threads that compress takes longer than writing this much.
+_PLAIN_BYTES = 2**16
 ROWS_KIND = "rows"
 DECISION_KIND = "decision"
 
@@ -160,7 +162,7 @@ def _pieces(rows: pyarrow.Table) -> Iterator[bytes]:
             yield from _pieces(rows.slice(start, length))
         return
     stream = pyarrow.BufferOutputStream()
-    options = pyarrow.ipc.IpcWriteOptions(compression="lz4")
+    options = pyarrow.ipc.IpcWriteOptions(compression="lz4" if rows.nbytes > _PLAIN_BYTES else None)
     with pyarrow.ipc.new_stream(stream, rows.schema, options=options) as writer:
         writer.write_table(rows)
     yield stream.getvalue().to_pybytes()
