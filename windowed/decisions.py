@@ -131,7 +131,8 @@ class TwoPhases:
         """Give up the decision, so that the window is computed again."""
         assert self.decided is not None, "only a decided window is discarded"
         self._recordings.discard(self._window_id, self._run_id, self.decided.attempt)
-        self.decided, self._attempt = None, self.decided.attempt + 2
+        self._attempt = self.decided.attempt + 2
+        self.decided = None
 
     def made(
         self, spark: SparkSession | None, sinks: Mapping[str, Sink], state: State | None = None

@@ -386,8 +386,7 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
         for sink in filled
     )
     commands = "".join(
-        f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n"
-        for name in shared
+        f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n" for name in shared
     )
     logger.warning("%s: this is the first run, but %s", parts.pipeline, found)
     text = (
