@@ -61,7 +61,9 @@ def test_files_from_a_recording_equal_those_written_directly(spark, tmp_path):
     assert [row.ticket for row in recorded] == [row["ticket"] for row in sinks["a"].rows]
     assert [repr(row[2:]) for row in recorded] == [repr(row[2:]) for row in expected]
     one, other = (next((tmp_path / n).rglob("*.parquet")) for n in ("recorded", "direct"))
-    assert pyarrow.parquet.read_schema(one).types == pyarrow.parquet.read_schema(other).types
+    # A recording allows NULL in the fields of a struct that may be NULL itself.
+    ours, theirs = ([*map(str, pyarrow.parquet.read_schema(file).types)] for file in (one, other))
+    assert ours == [kind.replace("y: string not null", "y: string") for kind in theirs]
 
 
 def test_a_window_without_rows_reaches_a_sink_that_needs_spark(spark, tmp_path):
