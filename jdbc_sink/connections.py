@@ -20,7 +20,7 @@ from jdbc_sink.errors import (
     TargetUnsuitable,
 )
 from windowlog.access.server_errors import UNREACHABLE, Trouble, diagnose
-from windowlog.access.servers import describe_engine
+from windowlog.access.servers import describe_engine, discard_connection
 from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument, KitError
 from windowlog.retry import Backoff, RetryPolicy
@@ -267,10 +267,7 @@ class Connections:
         """Close the connection, which rolls back an open transaction."""
         connection, self._connection = self._connection, None
         if connection is not None:
-            with suppress(Exception):
-                connection.invalidate()
-            with suppress(Exception):
-                connection.close()
+            discard_connection(connection)
 
     def close(self) -> None:
         """Close the connection at the end of a run."""

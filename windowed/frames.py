@@ -237,12 +237,16 @@ def _unconvertible_columns(frame: DataFrame) -> list[str]:
     return [field.name for field in frame.schema if fails(field)]
 
 
+def quoted(column: str) -> str:
+    """Quote a column's name for Spark."""
+    return f"`{column.replace('`', '``')}`"
+
+
 def convertible(frame: DataFrame) -> DataFrame:
     """Allow NULL in the fields of structs that may be NULL themselves, which `toArrow` needs."""
     for field, nullable in zip(frame.schema, frame.schema.toNullable(), strict=True):
         if _has_required_field(field.dataType, may_be_null=field.nullable):
-            column = frame[f"`{field.name.replace('`', '``')}`"]
-            frame = frame.withColumn(field.name, column.cast(nullable.dataType))
+            frame = frame.withColumn(field.name, frame[quoted(field.name)].cast(nullable.dataType))
     return frame
 
 

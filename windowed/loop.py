@@ -245,12 +245,13 @@ class Loop:
             plans = self.plan(self._bounds)
         inputs = self.parts.inputs
         self._without_columns = [n for n in inputs if not inputs[n].knows_columns(plans[n])]
-        # The very first window is logged even when it is empty: it pins where every input starts.
-        is_idle = self.parts.log.begun and all(plan.empty for plan in plans.values())
-        if self._without_columns or is_idle:
+        if self._without_columns:
             self._recorder.forget()
-            if not self._without_columns:
-                self.release()
+            return None
+        # The very first window is logged even when it is empty: it pins where every input starts.
+        if self.parts.log.begun and all(plan.empty for plan in plans.values()):
+            self._recorder.forget()
+            self.release()
             return None
         with self.timing.step("log"):
             if not self.parts.log.begun:

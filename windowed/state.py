@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.errors import WrongOutputs
-from windowed.frames import frame_kind, is_frame, type_name
+from windowed.frames import frame_kind, is_frame, quoted, type_name
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def _selected(frame: Frame, columns: Sequence[str]) -> Frame:
     """Select these columns, in this order."""
     if isinstance(frame, pyarrow.Table):
         return frame.select(list(columns))
-    return frame.select([_quoted(column) for column in columns])
+    return frame.select([quoted(column) for column in columns])
 
 
 def replace_rows(frame: Frame, key: Sequence[str], columns: Sequence[str]) -> Frame:
@@ -116,7 +116,7 @@ def _without(frame: DataFrame, others: DataFrame, key: Sequence[str]) -> DataFra
     from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
 
     # As SQL text, this takes far fewer calls to the JVM than with Column objects.
-    pairs = [(_quoted(name), f"{_TEMP}{number}") for number, name in enumerate(key)]
+    pairs = [(quoted(name), f"{_TEMP}{number}") for number, name in enumerate(key)]
     keys = others.selectExpr(*(f"{name} AS {alias}" for name, alias in pairs))
     same = F.expr(" AND ".join(f"{name} <=> {alias}" for name, alias in pairs))
     return frame.join(keys, same, "left_anti")
@@ -126,18 +126,14 @@ def _with_unique_keys(put: DataFrame, key: Sequence[str]) -> DataFrame:
     """Return the same rows, with a check that fails their job on a duplicate key."""
     from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
 
-    row, count = F.struct(*(F.col(_quoted(name)) for name in put.columns)), F.count(F.lit(1))
-    grouped = put.groupBy(*(F.col(_quoted(name)) for name in key)).agg(
+    row, count = F.struct(*(F.col(quoted(name)) for name in put.columns)), F.count(F.lit(1))
+    grouped = put.groupBy(*(F.col(quoted(name)) for name in key)).agg(
         F.first(row).alias(f"{_TEMP}row"), count.alias(f"{_TEMP}count")
     )
     alone = F.when(F.col(f"{_TEMP}count") == 1, F.col(f"{_TEMP}row"))
-    which = F.to_json(F.struct(*(F.col(_quoted(name)).cast("string").alias(name) for name in key)))
+    which = F.to_json(F.struct(*(F.col(quoted(name)).cast("string").alias(name) for name in key)))
     checked = alone.otherwise(F.raise_error(F.concat(F.lit(f"{DUPLICATE_KEY}: "), which)))
     return grouped.select(checked.alias(f"{_TEMP}row")).select(f"{_TEMP}row.*")
-
-
-def _quoted(column: str) -> str:
-    return f"`{column.replace('`', '``')}`"
 
 
 def _changed_table(
@@ -480,8 +476,8 @@ def _collected(
     # Arrow cannot convert a NULL struct whose fields are NOT NULL.
     for field in frame.schema.toNullable():
         if field.name in names and "struct<" in field.dataType.simpleString():
-            frame = frame.withColumn(field.name, frame[_quoted(field.name)].cast(field.dataType))
-    columns = [_quoted(name) for name in names]
+            frame = frame.withColumn(field.name, frame[quoted(field.name)].cast(field.dataType))
+    columns = [quoted(name) for name in names]
     long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
     # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
     values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)

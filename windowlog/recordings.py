@@ -35,7 +35,6 @@ DECISION_KIND = "decision"
 class Decided:
     """The decision of a window. `token` tells it from every other decision, for messages."""
 
-    window_id: int
     attempt: int
     outputs: Mapping[str, Any]
     token: str
@@ -106,14 +105,14 @@ class Recordings:
             raise _lost(name, self._decisions, error) from error
         if body["digest"] != digest or body["outputs"] is None:
             return None, attempt + 1
-        return Decided(window_id, attempt, body["outputs"], _token(data)), attempt + 1
+        return Decided(attempt, body["outputs"], _token(data)), attempt + 1
 
     def decide(
         self, window_id: int, attempt: int, digest: str, run_id: str, outputs: dict[str, Json]
     ) -> Decided:
         """Create the decision exclusively, or raise Fenced. `attempt` comes from `decision`."""
         body: Json = {"digest": digest, "run": run_id, "outputs": outputs}
-        return Decided(window_id, attempt, outputs, _token(self._create(window_id, attempt, body)))
+        return Decided(attempt, outputs, _token(self._create(window_id, attempt, body)))
 
     def discard(self, window_id: int, run_id: str, attempt: int | None = None) -> None:
         """Make a window undecided again, by a later attempt without outputs."""

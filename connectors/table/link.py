@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,7 +14,7 @@ import sqlalchemy as sql
 
 from connectors.table.errors import TableUnavailable, TableUnreadable
 from windowlog.access.server_errors import UNREACHABLE, Trouble, diagnose
-from windowlog.access.servers import describe_engine
+from windowlog.access.servers import describe_engine, discard_connection
 from windowlog.access.urls import redacted
 from windowlog.errors import KitError
 from windowlog.retry import Backoff
@@ -123,7 +123,4 @@ class Link:
         """Close the connection. It has settings of its own, so it never returns to a pool."""
         connection, self._connection = self._connection, None
         if connection is not None:
-            with suppress(Exception):
-                connection.invalidate()
-            with suppress(Exception):
-                connection.close()
+            discard_connection(connection)

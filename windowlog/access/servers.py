@@ -7,6 +7,7 @@ import pickle
 import re
 import threading
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from windowlog.access.login import (
@@ -22,9 +23,16 @@ from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
-    from sqlalchemy import URL, Engine
+    from sqlalchemy import URL, Connection, Engine
 
-__all__ = ["Password", "describe_engine", "server_engine", "server_url", "task_login"]
+__all__ = [
+    "Password",
+    "describe_engine",
+    "discard_connection",
+    "server_engine",
+    "server_url",
+    "task_login",
+]
 
 Password = str | Callable[[], str] | None
 
@@ -240,3 +248,11 @@ def _found_by_libpq(engine: Engine, login: Login) -> dict[str, str]:
     finally:
         connection.close()
     return {name: value for name, value in found.items() if value and not login.options.get(name)}
+
+
+def discard_connection(connection: Connection) -> None:
+    """Close a connection, even a broken one, without returning it to its pool. Never raises."""
+    with suppress(Exception):
+        connection.invalidate()
+    with suppress(Exception):
+        connection.close()
