@@ -19,6 +19,7 @@ from typing import Any
 from tests.kill.forks import in_child
 from tests.kill.moments import BETWEEN_PLAN_AND_HOLD
 from tests.kill.source import Violation
+from tests.kill.state_variant import StateVariant
 from tests.kill.world import World
 
 
@@ -59,8 +60,12 @@ class Checker:
     def check_killed_at(self, moment: str) -> tuple[int, int]:
         """`check`, after a kill at a named moment: a plan is logged before it is read. Without it
         the same rows may be read once more in another window, and no count would tell."""
+        before = self.held
         held, newest = self.check()
-        if moment in BETWEEN_PLAN_AND_HOLD and newest == held:
+        # Before it holds anything new, a driver with state reads held windows again to rebuild it.
+        has_state = isinstance(self.world.variant, StateVariant)
+        may_rebuild = has_state and moment == "read" and held == before
+        if moment in BETWEEN_PLAN_AND_HOLD and newest == held and not may_rebuild:
             raise Violation(f"killed at '{moment}' of window {held + 1}, and the log has {newest}")
         return held, newest
 

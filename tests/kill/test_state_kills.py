@@ -37,6 +37,19 @@ def test_totals_survive_kills(quick_folder: Path) -> None:
     assert sum(tally.kills.values()) >= len(OF_A_STATE) + 2
 
 
+def test_a_kill_while_the_state_is_rebuilt_changes_nothing(quick_folder: Path) -> None:
+    """Window 1 has no checkpoint, so the next driver reads it again before it plans window 2."""
+    world = made(quick_folder)
+    checker, tally = Checker(world), Tally()
+    for moment in ("after commit", "read"):
+        plain_gear.one_round(world, checker, tally, moment)
+    assert tally.kills == {"after commit": 1, "read": 1}
+    assert checker.check() == (1, 1)
+    plain_gear.drain(world)
+    checker.check()
+    checker.finished()
+
+
 def test_totals_on_hdfs_survive_kills(quick_folder: Path, on_hdfs: str) -> None:
     """Without Spark."""
     world = made(quick_folder, on_hdfs, "hdfs://cluster")
