@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_table, lo
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, PositionAhead
 from connectors.table.holdback import HoldBack, Top
+from connectors.table.read_ahead import ReadAhead
 from connectors.table.settings import Limit, Position, Settings, checked_key
 from connectors.tasks import as_dataframe
 from windowlog.contracts import Input
@@ -96,6 +98,7 @@ class TableInput(Input):
         )  # fmt: skip
         self._source = source_of(database, password, self._settings)
         self._context: InputContext | None = None
+        self._read_ahead = ReadAhead(self._source)
         self._reset_state()
 
     def _reset_state(self) -> None:
@@ -110,6 +113,10 @@ class TableInput(Input):
     def _opened(self) -> InputContext:
         assert self._context is not None, "open() comes first"
         return self._context
+
+    def _in_use(self) -> AbstractContextManager[None]:
+        self._read_ahead.wait()
+        return self._source.link.in_use()
 
     def identity(self) -> InputIdentity:
         """Identify the input by its database, its table or a digest of its query, and cursor."""
@@ -133,8 +140,8 @@ class TableInput(Input):
 
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use, which a replay does not need."""
+        self.close()
         self._context = context
-        self._source.close()
         self._source.link.input = context.name
         self._reset_state()
         if self._settings.deletes and context.in_run:
@@ -142,7 +149,7 @@ class TableInput(Input):
 
     def bounds(self) -> Bounds:
         """Return the greatest (cursor, key) that is not in the future. Raises NullInOrder."""
-        with self._source.link.in_use():
+        with self._in_use():
             self._source.refuse_null_cursors()
             now, present = self._source.clock(), []
             if now is not None:
@@ -170,7 +177,7 @@ class TableInput(Input):
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Fetch and record the next rows that no open transaction can precede."""
-        with self._source.link.in_use():
+        with self._in_use():
             start = self._start(after)
             rows = self._next_rows(start, bounds.detail)
             order = self._source.order
@@ -243,7 +250,7 @@ class TableInput(Input):
             # A preview logs nothing, and cannot wait.
             return self._source.window(start, within[-1:])
         safe = self._hold_back.limit(top)
-        rows = None if safe is None else self._source.window(start, [within[-1], safe])
+        rows = None if safe is None else self._read_ahead.window(start, [within[-1], safe])
         if rows is None and self._hold_back.reason and self._source.count(within, 1):
             self._waiting = [f"{self._hold_back.reason} for {self._settings.source}"]
         return rows
@@ -253,8 +260,10 @@ class TableInput(Input):
         return len(Position.from_json(plan.end).schema) > 0
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
-        """Return the recorded rows, without contacting the database."""
+        """Return the recorded rows, which does not need the database."""
         context = self._opened
+        # If this began with the plan, its transaction would hold back the pipeline's other inputs.
+        self._read_ahead.begin()
         if plan.empty or any((skip.input, skip.part) == (context.name, PART) for skip in skips):
             rows = Position.from_json(plan.end).schema.empty_table()
         else:
@@ -272,7 +281,7 @@ class TableInput(Input):
     def release_windows(self, window_id: int) -> None:
         """Delete the rows of the windows up to this one, if `on_committed` says so."""
         if self._cleanup is not None:
-            with self._source.link.in_use():
+            with self._in_use():
                 self._cleanup.release(window_id)
 
     def folded(self) -> int | None:
@@ -284,7 +293,7 @@ class TableInput(Input):
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Count the unread rows. A run stops counting at 100,000."""
         top = bounds.detail
-        with self._source.link.in_use():
+        with self._in_use():
             start = self._start(after)
             if not isinstance(top, Top) or start == [Limit(">", top.values)]:
                 return Lag(records=0)
@@ -294,7 +303,7 @@ class TableInput(Input):
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning", "end", or the first cursor value to read."""
         source = self._source
-        with source.link.in_use():
+        with self._in_use():
             start = None
             if to == "end":
                 top = self.bounds().detail
@@ -316,6 +325,7 @@ class TableInput(Input):
 
     def close(self) -> None:
         """Close the connection. The input can be opened again."""
+        self._read_ahead.cancel()
         self._source.close()
         self._context = None
 

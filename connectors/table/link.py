@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import re
-import time
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
@@ -43,6 +44,7 @@ class Link:
         self._wait_s = wait_s
         self._set_up = set_up
         self._connection: sql.Connection | None = None
+        self._cancelled = threading.Event()
         self._in_file = engine.dialect.name in ("duckdb", "sqlite")
         file = f"{engine.dialect.name}:///{redacted(engine.url.database or ':memory:')}"
         self.name = file if self._in_file else describe_engine(engine)
@@ -56,12 +58,21 @@ class Link:
             if self.engine.dialect.name == "duckdb":
                 self.drop()
 
+    @contextmanager
+    def cancelling(self) -> Iterator[None]:
+        """During the block, `run` raises CancelledError in other threads before each attempt."""
+        self._cancelled.set()
+        try:
+            yield
+        finally:
+            self._cancelled.clear()
+
     def run(
         self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
     ) -> _Result:
         """Do repeatable work in a transaction, or raise TableUnavailable or TableUnreadable."""
         backoff = Backoff(self._wait_s)
-        while True:
+        while not self._cancelled.is_set():
             reused = self._connection is not None
             try:
                 connection = self._connect(action)
@@ -79,6 +90,7 @@ class Link:
             # A connection that died while it was idle says nothing about the server.
             if not (reused and trouble is UNREACHABLE):
                 self._pause_or_raise(backoff, trouble, action, reason.rstrip(" .!"))
+        raise CancelledError
 
     def _trouble(self, error: BaseException, reason: str) -> Trouble:
         if self._in_file:
@@ -100,7 +112,7 @@ class Link:
         if backoff.failures == 1:
             message = "%s is unavailable: %s. Trying again for up to %s s."
             logger.warning(message, self.name, reason, backoff.timeout_s)
-        time.sleep(pause_s)
+        self._cancelled.wait(pause_s)
 
     def unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
         """Build TableUnreadable."""

@@ -46,7 +46,10 @@ def source_of(given: Any, password: Password, settings: Settings) -> Source:
     engine = server_engine(given, password=password)
     # Other databases use PostgreSQL's drivers too, without its catalog.
     is_known = engine.dialect.name in ("postgresql", "mysql", "mariadb")
-    return (_BY_DRIVER.get(engine.driver, Generic) if is_known else Generic)(engine, settings)
+    source = (_BY_DRIVER.get(engine.driver, Generic) if is_known else Generic)(engine, settings)
+    # The user's engine may give one connection to both the input and a sink.
+    source.reads_ahead = isinstance(given, str) and not isinstance(source, Generic)
+    return source
 
 
 def _dialect_of(given: Any) -> str:

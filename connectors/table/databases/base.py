@@ -64,6 +64,7 @@ class Source(ABC):
         margin_s: How far a timestamp cursor is held back beyond `lag_s`.
         has_null_keys: A column of the primary key can be NULL.
         may_round: `fetch` may round the values of a column whose type changes during a run.
+        reads_ahead: Another thread may use the connection while the sinks work.
         quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
     """
 
@@ -71,6 +72,7 @@ class Source(ABC):
     margin_s = 0.0
     has_null_keys = False
     may_round = True
+    reads_ahead = False
     quotes: bool | None = True
 
     def __init__(self, engine: sql.Engine, settings: Settings) -> None:
