@@ -1,7 +1,7 @@
-"""Spread many kills over all inputs and sinks: `python -m tests.kill.long_run --kills 20000`.
+"""Spread 20,000 kills over all inputs and sinks: `python -m tests.kill.long_run`.
 
-The run is made of short parts, each with a seed of its own. Finished parts are appended to a file,
-so the run can be stopped and continued, and several processes can share it.
+The run is made of short batches, each with a seed of its own. Finished batches are appended to a
+file, so the run can be stopped and continued.
 """
 
 import argparse
@@ -11,42 +11,56 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
+from typing import NamedTuple
 
-# Each command takes --rounds and --seed, makes that many kills and checks the result.
+
+class Part(NamedTuple):
+    """A command that takes --rounds and --seed, makes that many kills and checks the result.
+
+    Slow parts get fewer kills. Batches are short if each check reads all files written so far.
+    """
+
+    command: str
+    kills: int
+    batch: int = 100
+
+
 PLAIN = "tests.kill --spark-rounds 0"
+OUTBOX = "tests.kill.outbox --relay-to"
 PARTS = {
-    "sqlite": f"{PLAIN} --database sqlite",
-    "duckdb": f"{PLAIN} --database duckdb",
-    "state": f"{PLAIN} --database sqlite --state here",
-    "files": f"{PLAIN} --sink files --layout files",
-    "file-windows": f"{PLAIN} --sink files --layout windows",
-    "file-partitions": f"{PLAIN} --sink files --layout partitions",
-    "file-rollup": f"{PLAIN} --sink files --layout rolled",
-    "csv": "tests.kill.orders --on-committed move",
-    "postgresql": f"{PLAIN} --database postgresql --log database",
-    "mariadb": f"{PLAIN} --database mariadb --log database",
-    "hdfs": f"{PLAIN} --sink files --hdfs",
-    "delta-append": f"{PLAIN} --sink delta --mode append",
-    "delta-accumulate": f"{PLAIN} --sink delta --mode accumulate",
-    "iceberg-append": f"{PLAIN} --sink iceberg --mode append",
-    "iceberg-accumulate": f"{PLAIN} --sink iceberg --mode accumulate",
-    "kafka-input": f"{PLAIN} --database sqlite --input kafka",
-    "kafka-sink": f"{PLAIN} --sink kafka --producer kafka-python",
-    "kafka-sink-fast": f"{PLAIN} --sink kafka --producer confluent-kafka",
-    "kafka-to-kafka": f"{PLAIN} --sink kafka --input kafka",
-    "outbox": "tests.kill.outbox --relay-to sqlite",
-    "outbox-kafka": "tests.kill.outbox --relay-to kafka",
-    # These also kill and restart servers, which does not count towards --kills.
-    "outbox-restarts": "tests.kill.outbox --relay-to sqlite --restarts 3",
-    "outbox-quorum": "tests.kill.outbox --relay-to sqlite --restarts 3 --queue quorum",
-    "s3-restarts": f"{PLAIN} --sink delta --mode append --s3-rounds 5",
+    "sqlite": Part(f"{PLAIN} --database sqlite", 2500, 200),
+    "duckdb": Part(f"{PLAIN} --database duckdb", 1400, 200),
+    "state": Part(f"{PLAIN} --database sqlite --state here", 1400, 200),
+    "postgresql": Part(f"{PLAIN} --database postgresql --log database", 1700, 200),
+    "mariadb": Part(f"{PLAIN} --database mariadb --log database", 1400, 200),
+    "csv": Part("tests.kill.orders --on-committed move", 2300, 200),
+    "files": Part(f"{PLAIN} --sink files --layout files", 600),
+    "file-windows": Part(f"{PLAIN} --sink files --layout windows", 600),
+    "file-partitions": Part(f"{PLAIN} --sink files --layout partitions", 400),
+    "file-rollup": Part(f"{PLAIN} --sink files --layout rolled", 600),
+    "hdfs": Part(f"{PLAIN} --sink files --hdfs", 300),
+    "delta-append": Part(f"{PLAIN} --sink delta --mode append", 300),
+    "delta-accumulate": Part(f"{PLAIN} --sink delta --mode accumulate", 300),
+    "iceberg-append": Part(f"{PLAIN} --sink iceberg --mode append", 300),
+    "iceberg-accumulate": Part(f"{PLAIN} --sink iceberg --mode accumulate", 300),
+    "kafka-input": Part(f"{PLAIN} --database sqlite --input kafka", 300),
+    "kafka-sink": Part(f"{PLAIN} --sink kafka --producer kafka-python", 300),
+    "kafka-sink-fast": Part(f"{PLAIN} --sink kafka --producer confluent-kafka", 300),
+    "kafka-to-kafka": Part(f"{PLAIN} --sink kafka --input kafka", 300),
+    "outbox": Part(f"{OUTBOX} sqlite", 1400, 400),
+    "outbox-kafka": Part(f"{OUTBOX} kafka", 1000, 400),
+    # These also kill and restart servers, which is not counted.
+    "outbox-restarts": Part(f"{OUTBOX} sqlite --restarts 3", 1000, 400),
+    "outbox-quorum": Part(f"{OUTBOX} sqlite --restarts 3 --queue quorum", 800, 400),
+    "s3-restarts": Part(f"{PLAIN} --sink delta --mode append --s3-rounds 5", 200),
 }
 
 
-def run_part(name, kills):
-    """Return the result of one part. Its output is printed only if it fails."""
-    command = f"{PARTS[name]} --rounds {kills} --seed {random.randrange(2**31)}"
+def run_batch(name, kills):
+    """Return the result of one batch. Its output is printed only if it fails."""
+    command = f"{PARTS[name].command} --rounds {kills} --seed {random.randrange(2**31)}"
     started_s = time.monotonic()
     done = subprocess.run([sys.executable, "-m", *command.split()], capture_output=True, text=True)
     if done.returncode:
@@ -81,23 +95,35 @@ def report(results):
     return 1 if failed else 0
 
 
+def batches_left(names, results):
+    """Return the name and kills of each missing batch, in random order."""
+    done = passed(results, "kills")
+    batches = [
+        (name, min(left, PARTS[name].batch))
+        for name in names
+        for left in range(PARTS[name].kills - done[name], 0, -PARTS[name].batch)
+    ]
+    return random.sample(batches, len(batches))
+
+
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.kill.long_run", description=__doc__)
-    parser.add_argument("--kills", type=int, default=20_000, help="including earlier results")
-    parser.add_argument("--part-size", type=int, default=200, help="kills in each part")
+    parser.add_argument("--jobs", type=int, default=3, help="batches at the same time")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--results", type=Path, default=Path(".run/long_run.jsonl"))
     options = parser.parse_args()
     options.results.parent.mkdir(parents=True, exist_ok=True)
     options.results.touch()
-    while (kills := passed(read_results(options.results), "kills")).total() < options.kills:
-        name = min(options.only, key=kills.__getitem__)
-        print(f"{kills.total():,} kills so far; running {name}", flush=True)
-        result = run_part(name, options.part_size)
-        with options.results.open("a") as file:
-            print(json.dumps(result), file=file)
-        if not result["passed"]:
-            break
+    batches = batches_left(options.only, read_results(options.results))
+    pool = ThreadPoolExecutor(options.jobs)
+    try:
+        running = [pool.submit(run_batch, *batch) for batch in batches]
+        for number, batch in enumerate(as_completed(running), 1):
+            with options.results.open("a") as file:
+                print(json.dumps(batch.result()), file=file)
+            print(f"{number} of {len(batches)} batches: {batch.result()['part']}", flush=True)
+    finally:
+        pool.shutdown(cancel_futures=True)
     return report(read_results(options.results))
 
 
