@@ -223,10 +223,16 @@ class Source(ABC):
             greatest = self._rows([], 10, last=True)[name].to_pylist()
             if all(map(_RANDOM_UUID.fullmatch, greatest)):
                 raise self._no_cursor(name, "holds random UUIDs, which do not grow")
-        if _NUMBERED.fullmatch(text):
+        if _NUMBERED.fullmatch(text) or self._is_digits_in_text_order(cursor):
             length = sql.func.char_length(sql.cast(self.column(name), sql.String))
             if self._count([length > len(text)], 1):
                 raise self._no_cursor(name, f"is text, in which longer numbers sort before {text}")
+
+    def _is_digits_in_text_order(self, greatest: Value) -> bool:
+        """Wide numbers arrive as text too, but the database sorts them before a longer one."""
+        if not (self.columns[self.order[0]].type == TEXT and str(greatest).isdecimal()):
+            return False
+        return self.count([Limit(">", ["1" + "0" * len(str(greatest))])], 1) > 0
 
     # Statements
 

@@ -155,3 +155,30 @@ def test_a_type_that_sqlalchemy_lacks_causes_no_warning(mariadb_url, tmp_path):
     with warnings.catch_warnings():
         warnings.filterwarnings("error", "Did not recognize")
         assert ids(Copy(mariadb_url, tmp_path).run()) == [1]
+
+
+def test_digits_in_text_are_refused_once_they_outgrow_their_order(url, tmp_path):
+    create(url, "varchar(20)", "'8'", "'9'")
+    copy = Copy(url, tmp_path, cursor="c")
+    assert ids(copy.run()) == [1, 2]
+    ask(url, "INSERT INTO orders VALUES (3, '10')")
+    with pytest.raises(OrderUnsuitable, match="longer numbers sort before 9"):
+        copy.run()
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        ("postgresql", "numeric"),
+        ("mariadb", "decimal(50)"),
+        ("sqlite", "numeric"),
+        ("duckdb", "hugeint"),
+    ],
+)
+def test_numbers_that_only_arrive_as_text_are_a_cursor(request, tmp_path, name, kind):
+    url = url_of(request, name)
+    create(url, kind, -100, 9)
+    copy = Copy(url, tmp_path, cursor="c")
+    assert [row["c"] for row in copy.run()] == ["-100", "9"]
+    ask(url, "INSERT INTO orders VALUES (3, 10)")
+    assert ids(copy.run()) == [3]
