@@ -225,6 +225,8 @@ class RabbitInput(Input):
                 backlog.last = consumer.settled
                 break
             offer = self._without_duplicates(consumer, messages, seen)
+            if dropped := offer.last - consumer.settled - len(offer.messages):
+                logger.info("input %s dropped duplicates: %d", self._context.name, dropped)
             if offer.messages:
                 self._limit_missing_ids(offer)
                 return offer

@@ -45,6 +45,13 @@ def test_retries_are_dropped_within_a_window_between_windows_and_between_runs(ei
     assert either.ids == ["a", "b", "c", "d"]
 
 
+def test_dropped_duplicates_are_counted_in_the_log(world, caplog):
+    world.publish(["a", "a", "b", "a", "c", "b"])
+    with caplog.at_level("INFO", "connectors.rabbit"):
+        world.run()
+    assert sum(each.args[1] for each in caplog.records if "dropped" in each.msg) == 3
+
+
 def test_more_duplicates_than_the_prefetch_need_no_window(either):
     either.publish(names(0, 20))
     either.run()
