@@ -385,11 +385,13 @@ class JdbcSink(Sink):
 
         def read(connection: Connection) -> TargetState:
             others = self._ledger.others_at(connection, self.identity().target, context.log_id)
-            exists = self._tables.exist(connection)
+            found = self._tables.existing(connection)
+            absent = tuple(f"table {name}" for name, exists in found.items() if not exists)
             # Counting can take long, and matters only before the sink's first run.
             is_new = context.batch_run is None and self._ledger.read(connection) is None
             rows = self._tables.count_rows(connection) if is_new else None
-            return TargetState(exists, tuple(others), tuple(others.values()), rows=rows)
+            missing = absent if any(found.values()) else ()
+            return TargetState(not absent, tuple(others), tuple(others.values()), rows, missing)
 
         return self._connections.run(read, reads=True)
 

@@ -427,9 +427,9 @@ class Tables:
         target = f"tables {', '.join(name for name, _ in several)}"
         return SinkIdentity(target, "; ".join(f"{name}: {mode}" for name, mode in several))
 
-    def exist(self, connection: Connection) -> bool:
-        """Return whether all tables exist."""
-        return all(target.exists(connection) for target in self._targets.values())
+    def existing(self, connection: Connection) -> dict[str, bool]:
+        """Return whether each table exists, by its name."""
+        return {str(target.name): target.exists(connection) for target in self._targets.values()}
 
     def count_rows(self, connection: Connection) -> int:
         """Return the total number of rows in the tables that exist."""

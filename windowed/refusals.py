@@ -283,7 +283,7 @@ class LedgerLost(Refused):
                 f"{target} is missing or empty, replay from window {oldest}{loss}",
                 problem.adopt(sink.name, "--from", "oldest"),
             )
-            yield from (keep, replay) if sink.target.exists else (replay, keep)
+            yield from (keep, replay) if sink.target.may_have_rows else (replay, keep)
 
 
 class SinkRenamed(Refused):

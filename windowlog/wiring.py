@@ -56,7 +56,8 @@ class TargetState:
 
     `other_windows` has their windows in the same order, or is empty if the sink cannot tell.
     `rows` is how many rows the target has, or None if they were not counted. Only the warning of a
-    first run uses it, so a sink needs to count only while it has no ledger entry.
+    first run uses it, so a sink needs to count only while it has no ledger entry. If a target
+    of several tables does not exist as a whole but in part, `missing` names the absent ones.
     """
 
     exists: bool
@@ -64,6 +65,12 @@ class TargetState:
     other_windows: tuple[int, ...] = ()
     # Not compared: rows that another job adds are no sign of a second driver.
     rows: int | None = field(default=None, compare=False)
+    missing: tuple[str, ...] = ()
+
+    @property
+    def may_have_rows(self) -> bool:
+        """Whether the target or a part of it exists."""
+        return self.exists or bool(self.missing)
 
 
 @dataclass(frozen=True, slots=True)

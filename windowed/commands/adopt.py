@@ -144,14 +144,15 @@ def _consequences(opened: Opened, sink: SinkFacts, first: int) -> Iterator[str]:
         twice = again if _may_have(sink, first) else ""
         yield f"the next run writes {windows_text(first, log.newest)} to it{twice}"
     if not sink.target.exists and first > opened.facts.header.first:
-        yield f"its target does not exist, so it will lack all rows from before window {first}"
+        for absent in sink.target.missing or ["its target"]:
+            yield f"{absent} does not exist, so it will lack all rows from before window {first}"
 
 
 def _may_have(sink: SinkFacts, first: int) -> bool:
     """Whether the target may already have rows of window `first` or later."""
     held = sink.held
     behind = held is not None and held.window_id < first and held.identity == sink.identity
-    return sink.target.exists and not behind
+    return sink.target.may_have_rows and not behind
 
 
 def _check_inputs(opened: Opened, window: Window, words: list[str]) -> None:

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from jdbc_sink import JdbcSink, append
 from tests.windowed.cases import LINES, MORE, begin
 from tests.windowed.file_world import FileWorld, count_words, counted
-from tests.windowed.worlds import Interloper, RowsWorld, command
+from tests.windowed.worlds import RUNNING, Interloper, RowsWorld, command
 from windowed import Pipeline
+from windowed.testing import RowsInput
 from windowlog.errors import Fenced
 
 
@@ -171,3 +173,25 @@ def test_of_two_at_once_one_is_fenced(capsys: pytest.CaptureFixture[str]) -> Non
     assert "Another driver runs pipeline" in capsys.readouterr().err
     world.run()
     assert world.held() == [1, 2, 3]
+
+
+def test_a_table_added_to_a_sink_does_not_hide_the_rows_of_the_others(
+    tmp_path, monkeypatch, capsys
+):
+    def pipeline(*names):
+        return Pipeline(
+            "numbers",
+            inputs={"rows": RowsInput([[(1,)], [(2,)]], schema="n long")},
+            transform=lambda rows: {"out": dict.fromkeys(names, rows)},
+            sinks={"out": JdbcSink(url, tables=dict.fromkeys(names, append()))},
+            log=tmp_path / "log",
+            keep=10,
+        )
+
+    url = f"sqlite:///{tmp_path}/numbers.db"
+    pipeline("old").run(None, progress=False)
+    monkeypatch.setitem(RUNNING, "numbers", pipeline("old", "added"))
+    assert command("adopt", "tests.windowed.worlds:running('numbers')", "out", "--from", "2") == 0
+    said = " ".join(capsys.readouterr().out.split())
+    assert "rows that it already has will be written twice" in said
+    assert "table added does not exist, so it will lack all rows from before window 2" in said
