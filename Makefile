@@ -14,7 +14,7 @@ PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 export PYTHON ?=
 
 .PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount demo test cover check \
-	kill bench oldest spark-versions server-versions soak services services-stop wheel clean
+	kill bench oldest spark-versions server-versions mysql soak services services-stop wheel clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -30,6 +30,7 @@ help:
 	@echo "make oldest                run the core tests with the lowest dependency versions that setup.cfg allows"
 	@echo "make spark-versions        run the core tests on each supported PySpark, or on some: SPARK='4.0 4.3'"
 	@echo "make server-versions       run the database tests on the oldest and newest PostgreSQL and MySQL, from conda-forge"
+	@echo "make mysql                 run the tests of TableInput on MySQL 8.4, from conda-forge"
 	@echo "make soak                  run the long tests too, on a real disk: all variants, large sizes, many kills"
 	@echo "make services              start HDFS, Kafka, RabbitMQ, PostgreSQL, MariaDB and S3 and write their addresses to .services/env"
 	@echo "make services-stop         stop them"
@@ -82,6 +83,10 @@ spark-versions: .venv/ready
 
 server-versions: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.server_versions -m "soak or not soak" --timeout 3600 $(PARALLEL)
+
+# `make test` has MariaDB, which accepts statements that MySQL refuses.
+mysql: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.server_versions --only mysql-server=8.4 tests/connectors/table
 
 soak: .venv/ready oldest spark-versions server-versions
 	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark 3.5 tests/windowed/test_spark_version.py

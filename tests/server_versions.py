@@ -1,8 +1,10 @@
 """Run the database servers' tests on the oldest and newest supported versions.
 
-`make server-versions` runs this. The servers come from conda-forge. Arguments go to pytest.
+`make server-versions` runs this. The servers come from conda-forge. Other arguments than
+`--only PACKAGE` go to pytest.
 """
 
+import argparse
 import os
 import shutil
 import subprocess
@@ -23,11 +25,15 @@ PACKAGES = {
 }
 
 
-def main(arguments):
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.server_versions", description=__doc__)
+    parser.add_argument("--only", action="append", choices=PACKAGES)
+    options, arguments = parser.parse_known_args()
+    chosen = options.only or PACKAGES
     installer = next(filter(None, map(shutil.which, ("micromamba", "mamba", "conda"))), None)
     if installer is None:
         sys.exit("The servers come from conda-forge. Install micromamba, mamba or conda first.")
-    passed = {package: _passes(installer, package, arguments) for package in PACKAGES}
+    passed = {package: _passes(installer, package, arguments) for package in chosen}
     for package, good in passed.items():
         sys.stderr.write(f"{package}: {'passed' if good else 'FAILED'}\n")
     return 0 if all(passed.values()) else 1
@@ -51,4 +57,4 @@ def _passes(installer, package, arguments):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

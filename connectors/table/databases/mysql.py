@@ -44,7 +44,7 @@ _BINARY_CHARSET = 63
 # By default, ORDER BY looks at only 1,024 bytes of a text, while a comparison looks at all.
 _SETTINGS = sql.text(
     "SET time_zone = '+00:00', lock_wait_timeout = :s, innodb_lock_wait_timeout = :s,"
-    " max_sort_length = GREATEST(@@max_sort_length, 8192)"
+    " max_sort_length = CAST(GREATEST(@@max_sort_length, 8192) AS UNSIGNED)"
 )
 _PRIMARY_KEY = sql.text(
     "SELECT column_name FROM information_schema.statistics WHERE index_name = 'PRIMARY'"

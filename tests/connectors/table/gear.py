@@ -25,6 +25,9 @@ def ask(url, *statements):
     dialect, _, path = url.partition(":///")
     if dialect not in ("sqlite", "duckdb"):
         with servers.connect(url) as connection:
+            if not url.startswith("postgres"):
+                # By default, MySQL refuses the zero dates that old tables have.
+                servers.run(connection, "SET sql_mode = 'STRICT_ALL_TABLES'")
             return [servers.run(connection, each) for each in statements][-1]
     opened = duckdb.connect(path) if dialect == "duckdb" else sqlite3.connect(path, 5, 0, None)
     with closing(opened) as connection:

@@ -56,7 +56,7 @@ MARIADB = [
     ("datetime(6)", "'2026-03-29 02:30:00.000001'", LOCAL),
     ("timestamp(6) NULL", "from_unixtime(1792888200.999999)", INSTANT),
     ("time", "'-838:59:59'", "-838:59:59"),
-    ("json", "'[1.10]'", "[1.10]"),
+    ("json", "'[9007199254740993, 1.5]'", "[9007199254740993, 1.5]"),
     ("text CHARSET utf8mb4 COLLATE utf8mb4_bin", "'😀'", "😀"),
     ("varbinary(4)", "x'00ff'", b"\0\xff"),
     ("enum('b', 'a')", "'a'", "a"),
