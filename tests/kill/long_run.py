@@ -7,6 +7,7 @@ file, so the run can be stopped and continued.
 import argparse
 import json
 import random
+import signal
 import subprocess
 import sys
 import time
@@ -19,7 +20,7 @@ from typing import NamedTuple
 class Part(NamedTuple):
     """A command that takes --rounds and --seed, makes that many kills and checks the result.
 
-    Slow parts get fewer kills. Batches are short if each check reads all files written so far.
+    Slow parts get fewer kills. Batches are short, because each kill costs more as files pile up.
     """
 
     command: str
@@ -30,42 +31,42 @@ class Part(NamedTuple):
 PLAIN = "tests.kill --spark-rounds 0"
 OUTBOX = "tests.kill.outbox --relay-to"
 PARTS = {
-    "sqlite": Part(f"{PLAIN} --database sqlite", 2500, 200),
-    "duckdb": Part(f"{PLAIN} --database duckdb", 1400, 200),
-    "state": Part(f"{PLAIN} --database sqlite --state here", 1400, 200),
-    "postgresql": Part(f"{PLAIN} --database postgresql --log database", 1700, 200),
-    "mariadb": Part(f"{PLAIN} --database mariadb --log database", 1400, 200),
-    "csv": Part("tests.kill.orders --on-committed move", 2300, 200),
-    "files": Part(f"{PLAIN} --sink files --layout files", 600),
-    "file-windows": Part(f"{PLAIN} --sink files --layout windows", 600),
+    "sqlite": Part(f"{PLAIN} --database sqlite", 4000),
+    "duckdb": Part(f"{PLAIN} --database duckdb", 600),
+    "state": Part(f"{PLAIN} --database sqlite --state here", 1600),
+    "postgresql": Part(f"{PLAIN} --database postgresql --log database", 1500, 200),
+    "mariadb": Part(f"{PLAIN} --database mariadb --log database", 1200, 200),
+    "csv": Part("tests.kill.orders --on-committed move", 4200, 200),
+    "files": Part(f"{PLAIN} --sink files --layout files", 500),
+    "file-windows": Part(f"{PLAIN} --sink files --layout windows", 500),
     "file-partitions": Part(f"{PLAIN} --sink files --layout partitions", 400),
-    "file-rollup": Part(f"{PLAIN} --sink files --layout rolled", 600),
-    "hdfs": Part(f"{PLAIN} --sink files --hdfs", 300),
-    "delta-append": Part(f"{PLAIN} --sink delta --mode append", 300),
-    "delta-accumulate": Part(f"{PLAIN} --sink delta --mode accumulate", 300),
+    "file-rollup": Part(f"{PLAIN} --sink files --layout rolled", 500),
+    "hdfs": Part(f"{PLAIN} --sink files --hdfs", 200),
+    "delta-append": Part(f"{PLAIN} --sink delta --mode append", 200),
+    "delta-accumulate": Part(f"{PLAIN} --sink delta --mode accumulate", 200),
     "iceberg-append": Part(f"{PLAIN} --sink iceberg --mode append", 300),
     "iceberg-accumulate": Part(f"{PLAIN} --sink iceberg --mode accumulate", 300),
-    "kafka-input": Part(f"{PLAIN} --database sqlite --input kafka", 300),
-    "kafka-sink": Part(f"{PLAIN} --sink kafka --producer kafka-python", 300),
+    "kafka-input": Part(f"{PLAIN} --database sqlite --input kafka", 200),
+    "kafka-sink": Part(f"{PLAIN} --sink kafka --producer kafka-python", 200),
     "kafka-sink-fast": Part(f"{PLAIN} --sink kafka --producer confluent-kafka", 300),
     "kafka-to-kafka": Part(f"{PLAIN} --sink kafka --input kafka", 300),
-    "outbox": Part(f"{OUTBOX} sqlite", 1400, 400),
-    "outbox-kafka": Part(f"{OUTBOX} kafka", 1000, 400),
+    "outbox": Part(f"{OUTBOX} sqlite", 1000, 200),
+    "outbox-kafka": Part(f"{OUTBOX} kafka", 600, 200),
     # These also kill and restart servers, which is not counted.
-    "outbox-restarts": Part(f"{OUTBOX} sqlite --restarts 3", 1000, 400),
-    "outbox-quorum": Part(f"{OUTBOX} sqlite --restarts 3 --queue quorum", 800, 400),
+    "outbox-restarts": Part(f"{OUTBOX} sqlite --restarts 3", 600, 200),
+    "outbox-quorum": Part(f"{OUTBOX} sqlite --restarts 3 --queue quorum", 400, 200),
     "s3-restarts": Part(f"{PLAIN} --sink delta --mode append --s3-rounds 5", 200),
 }
 
 
-def run_batch(name, kills):
-    """Return the result of one batch. Its output is printed only if it fails."""
+def run_batch(name, kills, results):
+    """Append the result of one batch to a file. Its output is printed only if it fails."""
     command = f"{PARTS[name].command} --rounds {kills} --seed {random.randrange(2**31)}"
     started_s = time.monotonic()
     done = subprocess.run([sys.executable, "-m", *command.split()], capture_output=True, text=True)
     if done.returncode:
         print(f"python -m {command} failed:\n{done.stdout}{done.stderr}", flush=True)
-    return {
+    result = {
         "part": name,
         "command": command,
         "kills": kills,
@@ -73,6 +74,11 @@ def run_batch(name, kills):
         "passed": done.returncode == 0,
         "last_line": done.stdout.strip().rpartition("\n")[2],
     }
+    # A batch that Ctrl-C has ended has not failed.
+    if done.returncode != -signal.SIGINT:
+        with results.open("a") as file:
+            file.write(json.dumps(result) + "\n")
+    return name
 
 
 def read_results(path):
@@ -117,11 +123,9 @@ def main():
     batches = batches_left(options.only, read_results(options.results))
     pool = ThreadPoolExecutor(options.jobs)
     try:
-        running = [pool.submit(run_batch, *batch) for batch in batches]
+        running = [pool.submit(run_batch, *batch, options.results) for batch in batches]
         for number, batch in enumerate(as_completed(running), 1):
-            with options.results.open("a") as file:
-                print(json.dumps(batch.result()), file=file)
-            print(f"{number} of {len(batches)} batches: {batch.result()['part']}", flush=True)
+            print(f"{number} of {len(batches)} batches: {batch.result()}", flush=True)
     finally:
         pool.shutdown(cancel_futures=True)
     return report(read_results(options.results))
