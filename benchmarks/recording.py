@@ -49,33 +49,42 @@ def measure(sizes: Sizes, folder: Path) -> Result:
 
 def compare(spark: SparkSession, sizes: Sizes, folder: Path) -> Result:
     """Let the two pipelines take turns, first with small windows and then with large ones."""
-    small = _median_seconds(spark, folder / "small", SMALL_ROWS, sizes.small_windows)
-    large = _median_seconds(spark, folder / "large", sizes.rows, sizes.large_windows)
+    small = _pairs(spark, folder / "small", SMALL_ROWS, sizes.small_windows)
+    large = _pairs(spark, folder / "large", sizes.rows, sizes.large_windows)
+    # The machine's speed drifts by more than the difference, so each pair is compared by itself.
+    more_ms = 1000 * statistics.median(recorded - direct for direct, recorded in small)
+    speed = statistics.median(direct / recorded for direct, recorded in large)
     rows = [
-        (count, *(1000 * s for s in pair)) for count, pair in ((100, small), (sizes.rows, large))
+        (count, *(1000 * statistics.median(side) for side in zip(*pairs, strict=True)))
+        for count, pairs in ((SMALL_ROWS, small), (sizes.rows, large))
     ]
     return Result(
         "recording",
         "How much slower is a window whose outputs are recorded before the commit?",
         [
-            Figure(f"{SMALL_ROWS} rows, more time", 1000 * (small[1] - small[0]), "ms", 10.0),
-            Figure(f"{sizes.rows:,} rows, speed", large[0] / large[1], "x", 0.8, at_least=True),
+            Figure(f"{SMALL_ROWS} rows, more time", more_ms, "ms", 10.0),
+            Figure(f"{sizes.rows:,} rows, speed", speed, "x", 0.8, at_least=True),
         ],
         [Grid("median of a window", ("rows", "direct, ms", "recorded, ms"), rows)],
         ["Spark, with a heap of 4 GiB, generates 8 columns and a uuid() for a DuckDB file."],
     )
 
 
-def _median_seconds(spark: SparkSession, folder: Path, rows: int, windows: int) -> list[float]:
-    """Return the time of a direct and of a recorded window. The first fifth only warms up."""
+def _pairs(spark: SparkSession, folder: Path, rows: int, windows: int) -> list[tuple[float, float]]:
+    """Return the seconds of a direct and a recorded window for each turn, after a warm-up."""
     warm_up = 1 + windows // 5
     folder.mkdir()
     with ExitStack() as stack:
         sides = [_windows(spark, folder, rows, warm_up + windows, flag) for flag in (True, False)]
         for side in sides:
             stack.callback(side.close)
-        turns = list(zip(*sides, strict=True))
-    return [statistics.median(seconds) for seconds in zip(*turns[warm_up:], strict=True)]
+        pairs = []
+        for turn in range(warm_up + windows):
+            seconds = {at: next(sides[at]) for at in ((0, 1) if turn % 2 else (1, 0))}
+            pairs.append((seconds[0], seconds[1]))
+        for side in sides:
+            next(side, None)  # This ends the run and counts its rows.
+    return pairs[warm_up:]
 
 
 def _windows(
@@ -102,4 +111,4 @@ def _windows(
 
 
 if __name__ == "__main__":
-    alone(measure, full=FULL, quick=QUICK)
+    alone(measure, full=FULL, quick=QUICK, options={"rows": "rows of a large window"})

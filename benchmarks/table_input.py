@@ -25,7 +25,7 @@ from windowed.testing import ListSink
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-FULL = Sizes(rows=2_000_000, rounds=2)
+FULL = Sizes(rows=2_000_000, rounds=4)
 QUICK = Sizes(rows=200_000, rounds=1)
 _FETCH_SIZES = (10_000, 100_000)
 _OURS = "TableInput"
