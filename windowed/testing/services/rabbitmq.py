@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 
 _HOST = "127.0.0.1"
 _PACKAGES = ["rabbitmq-server"]
-# The program on Debian's path is a wrapper that switches to the system's user and folders.
-_UNWRAPPED = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
 # These also apply to the short-lived Erlang nodes that the broker starts.
 _ERLANG_FLAGS = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 # The broker is slow to commit much larger transactions.
@@ -147,7 +145,9 @@ class RabbitService(LocalService):
     def program(self) -> Path:
         """The broker's start script. Raises ServiceUnavailable if it cannot be installed."""
         found = find_program("rabbitmq-server", packages=_PACKAGES)
-        return _UNWRAPPED if _UNWRAPPED.exists() else found
+        # Debian and conda-forge link to a wrapper that switches to the system's user and folders.
+        unwrapped = found.resolve().with_name(found.name)
+        return unwrapped if unwrapped.exists() else found
 
     def _epmd_command(self) -> list[str]:
         program = find_program("epmd", packages=_PACKAGES)
