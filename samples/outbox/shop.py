@@ -5,10 +5,14 @@ import json
 import os
 import random
 import uuid
+import warnings
 
 import pika
 import psycopg
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
+
+# The extra `rabbitmq` installs pika 1, in which this class works.
+warnings.filterwarnings("ignore", "BlockingConnection is deprecated")
 
 RABBITMQ = os.environ["RABBITMQ_URL"]
 DATABASE = os.environ["POSTGRESQL_URL"]
