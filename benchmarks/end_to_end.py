@@ -1,5 +1,6 @@
 """What a user sees: the same word count as a pipeline, with foreachBatch and as a plain job.
 
+A bare loop over the same windows, with no guarantee, shows how much of the cost is not the kit's.
 Every measurement starts a new process with its own JVM, and every resulting table is checked.
 """
 
@@ -26,7 +27,7 @@ from benchmarks.wordcount.arrivals import PAUSE_MAX_S, REPORT
 from benchmarks.wordcount.corpus import WORD_BYTES, Corpus, check_counts, write_corpus
 from benchmarks.wordcount.programs import DATABASE, FOLLOWERS, WINDOW_BYTES
 
-PROGRAMS = {"kit": "this kit", "stream": "foreachBatch", "plain": "plain job"}
+PROGRAMS = {"kit": "this kit", "stream": "foreachBatch", "bare": "bare loop", "plain": "plain job"}
 ROWS = {
     "short": "backlog of short lines, MB/s",
     "long": "backlog of long lines, MB/s",

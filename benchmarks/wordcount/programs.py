@@ -1,4 +1,4 @@
-"""One word count written three ways: `python -m benchmarks.wordcount.programs NAME FOLDER`.
+"""One word count written four ways: `python -m benchmarks.wordcount.programs NAME FOLDER`.
 
 Each writes into the working directory. Imports are part of the measured start, so a program imports
 only what it uses. For the same reason, the session and the query do not come from the samples.
@@ -7,6 +7,7 @@ only what it uses. For the same reason, the session and the query do not come fr
 from __future__ import annotations
 
 import sys
+import time
 from pathlib import Path
 
 from pyspark.sql import DataFrame, SparkSession
@@ -14,6 +15,9 @@ from pyspark.sql import functions as f
 
 DATABASE = Path("counts.duckdb")
 WINDOW_BYTES = 64_000_000
+# Spark counts less text than this faster from the driver's memory than from files.
+_DRIVER_BYTES_MAX = 2**20
+_POLL_S = 0.01
 
 
 def _session() -> SparkSession:
@@ -67,7 +71,40 @@ def plain(source: str) -> None:
         connection.from_arrow(counts).create("word_counts")
 
 
-FOLLOWERS = {"kit": kit, "stream": stream}
+def bare(source: str, *, follow: bool = False) -> None:
+    """Count the same windows with no guarantee, which shows what they cost in Spark and DuckDB."""
+    from benchmarks.by_hand import ByHand
+
+    table, spark = ByHand(DATABASE), _session()
+    done: set[Path] = set()
+    while (paths := _first_window(set(Path(source).iterdir()) - done)) or follow:
+        if paths:
+            table.add(_count(_lines(spark, paths)).toArrow())
+            done.update(paths)
+        else:
+            time.sleep(_POLL_S)
+    table.close()
+
+
+def _first_window(paths: set[Path]) -> list[Path]:
+    window, size = [], 0
+    for path in sorted(paths):
+        size += path.stat().st_size
+        if size <= WINDOW_BYTES:
+            window.append(path)
+    return window
+
+
+def _lines(spark: SparkSession, paths: list[Path]) -> DataFrame:
+    import pyarrow
+
+    if sum(path.stat().st_size for path in paths) > _DRIVER_BYTES_MAX:
+        return spark.read.text([str(path) for path in paths])
+    lines = [line for path in paths for line in path.read_text().splitlines()]
+    return spark.createDataFrame(pyarrow.table({"value": lines})).coalesce(1)
+
+
+FOLLOWERS = {"kit": kit, "stream": stream, "bare": bare}
 
 if __name__ == "__main__":
     name, folder = sys.argv[1:]

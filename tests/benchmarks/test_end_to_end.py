@@ -82,4 +82,4 @@ def test_options_set_sizes_and_the_title_says_what_is_measured(
 def test_every_program_counts_every_word(tmp_path):
     sizes = end_to_end.Sizes(megabytes=1, arrivals=2, idle_files=5, idle_s=1)
     (table,) = end_to_end.measure(sizes, tmp_path).grids
-    assert all(isinstance(value, float) for row in table.rows for value in row[1:3])
+    assert all(isinstance(value, float) for row in table.rows for value in row[1:4])
