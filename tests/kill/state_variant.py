@@ -21,8 +21,10 @@ from windowlog.records import CheckpointRecords
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("count", pyarrow.int64())])
 OF_A_STATE = ("state staged", "checkpoint recorded", "older records gone", "older states gone")
 HERE = "here"
-# Two that are kept, and one that a driver made before it died; of windows that were staged since.
-CHECKPOINTS_MAX = 3
+CHECKPOINTS_KEPT = 2
+# Each driver in a row that dies between saving one and deleting older ones leaves one more.
+CHECKPOINTS_MAX = CHECKPOINTS_KEPT + 5
+# This includes the states of windows that were staged since.
 STATES_MAX = 12
 
 
@@ -59,10 +61,19 @@ class StateVariant(Variant):
         """What killed drivers leave does not pile up."""
         if self.web != HERE:
             return
-        records = list((root / "totals").glob("*/checkpoints/*.json"))
-        assert len(records) <= CHECKPOINTS_MAX, sorted(path.name for path in records)
+        assert len(checkpoints(root)) <= CHECKPOINTS_MAX, checkpoints(root)
         states = list((root / "totals").glob("*/states/*"))
         assert len(states) <= STATES_MAX, sorted(path.name for path in states)
+
+    def finished(self, root: Path) -> None:
+        """A run to the end deletes the checkpoints that killed drivers have left."""
+        super().finished(root)
+        assert len(checkpoints(root)) <= CHECKPOINTS_KEPT, checkpoints(root)
+
+
+def checkpoints(root: Path) -> list[str]:
+    """Return the names of the checkpoints on this machine."""
+    return sorted(path.name for path in (root / "totals").glob("*/checkpoints/*.json"))
 
 
 def running_totals(counts: Any, state: Any) -> Any:

@@ -11,7 +11,7 @@ import pytest
 from tests.kill import plain_gear, spark_gear
 from tests.kill.check import Checker
 from tests.kill.source import Violation
-from tests.kill.state_variant import OF_A_STATE, StateVariant
+from tests.kill.state_variant import OF_A_STATE, StateVariant, checkpoints
 from tests.kill.tally import Tally
 from tests.kill.world import World
 from windowed.testing.services import HdfsService
@@ -48,6 +48,18 @@ def test_a_kill_while_the_state_is_rebuilt_changes_nothing(quick_folder: Path) -
     plain_gear.drain(world)
     checker.check()
     checker.finished()
+
+
+def test_checkpoints_of_drivers_killed_in_a_row_are_deleted(quick_folder: Path) -> None:
+    world = made(quick_folder)
+    checker, tally = Checker(world), Tally()
+    for _ in range(4):
+        plain_gear.one_round(world, checker, tally, "checkpoint recorded")
+    assert len(checkpoints(world.root)) == 4
+    plain_gear.drain(world)
+    checker.check()
+    checker.finished()
+    assert len(checkpoints(world.root)) == 2
 
 
 def test_totals_on_hdfs_survive_kills(quick_folder: Path, on_hdfs: str) -> None:
