@@ -35,9 +35,10 @@ class ReadAhead:
     def window(self, start: list[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
         """Return the rows fetched ahead from `start`, or fetch those within the limits now."""
         fetched, self._fetching, self._ends = self._fetching, None, ()
+        rows = None
         # After an error the rows are fetched again, since its cause may have passed.
-        is_usable = fetched is not None and fetched.exception() is None and start == self._start
-        rows = fetched.result() if fetched and is_usable else None
+        if fetched is not None and fetched.exception() is None and start == self._start:
+            rows = fetched.result()
         if rows is None:
             rows = self._source.window(start, ends)
         if rows is not None and rows.nbytes >= _WINDOW_BYTES_MIN and self._source.reads_ahead:
