@@ -19,7 +19,6 @@ from typing import Any
 from tests.kill.forks import in_child
 from tests.kill.moments import BETWEEN_PLAN_AND_HOLD
 from tests.kill.source import Violation
-from tests.kill.state_variant import StateVariant
 from tests.kill.world import World
 
 
@@ -63,8 +62,7 @@ class Checker:
         before = self.held
         held, newest = self.check()
         # Before it holds anything new, a driver with state reads held windows again to rebuild it.
-        has_state = isinstance(self.world.variant, StateVariant)
-        may_rebuild = has_state and moment == "read" and held == before
+        may_rebuild = self.world.variant.has_state and moment == "read" and held == before
         if moment in BETWEEN_PLAN_AND_HOLD and newest == held and not may_rebuild:
             raise Violation(f"killed at '{moment}' of window {held + 1}, and the log has {newest}")
         return held, newest

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 class Place:
     """What all variants have, as it is where nothing is on HDFS."""
 
+    has_state = False
     # Moments that come once in the life of a log: the first drivers die there.
     first_moments: ClassVar[tuple[str, ...]] = ()
     # What stands before the names of HDFS's moments, where another side has them too.

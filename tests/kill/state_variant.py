@@ -24,7 +24,7 @@ HERE = "here"
 CHECKPOINTS_KEPT = 2
 # Each driver in a row that dies between saving one and deleting older ones leaves one more.
 CHECKPOINTS_MAX = CHECKPOINTS_KEPT + 5
-# This includes the states of windows that were staged since.
+# The states of the checkpoints, and those that were staged for later windows.
 STATES_MAX = 12
 
 
@@ -40,6 +40,7 @@ class StateVariant(Variant):
     delay_max_s: ClassVar[float] = 0.2
     spark_lines: ClassVar[tuple[int, int]] = 40, 120
     checkpoint_every = 2
+    has_state = True
 
     def _words(self) -> tuple[str, ...]:
         return "state", self.database, self.mode, self.load, self.web, self.hdfs

@@ -43,14 +43,13 @@ def test_a_cursor_that_cannot_grow_is_refused(request, tmp_path, name, kind, lit
         Copy(url, tmp_path, cursor="c").run()
 
 
-@pytest.mark.parametrize("name", ["sqlite", "duckdb", "postgresql", "mariadb"])
-def test_numbers_in_text_are_refused_once_they_outgrow_their_order(request, tmp_path, name):
-    url = url_of(request, name)
-    create(url, "varchar(20)", "'ORD-8'", "'ORD-9'")
+@pytest.mark.parametrize("prefix", ["ORD-", ""])
+def test_numbers_in_text_are_refused_once_they_outgrow_their_order(url, tmp_path, prefix):
+    create(url, "varchar(20)", f"'{prefix}8'", f"'{prefix}9'")
     copy = Copy(url, tmp_path, cursor="c")
     assert ids(copy.run()) == [1, 2]
-    ask(url, "INSERT INTO orders VALUES (3, 'ORD-10')")
-    with pytest.raises(OrderUnsuitable, match="longer numbers sort before ORD-9"):
+    ask(url, f"INSERT INTO orders VALUES (3, '{prefix}10')")
+    with pytest.raises(OrderUnsuitable, match=f"longer numbers sort before {prefix}9"):
         copy.run()
 
 
@@ -155,15 +154,6 @@ def test_a_type_that_sqlalchemy_lacks_causes_no_warning(mariadb_url, tmp_path):
     with warnings.catch_warnings():
         warnings.filterwarnings("error", "Did not recognize")
         assert ids(Copy(mariadb_url, tmp_path).run()) == [1]
-
-
-def test_digits_in_text_are_refused_once_they_outgrow_their_order(url, tmp_path):
-    create(url, "varchar(20)", "'8'", "'9'")
-    copy = Copy(url, tmp_path, cursor="c")
-    assert ids(copy.run()) == [1, 2]
-    ask(url, "INSERT INTO orders VALUES (3, '10')")
-    with pytest.raises(OrderUnsuitable, match="longer numbers sort before 9"):
-        copy.run()
 
 
 @pytest.mark.parametrize(

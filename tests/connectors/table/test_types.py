@@ -106,6 +106,14 @@ def test_values_arrive_unchanged(request, tmp_path, name):
     assert Copy(url, tmp_path).run() == expected
 
 
+def test_json_keeps_the_digits_that_the_server_stores(mariadb_url, tmp_path):
+    """MariaDB stores the text, while MySQL stores the parsed value."""
+    [(version,)] = ask(mariadb_url, "SELECT version()")
+    stored = "[1.10]" if "MariaDB" in version else "[1.1]"
+    expected = fill(mariadb_url, [("json", "'[1.10]'", stored)])
+    assert Copy(mariadb_url, tmp_path).run() == expected
+
+
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 def test_the_settings_of_the_users_engine_change_no_value(postgresql_url, tmp_path, driver):
     expected = fill(postgresql_url, POSTGRESQL)
