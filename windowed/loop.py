@@ -45,10 +45,10 @@ from windowed.frames import (
     naming_window,
     read_all,
 )
+from windowed.keeper import Keeper
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
 from windowed.spark_plans import plans_of, warn_if_not_deterministic
-from windowed.state import Keeper
 from windowlog.errors import Fenced, NotHeld, RecordingLost, SourceChanged, pipeline_command
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window

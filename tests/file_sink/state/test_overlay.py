@@ -15,9 +15,9 @@ from tests.file_sink.state.totals import (
     totals,
 )
 from tests.file_sink.variants import soak
-from windowed import state as module
+from windowed import keeper as module
 from windowed.errors import WrongOutputs
-from windowed.state import Overlay
+from windowed.keeper import Overlay
 from windowed.testing import ListSink
 from windowlog.errors import NotHeld
 

@@ -10,8 +10,8 @@ import pytest
 
 from windowed import loop as loop_module
 from windowed.facts import Facts, Restart
+from windowed.keeper import Keeper
 from windowed.lifecycle import Parts
-from windowed.state import Keeper
 from windowed.testing import fakes
 from windowlog.records import staged_window
 
