@@ -269,15 +269,28 @@ class Stager:
 
     def __init__(self, pipeline: str) -> None:
         self._pipeline = pipeline
-        self._schemas: dict[str, object] = {}
+        # The columns that each sink is prepared for: as `schema_of` gives them, and in Arrow.
+        self._schemas: dict[str, tuple[object, Schema]] = {}
 
     def stage(self, name: str, sink: Sink, window: Window, output: Output) -> None:
         """Stage the output of sink `name`."""
-        schema = schema_of(output)
-        if self._schemas.get(name) != schema:
-            sink.prepare(arrow_schema(output, self._pipeline))
-            self._schemas[name] = schema
+        self._prepare(name, sink, output)
         sink.stage(window, output)
+
+    def stage_fetched(
+        self, name: str, sink: Sink, window: Window, frame: Frame, rows: pyarrow.Table
+    ) -> None:
+        """Stage a frame whose rows are in the driver, perhaps with further or nullable columns."""
+        schema: pyarrow.Schema = self._prepare(name, sink, frame)
+        sink.stage(window, rows.select(schema.names).cast(schema))
+
+    def _prepare(self, name: str, sink: Sink, output: Output) -> Schema:
+        columns = schema_of(output)
+        if name not in self._schemas or self._schemas[name][0] != columns:
+            schema = arrow_schema(output, self._pipeline)
+            sink.prepare(schema)
+            self._schemas[name] = columns, schema
+        return self._schemas[name][1]
 
 
 def computed_once(outputs: Mapping[str, Output]) -> AbstractContextManager[None]:

@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from windowed.frames import quoted
-from windowed.state import TEMP, NextState, State, column_types, explain_state_error, without_keys
+from windowed.state import (
+    TEMP,
+    NextState,
+    State,
+    column_types,
+    explaining_duplicate_keys,
+    without_keys,
+)
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
@@ -21,7 +28,7 @@ if TYPE_CHECKING:
 
     from windowed.facts import Facts, Restart
     from windowed.lifecycle import Parts
-    from windowlog.contracts import Staged, StateStore
+    from windowlog.contracts import Frame, Staged, StateStore
     from windowlog.window import Window
 
 # Users configure logging by this name.
@@ -47,7 +54,8 @@ class Overlay:
     """A Spark state as stored rows, `base`, and the newest change of each key since, `changes`.
 
     A small state has no base, because all its rows are among the changes. Changes need not be
-    durable: a replay from the last checkpoint makes them again.
+    durable: a replay from the last checkpoint makes them again. `put` has the rows of the latest
+    change, in their own order.
     """
 
     base: DataFrame | None
@@ -55,6 +63,7 @@ class Overlay:
     key: tuple[str, ...]
     schema: StructType
     spark: SparkSession
+    put: pyarrow.Table | None = None
 
     @classmethod
     def over(cls, stored: DataFrame, key: tuple[str, ...]) -> Overlay | None:
@@ -72,7 +81,7 @@ class Overlay:
         """Apply a change. Return None if it is too large, or has a duplicate key to report."""
         from pyarrow import compute
 
-        tables = [self.changes]
+        tables, rows = [self.changes], None
         if delete is not None:
             keys = _collected(delete, self.key, deleted=True)
             if keys is None:
@@ -88,7 +97,7 @@ class Overlay:
         changes = _last_of_each_key(changes, self.key)
         if self.base is None:
             changes = changes.filter(compute.invert(changes[_DELETED]))
-        return replace(self, changes=changes)
+        return replace(self, changes=changes, put=rows)
 
     def written_to(self, stored: DataFrame) -> Overlay:
         """Return the overlay to continue with, now that `stored` has all rows of this one."""
@@ -228,16 +237,31 @@ class Keeper:
         elif update.is_unchanged:
             self._next = self._overlay or self._now
         else:
-            try:
-                self._next = self._in_driver(window, update) or self._in_store(window, update)
-            except Exception as error:
-                explained = explain_state_error(error, self._pipeline)
-                if explained is error:
-                    raise
-                raise explained from error
+            with explaining_duplicate_keys(self._pipeline):
+                if (overlay := self._in_driver(window, update)) is not None:
+                    self._next = self._kept(window, overlay)
+                else:
+                    self._next = self._in_store(window, self.state().after(update))
+
+    def stage_if_small(self, window: Window, update: NextState) -> pyarrow.Table | None:
+        """Stage a small change and return the rows of its `put`, or stage nothing and return None.
+
+        A large change is computed in vain, so this is tried only while the changes are small.
+        """
+        if self._overlay is None or update.put is None or window.id in self._emptied:
+            return None
+        # Fetching lets the fields of a struct be NULL, and older pyarrow cannot cast that back.
+        if any("struct<" in kind for kind in column_types(update.put).values()):
+            return None
+        self.abandon()
+        with explaining_duplicate_keys(self._pipeline):
+            if (overlay := self._in_driver(window, update)) is None:
+                return None
+            self._next = self._kept(window, overlay)
+        return overlay.put
 
     def _in_driver(self, window: Window, update: NextState) -> Overlay | None:
-        """Return the overlay after an update, or None if the update must be written."""
+        """Return the overlay after an update, or None if the driver cannot take the update."""
         stored = self._now.frame
         if isinstance(stored, pyarrow.Table) or update.replacement is not None or self._every == 1:
             return None
@@ -248,11 +272,15 @@ class Keeper:
         if after is None:
             # The next windows are probably alike, and each attempt costs Spark jobs.
             self._overlay_from = window.id + _WINDOWS_AFTER_A_MISS
-            return None
-        return after if len(after.changes) <= DRIVER_ROWS else None
+        return after
 
-    def _in_store(self, window: Window, update: NextState) -> Staged:
-        staged = self._store.stage(window.id, self.state().after(update))
+    def _kept(self, window: Window, overlay: Overlay) -> Staged | Overlay:
+        if len(overlay.changes) <= DRIVER_ROWS:
+            return overlay
+        return self._in_store(window, overlay.frame)
+
+    def _in_store(self, window: Window, rows: Frame) -> Staged:
+        staged = self._store.stage(window.id, rows)
         self._overlay_from = self._overlay_from or window.id
         return staged
 

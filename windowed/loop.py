@@ -466,11 +466,27 @@ class Loop:
         return [(n, s) for n, s in sorted(self.parts.sinks.items()) if self._held[n] < window.id]
 
     def _stage(self, window: Window, made: Made) -> None:
-        with self.timing.step("stage"), computed_once(made.frames()):
-            for name, sink in self._sinks_behind(window):
-                self._stager.stage(name, sink, window, made.outputs[name])
-            if self.keeper is not None and made.state is not None:
-                self.keeper.stage(window, made.state)
+        with self.timing.step("stage"):
+            if self._stage_small_change(window, made):
+                return
+            with computed_once(made.frames()):
+                for name, sink in self._sinks_behind(window):
+                    self._stager.stage(name, sink, window, made.outputs[name])
+                if self.keeper is not None and made.state is not None:
+                    self.keeper.stage(window, made.state)
+
+    def _stage_small_change(self, window: Window, made: Made) -> bool:
+        """If the sinks get just what the state puts, try one Spark job for all, without a cache."""
+        sinks, update = self._sinks_behind(window), made.state
+        if self.keeper is None or update is None:
+            return False
+        if not all(sink.takes_arrow and made.outputs[name] is update.put for name, sink in sinks):
+            return False
+        if (rows := self.keeper.stage_if_small(window, update)) is None:
+            return False
+        for name, sink in sinks:
+            self._stager.stage_fetched(name, sink, window, made.outputs[name], rows)
+        return True
 
     def _verify(self, window: Window) -> None:
         with self.timing.step("verify"):

@@ -6,7 +6,8 @@ import json
 import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -83,13 +84,17 @@ def change_rows(state: Frame, key: Sequence[str], put: Frame | None, delete: Fra
     return without_keys(rest, once, key).unionByName(_selected(once, columns))
 
 
-def explain_state_error(error: Exception, pipeline: str) -> Exception:
-    """Return WrongOutputs if `error` reports a duplicate key, else `error` itself."""
-    # Match the whole pattern: other errors quote the query plan, which contains the marker too.
-    raised = _DUPLICATE_PATTERN.search(str(error))
-    if raised is None or isinstance(error, WrongOutputs):
-        return error
-    return _duplicate_key_error(pipeline, raised[1])
+@contextmanager
+def explaining_duplicate_keys(pipeline: str) -> Iterator[None]:
+    """Raise WrongOutputs for an error that reports a duplicate key."""
+    try:
+        yield
+    except Exception as error:
+        # Match the whole pattern: other errors quote the query plan, which contains the marker too.
+        raised = _DUPLICATE_PATTERN.search(str(error))
+        if raised is None or isinstance(error, WrongOutputs):
+            raise
+        raise _duplicate_key_error(pipeline, raised[1]) from error
 
 
 def _duplicate_key_error(pipeline: str, key: str) -> WrongOutputs:

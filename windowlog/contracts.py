@@ -432,7 +432,7 @@ class Sink(_Interface):
             `SinkContext.batch_run`. Each run holds one window with an id of its own, in any order.
             Otherwise `write_once` lists all runs in the positions of the sink's one entry.
         takes_arrow: True if `stage` writes an Arrow table just as it would write the DataFrame that
-            the table came from. Recorded outputs then do not pass through Spark again.
+            the table came from. Rows that are in the driver then do not pass through Spark again.
     """
 
     tables: Sequence[str] = ()

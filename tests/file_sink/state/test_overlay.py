@@ -1,5 +1,6 @@
 """Small changes wait in the driver until a checkpoint, and give the same state as written ones."""
 
+import pyarrow
 import pytest
 
 from file_sink import FileState
@@ -74,27 +75,95 @@ def test_waiting_changes_survive_a_retry_and_an_unchanged_window(tmp_path, spark
 
     class Flaky(ListSink):
         def hold(self, window):
-            if window.id == 2 and failures:
-                raise failures.pop()(sink="out", window_id=2, reason="a deadlock")
+            if window.id == 3 and failures:
+                raise failures.pop()(sink="out", window_id=3, reason="a deadlock")
             super().hold(window)
 
     def transform(lines, state, window):
-        return totals(lines, state) if window.id < 3 else (state.frame, state.unchanged())
+        return totals(lines, state) if window.id < 4 else (state.frame, state.unchanged())
 
-    pipeline = made(tmp_path, WINDOWS[:3], Flaky(), every=9, transform=transform)
+    pipeline = made(tmp_path, WINDOWS[:4], Flaky(), every=9, transform=transform)
     pipeline.run(spark)
     assert not failures
-    assert rows_of(pipeline.read_state(spark)) == [("a", 2), ("b", 1)]
+    assert rows_of(pipeline.read_state(spark)) == [("a", 4), ("b", 1), ("c", 1)]
 
 
-def test_a_duplicate_key_fails_the_window(tmp_path, spark):
+class Watching(ListSink):
+    """Notes the schema that it is prepared for, and the Arrow tables that it is given."""
+
+    def __init__(self):
+        super().__init__()
+        self.given = {}
+
+    def prepare(self, schema):
+        self.schema = schema
+
+    def stage(self, window, frame):
+        if isinstance(frame, pyarrow.Table):
+            self.given[window.id] = frame
+        super().stage(window, frame)
+
+
+# The random values show that sink and state get the same rows, so the warning is expected.
+@pytest.mark.filterwarnings("ignore::windowed.errors.NotDeterministic")
+@pytest.mark.parametrize(("takes_arrow", "fetched"), [(True, [3, 4, 6]), (False, [])])
+def test_a_small_change_is_fetched_once_for_sink_and_state(
+    tmp_path, spark, monkeypatch, takes_arrow, fetched
+):
     def put(lines, state):
-        return lines, state.change(put=lines.selectExpr("word", "1L AS n"))
+        rows = lines.selectExpr("coalesce(bigint(rand() * 1e15), 0L) AS n", "word")
+        rows = rows.orderBy("word", ascending=False)
+        return rows, state.change(put=rows)
+
+    monkeypatch.setattr(module, "DRIVER_ROWS", 3)
+    windows, sink = ["a", "b", "a c", "d", "e", "a", "f g h i", "a"], Watching()
+    sink.takes_arrow = takes_arrow
+    pipeline = made(tmp_path, windows, sink, every=99, transform=put)
+    pipeline.run(spark)
+    # The driver has too many keys after window 4, and the change of window 7 is too large.
+    assert list(sink.given) == fetched
+    assert all(table.schema == sink.schema for table in sink.given.values())
+    assert [row["word"] for row in sink.rows] == list("abcadeaihgfa")
+    newest = {row["word"]: row["n"] for row in sink.rows}
+    assert rows_of(pipeline.read_state(spark)) == sorted(newest.items())
+
+
+def test_a_sink_with_another_frame_does_not_get_the_rows_of_the_state(tmp_path, spark):
+    def transform(lines, state):
+        put, update = totals(lines, state)
+        return put.selectExpr("word", "-n AS n"), update
+
+    sink = ListSink()
+    made(tmp_path, ["a", "a", "a"], sink, every=9, transform=transform).run(spark)
+    assert held(sink) == {1: {"a": -1}, 2: {"a": -2}, 3: {"a": -3}}
+
+
+@pytest.mark.parametrize("with_struct", [False, True])
+def test_a_sink_gets_the_same_columns_however_a_change_reaches_it(tmp_path, spark, with_struct):
+    rows = spark.createDataFrame(EVERY[:1], DDL)
+    rows = rows if with_struct else rows.drop("st")
+    schema = ", ".join(f"{name} {kind}" for name, kind in rows.dtypes)
+    state, sink = FileState(tmp_path / "state", schema=schema, key="l"), Watching()
+    put = rows.select(rows.columns[::-1])
+
+    def transform(lines, state):
+        return put, state.change(put=put)
+
+    made(tmp_path, WINDOWS[:3], sink, state=state, every=9, transform=transform).run(spark)
+    assert sink.rows == put.toArrow().to_pylist() * 3
+    assert list(sink.given.values()) == ([] if with_struct else [put.toArrow()])
+
+
+@pytest.mark.parametrize("same_frame", [False, True])
+def test_a_duplicate_key_fails_the_window(tmp_path, spark, same_frame):
+    def put(lines, state):
+        rows = lines.selectExpr("word", "1L AS n")
+        return rows if same_frame else lines, state.change(put=rows)
 
     sink = ListSink()
     with pytest.raises(WrongOutputs, match=r'more than one row for key {"word":"c"}'):
-        made(tmp_path, ["a", "c c"], sink, every=9, transform=put).run(spark)
-    assert list(sink.store.windows) == [1]
+        made(tmp_path, ["a", "b", "c c"], sink, every=9, transform=put).run(spark)
+    assert list(sink.store.windows) == [1, 2]
 
 
 def test_a_checkpoint_may_fail_only_if_spark_has_stopped(tmp_path, spark, monkeypatch, caplog):
