@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
-from connectors.files.formats.lines import SCHEMA
+from connectors.files.formats.lines import SCHEMA, Lines
 from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
+# Each block becomes a row group, and the JVM treats buffers from 512 KiB on as huge objects.
+# Blocks of 1 MiB would also need 15 MB more for each thread in Python.
+COPIED_LINES = Lines(block_bytes=320 * 2**10)
 # Beyond this total size of copies, garbage is collected. Beyond twice as much, no copy is made.
 _COLLECT_BYTES = 2**30
 _PREFIX = "windowed-lines-"
@@ -43,8 +46,6 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
-# The JVM treats buffers from 512 KiB on as huge objects, and a batch of lines has about 1 MiB.
-_ROW_GROUPS_PER_BATCH = 3
 _LINES = "value string, path string, offset bigint"
 _Task = TypeVar("_Task")
 
@@ -159,8 +160,7 @@ def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
     pool = pyarrow.system_memory_pool()  # the default one needs 8 MB more for each thread
     with ParquetWriter(path, SCHEMA, memory_pool=pool, **options) as writer:
         for batch in batches:
-            parts = _ROW_GROUPS_PER_BATCH if batch.nbytes > 2**19 else 1
-            writer.write_batch(batch, row_group_size=len(batch) // parts + 1)
+            writer.write_batch(batch)
             rows += len(batch)
     return rows
 

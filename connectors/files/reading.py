@@ -20,7 +20,13 @@ from connectors.files.formats import Format
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import FileFault, TypedFormat
 from connectors.files.index import FileRange
-from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_lines, local_cores
+from connectors.files.local_copy import (
+    COPIED_LINES,
+    COPY_BYTES_MAX,
+    can_copy,
+    copy_lines,
+    local_cores,
+)
 from connectors.files.object_readers import CHANGED
 from connectors.files.planning import encoding_of
 from connectors.files.problems import REJECTS, LineFinder, Reporter, record_named
@@ -256,7 +262,7 @@ class Reader:
             return None
         groups = split_evenly(self._cut_for_cores(request.pieces, cores, checker), cores)
         tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
-        batches = [decode_ranges(settings.format, local_file, task) for task in tasks]
+        batches = [decode_ranges(COPIED_LINES, local_file, task) for task in tasks]
         try:
             if not can_copy(spark):
                 return None

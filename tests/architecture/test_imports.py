@@ -19,6 +19,8 @@ from tests.architecture.source import PRODUCT, ROOT, Source, none_of, product
 LATE = {"pyspark", "duckdb", "duckdb_sqlalchemy", "sqlalchemy", "rich", "typer", "pytest"}
 LATE |= {"hdfs", "kafka", "requests", "psycopg", "pgpq", "pymysql", "prometheus_client", "jinja2"}
 LATE |= {"obstore", "deltalake", "pyiceberg", "confluent_kafka", "pika"}
+# pyarrow imports it as soon as it converts a Python value.
+LATE |= {"pandas"}
 # A JdbcSink is made of SQLAlchemy; who imports that package uses it.
 LOADED_BY = {"jdbc_sink": {"sqlalchemy"}}
 # What only a session with a JVM of its own has: Spark Connect has none of it.

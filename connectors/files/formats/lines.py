@@ -33,8 +33,6 @@ BLOCK_BYTES = 2**20
 _SCAN_BACK_BYTES = 64 * 2**10
 _SCAN_AHEAD_BYTES = 2**20
 _BOM = b"\xef\xbb\xbf"
-_ONE = pyarrow.scalar(1, pyarrow.int64())
-_BEGINNING = pyarrow.array([0], pyarrow.int64())
 
 
 class Lines(Format):
@@ -43,13 +41,16 @@ class Lines(Format):
     schema = SCHEMA
     is_text = True
 
+    def __init__(self, block_bytes: int | None = None) -> None:
+        self._block_bytes = block_bytes
+
     def with_encoding(self, encoding: str | None) -> Format:
         """Return the slower, general reader unless the file is in UTF-8."""
-        return self if encoding is None else EncodedLines(encoding)
+        return self if encoding is None else EncodedLines(encoding, self._block_bytes)
 
     def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
         """Yield one batch for each block of the range."""
-        return split_range(read, path, start, end)
+        return split_range(read, path, start, end, self._block_bytes)
 
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
         """Scan backwards for a line feed."""
@@ -109,15 +110,17 @@ class Lines(Format):
 class EncodedLines(Lines):
     """Lines in another encoding than UTF-8. Offsets still count the file's own bytes."""
 
-    def __init__(self, encoding: str) -> None:
+    def __init__(self, encoding: str, block_bytes: int | None = None) -> None:
+        super().__init__(block_bytes)
         self._encoding = encoding
         self._feed = "\n".encode(encoding)
 
     def decode(self, read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
         """Yield one batch for each block of the range."""
         at = start + -start % len(self._feed)
+        block_bytes = self._block_bytes or BLOCK_BYTES
         while at < end:
-            stop = self.next_record_end(read, at, min(at + BLOCK_BYTES, end), end) or end
+            stop = self.next_record_end(read, at, min(at + block_bytes, end), end) or end
             data = read(stop - at, at)
             if len(data) < stop - at:
                 raise EOFError(f"{_shown(path)} ends at byte {at + len(data)}, before byte {end}")
@@ -165,14 +168,16 @@ def _shown(path: str) -> str:
     return path.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
 
 
-def split_range(read: Read, path: str, start: int, end: int) -> Iterator[pyarrow.RecordBatch]:
+def split_range(
+    read: Read, path: str, start: int, end: int, block_bytes: int | None = None
+) -> Iterator[pyarrow.RecordBatch]:
     """Yield the lines of bytes [start, end). Raise EOFError if the file ends before `end`."""
     shown = _shown(path)
     name = pyarrow.scalar(shown, pyarrow.string())
     at = batch_start = start
     pieces: list[bytes] = []
     while at < end:
-        block = read(min(BLOCK_BYTES, end - at), at)
+        block = read(min(block_bytes or BLOCK_BYTES, end - at), at)
         if not block:
             raise EOFError(f"{shown} ends at byte {at}, before byte {end}")
         at += len(block)
@@ -193,7 +198,7 @@ def _batch(data: bytes, path: pyarrow.StringScalar, start: int) -> pyarrow.Recor
     offsets = _offsets(raw, start)
     if has_bom:
         # The mark belongs to the first line, which therefore begins at 0.
-        offsets = pyarrow.concat_arrays([_BEGINNING, offsets.slice(1)])
+        offsets = pyarrow.concat_arrays([pyarrow.array([0], offsets.type), offsets.slice(1)])
     values = _text(_without_returns(raw) if b"\r" in data else raw)
     paths = pyarrow.repeat(path, len(values))
     return pyarrow.RecordBatch.from_arrays([values, paths, offsets], schema=SCHEMA)
@@ -211,7 +216,8 @@ def _offsets(raw: pyarrow.BinaryArray, start: int) -> pyarrow.Int64Array:
     count = len(raw)
     buffers = [None, raw.buffers()[1]]
     starts = pyarrow.Array.from_buffers(pyarrow.int32(), count, buffers, offset=raw.offset)
-    numbers = pyarrow.compute.cumulative_sum(pyarrow.repeat(_ONE, count))  # 1, 2, 3 …
+    ones = pyarrow.repeat(pyarrow.scalar(1, pyarrow.int64()), count)
+    numbers = pyarrow.compute.cumulative_sum(ones)  # 1, 2, 3 …
     before = pyarrow.scalar(start - 1, pyarrow.int64())
     in_chunk = pyarrow.compute.add(starts.cast(pyarrow.int64()), numbers)
     return pyarrow.compute.add(in_chunk, before)

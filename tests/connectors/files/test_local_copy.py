@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
-import pyarrow
+import pyarrow.parquet
 import pytest
 from pyspark import SparkFiles
 
@@ -94,6 +94,22 @@ def test_the_cores_share_one_file(spark, world, monkeypatch, encoding):
     pipeline.run(spark, progress=False)
     assert [row["value"] for row in sink.rows] == values
     assert sum(row["task"] for row in sink.rows) == pytest.approx(500, abs=1)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_no_row_group_is_a_huge_object_for_the_jvm(spark, world, scratch, encoding):
+    groups = []
+
+    def transform(lines):
+        for file in map(pyarrow.parquet.read_metadata, scratch.iterdir()):
+            groups.extend(map(file.row_group, range(file.num_row_groups)))
+        return lines.groupBy("value").count()
+
+    world.write("one.log", (("x" * 69 + "\n") * 50_000).encode(encoding))
+    pipeline, sink = pipeline_of(world, transform, pattern="*.log")
+    pipeline.run(spark, progress=False)
+    assert rows_of(sink) == [("x" * 69, 50_000)]
+    assert max(group.total_byte_size for group in groups) < 512 * 2**10
 
 
 @pytest.mark.parametrize("count", [5, 40])  # Spark lists more than 32 paths in a job
