@@ -6,6 +6,7 @@ Every measurement starts a new process with its own JVM, and every resulting tab
 
 from __future__ import annotations
 
+import compileall
 import json
 import math
 import os
@@ -14,6 +15,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -25,12 +27,14 @@ from benchmarks.stats import median, percentile
 from benchmarks.table import number
 from benchmarks.wordcount.arrivals import PAUSE_MAX_S, REPORT
 from benchmarks.wordcount.corpus import WORD_BYTES, Corpus, check_counts, write_corpus
-from benchmarks.wordcount.programs import DATABASE, FOLLOWERS, WINDOW_BYTES
+from benchmarks.wordcount.programs import CPU_REPORT, DATABASE, FOLLOWERS, WINDOW_BYTES
 
 PROGRAMS = {"kit": "this kit", "stream": "foreachBatch", "bare": "bare loop", "plain": "plain job"}
 ROWS = {
     "short": "backlog of short lines, MB/s",
     "long": "backlog of long lines, MB/s",
+    "short_cpu": "CPU for short lines, all programs at once, s",
+    "long_cpu": "CPU for long lines, all programs at once, s",
     "p50": "arrival to visible row, p50, ms",
     "p95": "arrival to visible row, p95, ms",
     "start": "start to exit with one small file, s",
@@ -55,6 +59,8 @@ _BACKLOG_FILE_MB = 10
 _SMALL_FILE_LINES = 1000
 # The first arrivals wait for the JVM to start, which has its own row.
 _WARM_UP_FILES = 3
+_ROOT = Path(__file__).parents[1]
+_IMPORTED = ("benchmarks", "connectors", "jdbc_sink", "windowed", "windowlog")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +79,7 @@ OPTIONS = {
     "arrivals": "how many small files are timed",
     "idle_files": "how many files are in the folder of the idle program",
     "idle_s": "for how many seconds the idle program is measured",
-    "rounds": "how often everything is measured; the table shows medians",
+    "rounds": "how often the programs take turns; the table shows medians",
 }
 FULL = Sizes(megabytes=180, arrivals=40, idle_files=10_000, idle_s=12)
 QUICK = Sizes(megabytes=10, arrivals=10, idle_files=100, idle_s=2)
@@ -81,13 +87,23 @@ QUICK = Sizes(megabytes=10, arrivals=10, idle_files=100, idle_s=2)
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Let the programs take turns at each task. A different one goes first in each round."""
-    tasks: dict[str, Callable[[str, Path], dict[str, float]]] = {
-        kind: partial(_backlog, _large_files(folder / kind, sizes.megabytes, line_words))
+    for package in _IMPORTED:  # as pip does, and as it has done for the rivals' libraries
+        compileall.compile_dir(_ROOT / package, quiet=2)
+    backlogs = {
+        kind: _large_files(folder / kind, sizes.megabytes, line_words)
         for kind, line_words in _LINE_WORDS.items()
+    }
+    tasks: dict[str, Callable[[str, Path], dict[str, float]]] = {
+        kind: partial(_backlog, corpus) for kind, corpus in backlogs.items()
     }
     tasks["start"] = partial(_start, _small_files(folder / "start", 1))
     tasks["arrivals"] = partial(_arrivals, sizes)
     samples: dict[tuple[str, str], list[float]] = defaultdict(list)
+
+    def note(row: str, name: str, value: float) -> None:
+        samples[row, name].append(value)
+        print(f"  {PROGRAMS[name]}: {ROWS[row]}: {number(value)}", file=sys.stderr)
+
     for turn in range(sizes.rounds):
         for task, work in tasks.items():
             names = list(FOLLOWERS if task == "arrivals" else PROGRAMS)
@@ -96,8 +112,10 @@ def measure(sizes: Sizes, folder: Path) -> Result:
                 place = folder / f"{task}-{name}-{turn}"
                 place.mkdir()
                 for row, value in work(name, place).items():
-                    samples[row, name].append(value)
-                    print(f"  {PROGRAMS[name]}: {ROWS[row]}: {number(value)}", file=sys.stderr)
+                    note(row, name, value)
+    for kind, corpus in backlogs.items():
+        for name, seconds in _cpu_together(corpus, folder).items():
+            note(f"{kind}_cpu", name, seconds)
     return summarize(sizes, samples)
 
 
@@ -118,6 +136,20 @@ def _backlog(corpus: Corpus, name: str, place: Path) -> dict[str, float]:
     check_counts(place / DATABASE, corpus.counts)
     kind = corpus.folder.name
     return {kind: corpus.megabytes / seconds, f"{kind}_mb": peaks.descendants_mb}
+
+
+def _cpu_together(corpus: Corpus, folder: Path) -> dict[str, float]:
+    """Run all programs at once, so that changes in the machine's speed affect them equally."""
+
+    def cpu_s(name: str) -> float:
+        place = folder / f"{corpus.folder.name}-{name}-together"
+        place.mkdir()
+        _run(place, "programs", name, corpus.folder)
+        check_counts(place / DATABASE, corpus.counts)
+        return float((place / CPU_REPORT).read_text())
+
+    with ThreadPoolExecutor(len(PROGRAMS)) as pool:
+        return dict(zip(PROGRAMS, pool.map(cpu_s, PROGRAMS), strict=True))
 
 
 def _start(corpus: Corpus, name: str, place: Path) -> dict[str, float]:
@@ -141,7 +173,7 @@ def _run(place: Path, module: str, *arguments: object) -> float:
     """Return the seconds until the program and its JVM, which shares its pipes, have exited."""
     command = [sys.executable, "-m", f"benchmarks.wordcount.{module}", *map(str, arguments)]
     environment = os.environ | {
-        "PYTHONPATH": str(Path(__file__).parents[1]),
+        "PYTHONPATH": str(_ROOT),
         "PYSPARK_PYTHON": sys.executable,
         "SPARK_LOCAL_IP": "127.0.0.1",
     }
@@ -170,11 +202,14 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
         (label, *(medians.get((row, name), "") for name in PROGRAMS)) for row, label in ROWS.items()
     ]
     title = "one round" if sizes.rounds == 1 else f"medians of {sizes.rounds} rounds"
+    grids = [Grid(title, ("", *PROGRAMS.values()), rows)]
+    if sizes.rounds > 1:
+        grids.append(_ranges(samples))
     return Result(
         "end_to_end",
         "How does a word count from files into DuckDB perform as a whole program?",
         figures,
-        [Grid(title, ("", *PROGRAMS.values()), rows)],
+        grids,
         [
             f"A backlog has {sizes.megabytes:,} MB, in windows of {WINDOW_BYTES // 10**6} MB.",
             f"{sizes.arrivals} small files arrive, after pauses of up to {PAUSE_MAX_S} s.",
@@ -183,6 +218,21 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
         ],
         whole=True,
     )
+
+
+def _ranges(samples: Mapping[tuple[str, str], Sequence[float]]) -> Grid:
+    """Show how far the rounds are apart. A smaller difference between programs means little."""
+    texts = {
+        key: f"{number(min(values))} to {number(max(values))}"
+        for key, values in samples.items()
+        if len(values) > 1
+    }
+    rows: list[tuple[str | float, ...]] = [
+        (label, *(texts.get((row, name), "") for name in PROGRAMS))
+        for row, label in ROWS.items()
+        if (row, "kit") in texts
+    ]
+    return Grid("lowest and highest round", ("", *PROGRAMS.values()), rows)
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 
 DATABASE = Path("counts.duckdb")
+CPU_REPORT = Path("cpu_seconds.txt")
 WINDOW_BYTES = 64_000_000
 # Spark counts less text than this faster from the driver's memory than from files.
 _DRIVER_BYTES_MAX = 2**20
@@ -109,3 +110,7 @@ FOLLOWERS = {"kit": kit, "stream": stream, "bare": bare}
 if __name__ == "__main__":
     name, folder = sys.argv[1:]
     (plain if name == "plain" else FOLLOWERS[name])(folder)
+
+    from benchmarks import cpu
+
+    CPU_REPORT.write_text(str(cpu.spent().all_s))

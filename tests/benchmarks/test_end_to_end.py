@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from collections import Counter
+from dataclasses import replace
 
 import pyarrow
 import pytest
@@ -38,6 +39,14 @@ def test_larger_values_meet_only_the_targets_for_speed():
     figures = end_to_end.summarize(end_to_end.QUICK, samples).figures
     assert [figure.value for figure in figures] == [2, 3, 2, 3, 2, 2, 2, 2, 4, 6]
     assert all(figure.met == figure.name.startswith("backlog") for figure in figures)
+
+
+def test_several_rounds_show_their_range():
+    samples = {(row, name): [2.0] for row in end_to_end.ROWS for name in end_to_end.PROGRAMS}
+    samples["short", "kit"], samples["short", "plain"] = [5.0, 3.0, 4.0], [7.0, 6.0, 9.0]
+    sizes = replace(end_to_end.QUICK, rounds=3)
+    _, ranges = end_to_end.summarize(sizes, samples).grids
+    assert ranges.rows == [("backlog of short lines, MB/s", "3.00 to 5.00", "", "", "6.00 to 9.00")]
 
 
 def test_a_process_counts_towards_memory_from_its_second_sample():
