@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.errors import StreamingFrame, WrongOutputs
+from windowed.spark_plans import empty_like
 from windowlog.errors import KitError
 from windowlog.values import Plan
 
@@ -204,7 +205,7 @@ def _arrow_schema(frame: Frame, pipeline: str) -> pyarrow.Schema:
         # An empty result has exactly the rows' schema, also on Spark Connect, and costs one query
         # plan but no job. PySpark's own converter is private, moves between versions and ignores
         # the session's settings.
-        return frame.limit(0).toArrow().schema
+        return empty_like(frame).toArrow().schema
     except Exception as error:
         # Spark's error names the type but not the column.
         names = _unconvertible_columns(frame)

@@ -126,6 +126,30 @@ def test_the_schema_of_a_data_frame_is_that_of_its_rows(spark: SparkSession) -> 
 
 
 @pytest.mark.spark
+def test_looking_up_a_schema_keeps_not_null_and_the_active_session(spark):
+    other = spark.newSession()
+    other.conf.set("spark.sql.execution.arrow.useLargeVarTypes", "true")
+    frame = other.range(1).selectExpr("id", "array(id) a", "struct(id) s", "cast(id AS char(2)) c")
+    active = spark.getActiveSession()
+    assert arrow_schema(frame, "p") == frame.toArrow().schema
+    assert spark.getActiveSession() is active
+
+
+@pytest.mark.spark
+def test_an_observation_counts_the_rows_of_the_first_window_too(spark):
+    from pyspark.sql import Observation, functions
+
+    observations = []
+
+    def observed(lines):
+        observations.append(Observation())
+        return lines.observe(observations[-1], functions.count("*").alias("n"))
+
+    pipeline(rows(["a", "b"], ["c"]), {"out": ListSink()}, transform=observed).run(spark)
+    assert [each.get for each in observations] == [{"n": 2}, {"n": 1}]
+
+
+@pytest.mark.spark
 @pytest.mark.parametrize(
     ("expression", "words"),
     [
@@ -144,18 +168,16 @@ def test_a_type_that_spark_does_not_hand_over_is_named_with_its_column(
 
 
 @pytest.mark.spark
-def test_another_error_of_spark_passes_as_it_is(spark: SparkSession) -> None:
+def test_another_error_of_spark_passes_as_it_is(spark, monkeypatch):
     """No column is to blame for a session that is unwell."""
 
-    class Unwell:
-        sparkSession = spark  # noqa: N815 (Spark's own name)
-        schema = spark.range(1).schema
+    def fail(frame):
+        raise RuntimeError("no rows")
 
-        def limit(self, rows: int) -> object:
-            raise RuntimeError(f"no {rows} rows")
-
-    with pytest.raises(RuntimeError, match="no 0 rows"):
-        arrow_schema(Unwell(), "p")
+    frame = spark.range(1)
+    monkeypatch.setattr(type(frame), "toArrow", fail)
+    with pytest.raises(RuntimeError, match="no rows"):
+        arrow_schema(frame, "p")
 
 
 @pytest.mark.spark
