@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -105,6 +106,9 @@ def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
 
 # ----------------------------------------------------------------------------
 # Frames for sinks
+
+_MERGE_CACHED = "spark.sql.optimizer.canChangeCachedPlanOutputPartitioning"
+_setting_turn = threading.Lock()
 
 
 def outputs_by_sink(
@@ -308,9 +312,24 @@ def cached(frames: Iterable[Frame]) -> Iterator[None]:
         for frame in frames:
             if not isinstance(frame, pyarrow.Table) and not getattr(frame, "is_cached", False):
                 refuse_streaming(frame, "The frame for the sinks")
-                frame.persist()
+                _persist(frame)
                 stack.callback(frame.unpersist)
         yield
+
+
+def _persist(frame: DataFrame) -> None:
+    """Cache a frame in the partitions that it would have without a cache.
+
+    By default, Spark does not merge the small partitions of a cached frame. After a grouping, each
+    sink would run 200 tasks and might write 200 files. Spark reads the setting only in `persist`.
+    """
+    with _setting_turn, ExitStack() as stack:
+        with suppress(Exception):  # A managed service may forbid the setting.
+            settings = frame.sparkSession.conf
+            if settings.get(_MERGE_CACHED, None) is None:
+                settings.set(_MERGE_CACHED, "true")
+                stack.callback(settings.unset, _MERGE_CACHED)
+        frame.persist()
 
 
 def frames_of(outputs: Mapping[str, Output]) -> list[Frame]:

@@ -115,6 +115,20 @@ def test_a_frame_that_two_sinks_use_is_computed_once(spark: SparkSession, tmp_pa
 
 
 @pytest.mark.spark
+@pytest.mark.parametrize(("setting", "partitions"), [(None, 1), ("false", 7)])
+def test_a_shared_frame_has_few_partitions_unless_the_user_says_no(spark, setting, partitions):
+    session, name = spark.newSession(), "spark.sql.optimizer.canChangeCachedPlanOutputPartitioning"
+    session.conf.set("spark.sql.shuffle.partitions", 7)
+    if setting:
+        session.conf.set(name, setting)
+    frame = session.range(0, 1000, 1, 2).selectExpr("string(id) k").groupBy("k").count()
+    with computed_once({"a": frame, "b": frame}):
+        assert session.conf.get(name, None) == setting
+        tasks = frame.selectExpr("spark_partition_id()").collect()
+    assert (len(tasks), len(set(tasks))) == (1000, partitions)
+
+
+@pytest.mark.spark
 def test_the_schema_of_a_data_frame_is_that_of_its_rows(spark: SparkSession) -> None:
     """As toArrow() gives them."""
     columns = (
