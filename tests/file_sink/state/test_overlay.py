@@ -70,22 +70,28 @@ def test_changes_are_written_at_checkpoints_or_when_many(
     assert rows_of(pipeline.read_state(spark)) == sorted(wanted.items(), key=str)
 
 
-def test_waiting_changes_survive_a_retry_and_an_unchanged_window(tmp_path, spark):
+# Window 2 is the first whose change waits. From window 3 on, the sink gets the fetched rows.
+@pytest.mark.parametrize(
+    ("retried", "state_after"), [(2, [("a", 2), ("b", 1)]), (3, [("a", 4), ("b", 1), ("c", 1)])]
+)
+def test_waiting_changes_survive_a_retry_and_an_unchanged_window(
+    tmp_path, spark, retried, state_after
+):
     failures = [NotHeld]
 
     class Flaky(ListSink):
         def hold(self, window):
-            if window.id == 3 and failures:
-                raise failures.pop()(sink="out", window_id=3, reason="a deadlock")
+            if window.id == retried and failures:
+                raise failures.pop()(sink="out", window_id=retried, reason="a deadlock")
             super().hold(window)
 
     def transform(lines, state, window):
-        return totals(lines, state) if window.id < 4 else (state.frame, state.unchanged())
+        return totals(lines, state) if window.id <= retried else (state.frame, state.unchanged())
 
-    pipeline = made(tmp_path, WINDOWS[:4], Flaky(), every=9, transform=transform)
+    pipeline = made(tmp_path, WINDOWS[: retried + 1], Flaky(), every=9, transform=transform)
     pipeline.run(spark)
     assert not failures
-    assert rows_of(pipeline.read_state(spark)) == [("a", 4), ("b", 1), ("c", 1)]
+    assert rows_of(pipeline.read_state(spark)) == state_after
 
 
 class Watching(ListSink):
@@ -154,16 +160,19 @@ def test_a_sink_gets_the_same_columns_however_a_change_reaches_it(tmp_path, spar
     assert list(sink.given.values()) == ([] if with_struct else [put.toArrow()])
 
 
-@pytest.mark.parametrize("same_frame", [False, True])
-def test_a_duplicate_key_fails_the_window(tmp_path, spark, same_frame):
+@pytest.mark.parametrize(
+    ("same_frame", "windows", "committed"),
+    [(False, ["a", "c c"], [1]), (True, ["a", "b", "c c"], [1, 2])],
+)
+def test_a_duplicate_key_fails_the_window(tmp_path, spark, same_frame, windows, committed):
     def put(lines, state):
         rows = lines.selectExpr("word", "1L AS n")
         return rows if same_frame else lines, state.change(put=rows)
 
     sink = ListSink()
     with pytest.raises(WrongOutputs, match=r'more than one row for key {"word":"c"}'):
-        made(tmp_path, ["a", "b", "c c"], sink, every=9, transform=put).run(spark)
-    assert list(sink.store.windows) == [1, 2]
+        made(tmp_path, windows, sink, every=9, transform=put).run(spark)
+    assert list(sink.store.windows) == committed
 
 
 def test_a_checkpoint_may_fail_only_if_spark_has_stopped(tmp_path, spark, monkeypatch, caplog):
