@@ -1,7 +1,7 @@
 """Decode JSON according to a schema, accepting what has one meaning and loses nothing.
 
-This module is sent to Spark's tasks by value, so it may import only `times` from the kit.
-Sinks store the rejection reasons, so rewording one changes the rows of a replayed window.
+This also runs in Spark's tasks. Sinks store the rejection reasons, so rewording one changes the
+rows of a replayed window.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Parse dates and timestamps as databases and programming languages print them.
 
-This module is sent to Spark's tasks by value, so it must not import the kit. Forms with several
-meanings, such as 03/07/2001 or the zone CST, are not accepted.
+This also runs in Spark's tasks. Forms with several meanings, such as 03/07/2001 or the zone CST,
+are not accepted.
 """
 
 from __future__ import annotations

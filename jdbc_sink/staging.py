@@ -18,7 +18,6 @@ import pyarrow
 import pyarrow.parquet as parquet
 import pyarrow.types as arrow
 
-from windowlog.access import hdfs_in_tasks
 from windowlog.access.hdfs_in_tasks import login_of
 from windowlog.access.hdfs_path import HdfsPlace
 from windowlog.access.spark import register_data_source
@@ -396,24 +395,13 @@ def save_frame(
     kind = (
         staging_tasks.SpoolSource if remote is None else staging_tasks.source_on_hdfs(remote.login)
     )
-    name = _register(frame.sparkSession, kind)
+    name = register_data_source(frame.sparkSession, kind)
     where = str(folder) if remote is None else remote.folder
     given = staging_tasks.source_options(where, MANIFEST, schema, rows_per_file)
     frame.write.format(name).options(**given).mode("append").save()
     if remote is not None:
         remote.fetch(folder, MANIFEST)
     return take_files(folder, MANIFEST, schema)
-
-
-def _register(spark: Any, kind: Any) -> str:
-    """Register the data source with the session and return its name."""
-    from pyspark.cloudpickle import register_pickle_by_value
-
-    from jdbc_sink import staging_tasks
-
-    for module in (hdfs_in_tasks, staging_tasks):
-        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
-    return register_data_source(spark, kind)
 
 
 # ----------------------------------------------------------------------------

@@ -6,7 +6,6 @@ pyarrow and the packages that the database's loader uses.
 
 from __future__ import annotations
 
-import pickle
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ import pyarrow
 
 from jdbc_sink.conversion import Changed, convert
 from jdbc_sink.values import has_null
+from windowlog.access.shipping import shipped
 
 if TYPE_CHECKING:
     from jdbc_sink.databases.base import ValueCheck
@@ -181,17 +181,17 @@ def _reporting(step: str) -> Iterator[None]:
         raise RuntimeError(f"{FAILED} {step}: {reason}") from None
 
 
-def task_function(job: bytes) -> Callable[[Iterable[Any]], Iterator[Any]]:
+def task_function(job: Job) -> Callable[[Iterable[Any]], Iterator[Any]]:
     """Return the function for `mapInArrow`. A Spark plan shows only its name."""
-    failed = FAILED
+    run, failed = shipped(job.run), FAILED
 
     # A nested function is always pickled by value, so it must use no global of the kit.
     def fill_staging_table(batches: Iterable[Any]) -> Iterator[Any]:
         """Load one partition, and yield its receipt."""
         try:
-            work = pickle.loads(job)
+            receipt = run(batches)
         except ImportError as error:
             raise RuntimeError(f"{failed} import: {error}") from None
-        yield work.run(batches)
+        yield receipt
 
     return fill_staging_table

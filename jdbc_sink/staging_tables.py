@@ -11,11 +11,8 @@ from __future__ import annotations
 
 import logging
 import re
-import threading
 from collections.abc import Iterable, Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass
-from importlib import import_module
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
@@ -57,7 +54,6 @@ _PACKAGES |= {"pymysql": '"PyMySQL[rsa]"', "MySQLdb": "mysqlclient"}
 _TASK_ERROR = re.compile(rf"{FAILED} (import|connect|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
-_pickling = threading.Lock()
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +205,7 @@ class StagingTables:
         return TableName(name, schema).quoted(connection)
 
     def _run(self, frame: DataFrame, job: Job, window: Window) -> list[Any]:
-        function = task_function(_pickled_by_value(job))
+        function = task_function(job)
         # mapInArrow takes a dot in a column's name for a path.
         numbered = frame.toDF(*(f"c{number}" for number in range(len(job.schema))))
         try:
@@ -292,13 +288,3 @@ class StagingTables:
 
 def _log_mark(log_id: str) -> str:
     return folder_name([log_id])[:8]
-
-
-def _pickled_by_value(job: Job) -> bytes:
-    """Pickle the job with all code of the kit that it uses, and leave other pickles as they are."""
-    pickler = import_module("pyspark.cloudpickle")
-    with _pickling, ExitStack() as registered:
-        for name in {"jdbc_sink", "windowlog"} - pickler.list_registry_pickle_by_value():
-            pickler.register_pickle_by_value(import_module(name))
-            registered.callback(pickler.unregister_pickle_by_value, import_module(name))
-        return bytes(pickler.dumps(job))

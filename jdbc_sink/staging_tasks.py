@@ -1,7 +1,6 @@
 """The Python data source that writes a spool's Parquet files inside Spark's tasks.
 
-This module and `hdfs_in_tasks` are pickled by value, so workers do not need the kit. They need
-pyarrow, and either a shared file system or the package `hdfs`.
+Workers need pyarrow, and either a shared file system or the package `hdfs`.
 
 File names are UUIDs, because Spark's task attempt ids repeat across applications. Files of failed
 or duplicate attempts are not listed in the manifest and are ignored.

@@ -1,6 +1,6 @@
 """Compares a frame's columns with a table's, and converts rows to the table's types.
 
-This module is sent to Spark's workers by value, so it must not use the rest of the kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

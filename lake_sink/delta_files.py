@@ -1,6 +1,6 @@
 """Writes the Parquet files of a Delta table, in the driver or in Spark's tasks.
 
-This module is sent to the workers by value. They need pyarrow, and obstore for an object store.
+Tasks that run this need pyarrow, and obstore for an object store.
 """
 
 from __future__ import annotations

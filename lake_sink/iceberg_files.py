@@ -1,7 +1,7 @@
 """Writes the data files of an Iceberg table, in the driver or in Spark's tasks.
 
-This module is sent to the workers by value. They need pyiceberg, which applies the partition
-transforms and adds the field ids and statistics. No task contacts the catalog.
+Tasks that run this need pyiceberg, which applies the partition transforms and adds the field ids
+and statistics. No task contacts the catalog.
 """
 
 from __future__ import annotations

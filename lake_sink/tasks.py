@@ -1,14 +1,13 @@
 """Has Spark's tasks write a frame into data files.
 
-This module is sent to the workers by value, together with the writer's own. Each attempt of a task
-names its files at random, and only those of the attempts that Spark accepts are committed.
+Each attempt of a task names its files at random, and only those of the attempts that Spark accepts
+are committed.
 """
 
 from __future__ import annotations
 
 import pickle
 import re
-import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from lake_sink.columns import BadRowsError, conform
+from windowlog.access.shipping import shipped
 from windowlog.access.spark import without_jvm_logs
 
 if TYPE_CHECKING:
@@ -25,13 +25,6 @@ if TYPE_CHECKING:
 
 # Rows of this size in memory go into one data file. A task needs about twice as much memory.
 FILE_BYTES = 256 * 2**20
-_BY_VALUE = (
-    __name__,
-    "lake_sink.columns",
-    "lake_sink.delta_files",
-    "lake_sink.iceberg_files",
-    "windowlog.access.object_store_in_tasks",
-)
 # Spark returns a task's error only as text.
 _FAILURE = re.compile(r"<lake_sink (rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
 _ERRORS: dict[str, Callable[[str], Exception]] = {
@@ -65,15 +58,12 @@ def write_in_tasks(
     frame: DataFrame, write: FileWriter, columns: pyarrow.Schema
 ) -> list[tuple[Sequence[Any], int]]:
     """Do what `write_files` does, in Spark's tasks. Errors of the frame itself pass unchanged."""
-    from pyspark.cloudpickle import register_pickle_by_value
-
-    for name in sys.modules.keys() & _BY_VALUE:
-        register_pickle_by_value(sys.modules[name])  # type: ignore[no-untyped-call]
     names = frame.columns
     # mapInArrow would take a name with a dot for a path.
     numbered = frame.toDF(*(f"c{number}" for number in range(len(names))))
+    task = shipped(partial(_task, write, names, columns))
     with without_jvm_logs():  # the writer contains credentials
-        results = numbered.mapInArrow(partial(_task, write, names, columns), "result binary")
+        results = numbered.mapInArrow(task, "result binary")
     try:
         return [pickle.loads(row.result) for row in results.collect()]
     except Exception as error:

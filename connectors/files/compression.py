@@ -1,6 +1,6 @@
 """Reads gzip, bzip2, xz and zstd files by the offsets of their uncompressed bytes.
 
-This module is pickled by value for executors, so it must use nothing else of the kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

@@ -9,24 +9,20 @@ from __future__ import annotations
 import json
 import pickle
 import secrets
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pyspark.accumulators import Accumulator, AccumulatorParam
-from pyspark.cloudpickle import dumps, register_pickle_by_value
+from pyspark.cloudpickle import dumps
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from connectors import json_values, times
-from connectors.files import compression, file_readers, formats, object_readers
 from connectors.files.compression import Decompressed
 from connectors.files.file_readers import Read, hdfs_file, local_file, tail_digest
 from connectors.files.formats import Format
 from connectors.files.object_readers import TaskObjects
-from windowlog.access import hdfs_in_tasks, object_store_in_tasks
 from windowlog.access.spark import is_connect, register_data_source
 
 if TYPE_CHECKING:
@@ -172,9 +168,6 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 
     The login travels with the pickled class and not as an option, because Spark shows options.
     """
-    readers = file_readers, hdfs_in_tasks, object_readers, object_store_in_tasks
-    for module in (*readers, compression, formats, json_values, times, sys.modules[__name__]):
-        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     name = f"{RangeSource.format_name}_{file_format.name}"
     opener: Opener = local_file
     if login is not None:

@@ -1,6 +1,6 @@
 """Random access to the bytes of local files and HDFS files, in the driver and in executors.
 
-This module and `hdfs_in_tasks` are pickled by value, so they must use nothing else of the kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

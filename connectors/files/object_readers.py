@@ -1,7 +1,6 @@
 """Random access to one version of an object in a bucket, in the driver and in executors.
 
-This module and `object_store_in_tasks` are pickled by value, so they must use nothing else of the
-kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Parse a registry's Avro schemas. This module is sent to Spark's tasks by value."""
+"""Parse a registry's Avro schemas. This also runs in Spark's tasks."""
 
 from __future__ import annotations
 

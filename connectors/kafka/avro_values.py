@@ -1,7 +1,7 @@
 """Decode Avro in Confluent's framing, and convert each writer's values to the input's columns.
 
-This module is sent to Spark's tasks by value. A value of another type than its column is converted
-by the rules for JSON. Sinks store the rejection reasons, so rewording one changes a replay's rows.
+This also runs in Spark's tasks. A value of another type than its column is converted by the rules
+for JSON. Sinks store the rejection reasons, so rewording one changes a replay's rows.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Build TLS contexts, and keep secrets out of logs, in the driver and in tasks.
 
-This module is sent to Spark's tasks by value, so it must not import the kit. Executors do not have
-the driver's certificate files, so contexts are built from the files' contents.
+This also runs in Spark's tasks. Executors do not have the driver's certificate files, so contexts
+are built from the files' contents.
 """
 
 from __future__ import annotations

@@ -13,10 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors import json_values, times
-from connectors.files.formats import avro as avro_files
 from connectors.json_values import JsonDecoder
-from connectors.kafka import avro_schemas, avro_values, registry
 from connectors.kafka.errors import (
     BadRecord,
     CodecMissing,
@@ -30,6 +27,7 @@ from connectors.kafka.offsets import OffsetRange
 from connectors.kafka.settings import AVRO, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
 from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
+from windowlog.access.shipping import shipped
 from windowlog.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
@@ -464,16 +462,13 @@ def _not_utf8(name: str) -> Column:
 
 
 def _parsed(role: str, parse: _Parse, kind: Any) -> Column:
-    from pyspark.cloudpickle import register_pickle_by_value
     from pyspark.sql import functions as f
     from pyspark.sql.types import StringType, StructField, StructType
 
-    for module in (times, json_values, avro_files, avro_schemas, avro_values, registry):
-        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     both = StructType([StructField("value", _spark_type(kind)), StructField("why", StringType())])
     # An Arrow UDF would need pandas. Marking the UDF nondeterministic makes Spark run it exactly
     # once for every row, whatever the transform filters out.
-    return f.udf(lambda data: parse(data), both, useArrow=False).asNondeterministic()(role)
+    return f.udf(shipped(parse), both, useArrow=False).asNondeterministic()(role)
 
 
 def _fail_on_bad_record(name: str) -> Column:

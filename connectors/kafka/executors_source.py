@@ -1,22 +1,19 @@
 """The `executors` reader: a Python data source whose tasks read with kafka-python.
 
-This module, `fetch` and `credentials` are sent by value, so workers need only pyarrow and
-kafka-python. Credentials travel with the code rather than as options, which Spark may display.
+Workers need only pyarrow and kafka-python. Credentials travel with the code rather than as
+options, which Spark may display.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
-from pyspark.cloudpickle import register_pickle_by_value
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 
-from connectors.kafka import credentials, fetch
 from connectors.kafka.fetch import Range, fetch_ranges, open_consumer, to_chunks
 from windowlog.access.spark import register_data_source
 
@@ -95,7 +92,5 @@ def load(
     spark: SparkSession, tasks: Sequence[Sequence[Range]], source: type[TopicSource]
 ) -> DataFrame:
     """The rows of all tasks as a DataFrame."""
-    for module in (credentials, fetch, sys.modules[__name__]):
-        register_pickle_by_value(module)  # type: ignore[no-untyped-call]
     name = register_data_source(spark, source)
     return spark.read.format(name).option(_OPTION, json.dumps(tasks)).load()

@@ -1,6 +1,6 @@
 """Read exact offset ranges with kafka-python, as Arrow rows in Spark's Kafka schema.
 
-This module is sent to Spark's tasks by value, so it may import only `credentials` from the kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A client for the REST API of Confluent's schema registry, which other registries also offer.
 
-This module is sent to Spark's tasks by value, so it imports nothing from the kit.
+This also runs in Spark's tasks.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Loads Arrow batches into a table of MySQL or MariaDB.
 
-Spark tasks receive this module by value, so it may use only pure functions of the kit. Rows are
-encoded a column at a time by Arrow's kernels. Only nested values become Python objects, for JSON.
+This also runs in Spark's tasks. Rows are encoded a column at a time by Arrow's kernels. Only nested
+values become Python objects, for JSON.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Sends Arrow rows to PostgreSQL by binary COPY, with psycopg 3 or psycopg2.
 
-Spark tasks receive this module and `jdbc_sink.values` by value, so it uses nothing else of the kit.
-pgpq sends bytes as they are, so the types that it lacks are encoded here and passed as bytes.
+This also runs in Spark's tasks. pgpq sends bytes as they are, so the types that it lacks are
+encoded here and passed as bytes.
 """
 
 from __future__ import annotations

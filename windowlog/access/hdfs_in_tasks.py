@@ -1,7 +1,7 @@
 """HDFS access for Spark tasks, using the `hdfs` package and the driver's credentials.
 
-`task_client` is sent to the workers by value, so it must not use this kit. The result of `login_of`
-may contain a token: send it with the code, never as a data source option, which Spark displays.
+The result of `login_of` may contain a token: send it with the code, never as a data source option,
+which Spark displays.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Opens a connection to a database server, in the driver or in a Spark task.
-
-Tasks get this module by value, so it imports nothing of the kit.
-"""
+"""Opens a connection to a database server, in the driver or in a Spark task."""
 
 from __future__ import annotations
 

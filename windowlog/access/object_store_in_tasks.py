@@ -1,8 +1,7 @@
 """The client of an object store, for the driver and for Spark tasks.
 
-This module is sent to the workers by value, so it must not use this kit. A login comes from
-`ObjectPlace.login` and contains secrets: send it with the code, never as a data source option,
-which Spark displays.
+A login comes from `ObjectPlace.login` and contains secrets: send it with the code, never as a data
+source option, which Spark displays.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from windowlog.access.shipping import shipping
+
 _LOGGERS = ("py4j.clientserver", "py4j.java_gateway")
 
 
@@ -53,7 +55,7 @@ def register_data_source(spark: Any, source: Any) -> str:
     while source.format_name not in known:
         try:
             # The source's pickled code contains the tasks' credentials.
-            with without_jvm_logs():
+            with without_jvm_logs(), shipping():
                 spark.dataSource.register(kind)
             known[source.format_name] = kind.format_name
         except Exception as error:

@@ -26,8 +26,8 @@ class Format(ABC):
     A format defines `schema` and `decode`. It also either defines `last_record_end` and
     `next_record_end`, or sets `read_whole`. Every end is exclusive: the offset of the next byte.
 
-    Formats are pickled by value for executors, where this kit may not be installed. Their methods
-    can use this package and third-party libraries, but nothing else of the kit.
+    Formats also run on executors, where this kit may not be installed. `windowlog.access.shipping`
+    says what such code may use.
 
     Attributes:
         schema: The columns of the rows.

@@ -10,6 +10,7 @@ from connectors.files import formats, planning
 from connectors.files.errors import FileRewritten
 from tests.docs.blocks import DOCS
 from windowed.testing.input_contract import InputRun
+from windowlog.access.shipping import pickled
 from windowlog.errors import BadArgument
 
 # Records of two bytes, without any separator.
@@ -136,14 +137,13 @@ def test_both_readers_return_the_formats_rows_and_columns(make_world, spark, rea
 
 
 def test_executors_do_not_need_the_kit():
-    from pyspark import cloudpickle
 
     from connectors.files.executors_source import source_for
 
     lines = formats.find_format("lines")
-    pickled = cloudpickle.dumps([source_for(lines, None), source_for(lines, {"user": "somebody"})])
+    sent = pickled([source_for(lines, None), source_for(lines, {"user": "somebody"})])
     code = (
         "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
         " [source.file_format.open() for source in pickle.load(sys.stdin.buffer)]"
     )
-    subprocess.run([sys.executable, "-c", code], input=pickled, check=True)
+    subprocess.run([sys.executable, "-c", code], input=sent, check=True)

@@ -36,6 +36,7 @@ from windowed.errors import TimedOut
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputContract
 from windowlog.access.object_store import ObjectPlace
+from windowlog.access.shipping import pickled
 from windowlog.errors import BadArgument, ObjectStoreRefused, SourceChanged, StorageFailed
 
 _numbers = itertools.count()
@@ -372,7 +373,7 @@ def test_tasks_need_no_module_of_the_kit(on_s3):
             assert not module.startswith(("connectors", "windowlog"))
             return super().find_class(module, name)
 
-    Strict(io.BytesIO(cloudpickle.dumps(source))).load()
+    Strict(io.BytesIO(pickled(source))).load()
 
 
 # Idle runs and failures

@@ -29,6 +29,7 @@ from windowed import Pipeline
 from windowed.commands.app import app
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun
+from windowlog.access.shipping import pickled
 from windowlog.errors import BadArgument, SourceChanged
 from windowlog.values import Plan
 
@@ -325,7 +326,6 @@ def test_a_footer_or_row_of_units_is_pointed_out_with_a_remedy(job, capsys, text
 
 
 def test_executors_decode_without_the_kit():
-    from pyspark import cloudpickle
 
     from connectors.files.executors_source import source_for
 
@@ -342,7 +342,7 @@ for file_format, data in zip(formats, files):
     [rows] = file_format.decode(lambda size, at: data[at : at + size], "a", 0, len(data))
     print(rows["day"][0])
 """
-    found = subprocess.check_output([sys.executable, "-c", code], input=cloudpickle.dumps(sources))
+    found = subprocess.check_output([sys.executable, "-c", code], input=pickled(sources))
     assert found.split() == [b"2026-12-24"] * 2
 
 

@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyspark import cloudpickle
 
-from connectors import json_values, times
+from connectors import times
 from connectors.json_values import JsonDecoder, JsonOptions
 from connectors.schema import schema_of
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
+from windowlog.access.shipping import pickled
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 
@@ -101,13 +101,7 @@ def test_a_decimal_is_the_same_number_or_none(
 
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
-    for module in (times, json_values):
-        cloudpickle.register_pickle_by_value(module)
-    try:
-        sent: bytes = cloudpickle.dumps(DECODER)
-    finally:
-        for module in (times, json_values):
-            cloudpickle.unregister_pickle_by_value(module)
+    sent = pickled(DECODER)
     (tmp_path / "decoder").write_bytes(sent)
     code = (
         "import pickle, sys; sys.modules['connectors'] = None\n"

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyspark import cloudpickle
 
 from connectors import KafkaInput
 from connectors.kafka import executors_source, read
@@ -24,6 +23,7 @@ from connectors.kafka.offsets import OffsetRange
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.reading import readers, running, settings_of, skipping, values
 from windowlog import WindowLog
+from windowlog.access.shipping import pickled
 from windowlog.contracts import InputContext
 from windowlog.errors import BadArgument
 
@@ -156,7 +156,7 @@ def test_tasks_get_the_log_in_with_the_code_and_nobody_sees_it() -> None:
     one = executors_source.source_with(options, 60.0)
     assert HIDDEN not in f"{vars(one)!r} {one!r} {one.name()}"
     reader = one({"tasks": "[]"}).reader(None)
-    sent: bytes = cloudpickle.dumps(reader)
+    sent: bytes = pickled(reader)
     again = pickle.loads(sent)
     assert again._consumer["sasl_plain_password"] == HIDDEN
     assert executors_source.source_with(dict(options), 60.0) is one

@@ -1,0 +1,57 @@
+"""Ships the kit's code to Spark's tasks, so that executors do not need the kit installed.
+
+Whatever the shipped code refers to in any package of the kit is pickled by value. So that code may
+use the rest of the kit, with two limits: it must import the kit at the top of its module, not
+inside a function, and it must not refer to state that cannot be pickled, such as a lock.
+"""
+
+from __future__ import annotations
+
+import pickle
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from importlib import import_module
+from typing import TypeVar
+
+_PACKAGES = ("windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink", "windowed")
+# PySpark has one registry for the process. A thread must not clear it while another one pickles.
+_registry_lock = threading.RLock()
+_Argument = TypeVar("_Argument")
+_Result = TypeVar("_Result")
+
+
+@contextmanager
+def shipping() -> Iterator[None]:
+    """Have PySpark pickle the kit's code by value until the block ends."""
+    pickler = import_module("pyspark.cloudpickle")
+    with _registry_lock, ExitStack() as registered:
+        for name in (sys.modules.keys() & _PACKAGES) - pickler.list_registry_pickle_by_value():
+            pickler.register_pickle_by_value(sys.modules[name])
+            registered.callback(pickler.unregister_pickle_by_value, sys.modules[name])
+        yield
+
+
+def pickled(value: object) -> bytes:
+    """Pickle a value together with the code of the kit that it needs."""
+    with shipping():
+        return bytes(import_module("pyspark.cloudpickle").dumps(value))
+
+
+def shipped(function: Callable[[_Argument], _Result]) -> Callable[[_Argument], _Result]:
+    """Return a function for a UDF or `mapInArrow` that carries `function` and its code.
+
+    Spark Connect pickles such a function only when the plan is sent, long after `shipping` ends.
+    """
+    code = pickled(function)
+    loaded: list[Callable[[_Argument], _Result]] = []
+
+    # A nested function is always pickled by value, so it must use no global of the kit.
+    def in_task(argument: _Argument) -> _Result:
+        """Unpickle the function at the first call, and call it."""
+        if not loaded:
+            loaded.append(pickle.loads(code))
+        return loaded[0](argument)
+
+    return in_task
