@@ -13,7 +13,7 @@ from pathlib import Path
 import duckdb
 import pyarrow
 
-from jdbc_sink.staging import Spool
+from jdbc_sink.rows import Spool
 
 INSERT = "INSERT INTO loaded SELECT * FROM new_rows"
 UPSERT = f"{INSERT} ON CONFLICT (word) DO UPDATE SET n = excluded.n"

@@ -14,7 +14,8 @@ import pyarrow.compute as compute
 
 from jdbc_sink import JdbcSink, staging
 from jdbc_sink.modes import Mode
-from jdbc_sink.staging import Rows, Spool, take_files
+from jdbc_sink.rows import Rows, Spool
+from jdbc_sink.staging import take_files
 from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from windowed.testing.sink_story import Story
 

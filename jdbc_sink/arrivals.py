@@ -16,7 +16,7 @@ from typing import Any
 import pyarrow
 import pyarrow.parquet as parquet
 
-from jdbc_sink.staging import Rows, Spool, SpoolFile
+from jdbc_sink.rows import Rows, Spool, SpoolFile
 
 # What Spark itself assumes when it has no statistics.
 UNKNOWN_BYTES = 2**63 - 1

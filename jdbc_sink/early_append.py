@@ -9,20 +9,28 @@ from __future__ import annotations
 
 import logging
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import sqlalchemy as sql
 
-from jdbc_sink.staging import as_table
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:
     from jdbc_sink.connections import Begun, Connections
-    from jdbc_sink.staging import Rows
-    from jdbc_sink.tables import Tables
+    from jdbc_sink.rows import Rows
     from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
+
+
+class Appendable(Protocol):
+    """The one table of a sink that may append early."""
+
+    def recheck(self, connection: sql.Connection) -> None:
+        """Check the table again if it was altered."""
+
+    def append(self, connection: sql.Connection, rows: Rows, window: Window) -> None:
+        """Convert the rows and add them to the table."""
 
 
 class EarlyAppend:
@@ -33,7 +41,7 @@ class EarlyAppend:
     """
 
     def __init__(
-        self, connections: Connections, tables: Tables, window: Window, *, wanted: bool
+        self, connections: Connections, tables: Appendable, window: Window, *, wanted: bool
     ) -> None:
         self._connections = connections
         self._tables = tables
@@ -58,8 +66,7 @@ class EarlyAppend:
     def _write(self, connection: sql.Connection, rows: Rows, before: Future[None] | None) -> None:
         if before is not None:
             before.result()  # One failure fails all later writes.
-        (writer,) = self._tables.ready.writers.values()
-        writer.write(connection, writer.converted(as_table(rows)), self._window)
+        self._tables.append(connection, rows, self._window)
 
     def wait(self) -> None:
         """Wait until all rows are written, and roll back if any were not."""

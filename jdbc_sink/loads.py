@@ -17,15 +17,8 @@ from jdbc_sink import staging
 from jdbc_sink.arrivals import UNKNOWN_BYTES, Arrivals, estimated_bytes
 from jdbc_sink.errors import SpoolFailed, StagingFailed
 from jdbc_sink.modes import OwnFunction
-from jdbc_sink.staging import (
-    HdfsSpools,
-    Incomplete,
-    Rows,
-    SpoolFolders,
-    database_file,
-    example_file,
-    folder_beside,
-)
+from jdbc_sink.rows import Incomplete, Rows
+from jdbc_sink.staging import HdfsSpools, SpoolFolders, database_file, example_file, folder_beside
 from windowlog.access.hdfs_path import HdfsPlace
 from windowlog.access.spark import is_connect
 from windowlog.errors import KitError
@@ -34,8 +27,9 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
     from jdbc_sink.early_append import EarlyAppend
-    from jdbc_sink.staging_tables import ServerRows, StagingTables
-    from jdbc_sink.tables import Writer
+    from jdbc_sink.server_rows import ServerRows
+    from jdbc_sink.staging_tables import StagingTables
+    from jdbc_sink.writer import Writer
     from windowlog.contracts import Frame
     from windowlog.window import Window
 

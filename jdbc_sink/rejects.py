@@ -13,14 +13,14 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.errors import DeadLettersUnsuitable, TooManyRejects
-from jdbc_sink.staging import as_table
+from jdbc_sink.rows import as_table
 from jdbc_sink.values import is_text, json_values, sqlite_values, to_json
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database, TableName
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
     from windowlog.contracts import SinkContext
 
 

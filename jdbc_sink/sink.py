@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from sqlalchemy import URL
 
 from jdbc_sink.connections import Connections
-from jdbc_sink.databases import database_of
 from jdbc_sink.databases.base import TableName, fold
+from jdbc_sink.dialects import database_of
 from jdbc_sink.early_append import EarlyAppend
 from jdbc_sink.ledger import Ledger, row_name
 from jdbc_sink.loads import Loads

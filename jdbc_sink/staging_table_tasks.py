@@ -6,7 +6,7 @@ pyarrow and the packages that the database's loader uses.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -14,12 +14,10 @@ from uuid import uuid4
 
 import pyarrow
 
-from jdbc_sink.conversion import Changed, convert
-from jdbc_sink.values import has_null
+from jdbc_sink.server_rows import RowRules, packed, unpacked
 from windowlog.access.shipping import shipped
 
 if TYPE_CHECKING:
-    from jdbc_sink.databases.base import ValueCheck
     from windowlog.access.login import Login
 
 # What each successful attempt returns to the driver.
@@ -30,61 +28,12 @@ FAILED = "WINDOWED_STAGING"
 PIECE_BYTES = 8 * 2**20
 # An original must fit MySQL's max_allowed_packet.
 _ORIGINAL_BYTES = 2**20
-_NUMBER_BYTES = 8
 
 
 def staging_schema(schema: pyarrow.Schema) -> pyarrow.Schema:
     """Return the columns of a staging table. The frame's are numbered, so that no names collide."""
     columns = [(f"c{number}", field.type) for number, field in enumerate(schema)]
     return pyarrow.schema([*columns, ("attempt", pyarrow.string()), ("original", pyarrow.binary())])
-
-
-def packed(rows: pyarrow.Table, number: int = 0) -> bytes:
-    """Return the rows as bytes that sort by `number`."""
-    buffer, options = pyarrow.BufferOutputStream(), pyarrow.ipc.IpcWriteOptions(compression="zstd")
-    with pyarrow.ipc.new_stream(buffer, rows.schema, options=options) as writer:
-        writer.write_table(rows)
-    return number.to_bytes(_NUMBER_BYTES, "big") + bytes(buffer.getvalue())
-
-
-def unpacked(parts: Iterable[bytes], schema: pyarrow.Schema) -> pyarrow.Table:
-    """Return the rows of several results of `packed`."""
-    streams = (pyarrow.ipc.open_stream(bytes(part[_NUMBER_BYTES:])) for part in parts)
-    return pyarrow.Table.from_batches([batch for each in streams for batch in each], schema)
-
-
-@dataclass(frozen=True)
-class RowRules:
-    """The conversions and checks of a table's Writer, in a form that a task can receive.
-
-    `never_null` pairs each column with the flag of the rows that are exempt, or with None.
-    """
-
-    types: Mapping[str, pyarrow.DataType]
-    never_null: Mapping[str, str | None]
-    checks: Sequence[tuple[str, ValueCheck]]
-
-    def sort(self, rows: pyarrow.Table) -> Iterator[tuple[bool, pyarrow.Table]]:
-        """Yield (True, converted rows) and (False, one refused row), in order."""
-        converted = self._accept(rows)
-        if converted is not None:
-            yield True, converted
-        elif len(rows) == 1:
-            yield False, rows
-        else:
-            yield from self.sort(rows.slice(0, len(rows) // 2))
-            yield from self.sort(rows.slice(len(rows) // 2))
-
-    def _accept(self, rows: pyarrow.Table) -> pyarrow.Table | None:
-        for name, kind in self.types.items():
-            try:
-                column = convert(rows[name], kind)
-            except Changed:
-                return None
-            rows = rows.set_column(rows.schema.get_field_index(name), name, column)
-        if any(has_null(rows, name, flag) for name, flag in self.never_null.items()):
-            return None
-        return None if any(check(rows[name]) for name, check in self.checks) else rows
 
 
 @dataclass(frozen=True)

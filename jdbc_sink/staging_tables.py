@@ -12,24 +12,17 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Connections, one_line
-from jdbc_sink.databases.base import TableName, execute, quote
+from jdbc_sink.databases.base import TableName, execute
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnavailable, DatabaseUnusable, StagingFailed
-from jdbc_sink.staging import Incomplete, folder_name
-from jdbc_sink.staging_table_tasks import (
-    FAILED,
-    RECEIPT,
-    Job,
-    staging_schema,
-    task_function,
-    unpacked,
-)
+from jdbc_sink.server_rows import ServerRows, unpacked
+from jdbc_sink.staging import folder_name
+from jdbc_sink.staging_table_tasks import FAILED, RECEIPT, Job, staging_schema, task_function
 from jdbc_sink.target import converted_schema
 from windowlog.access.servers import task_login
 from windowlog.access.spark import without_jvm_logs
@@ -42,7 +35,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.tables import Writer
+    from jdbc_sink.writer import Writer
     from windowlog.access.login import Login
     from windowlog.window import Window
 
@@ -54,57 +47,6 @@ _PACKAGES |= {"pymysql": '"PyMySQL[rsa]"', "MySQLdb": "mysqlclient"}
 _TASK_ERROR = re.compile(rf"{FAILED} (import|connect|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
-
-
-@dataclass(frozen=True, slots=True)
-class ServerRows:
-    """Converted and checked rows in a staging table.
-
-    Attributes:
-        attempts: The UUIDs of the attempts that count, in the order of their partitions.
-        refused: The rows that failed a conversion or check in a task, as Spark gave them.
-    """
-
-    connections: Connections
-    sink: str
-    window_id: int
-    table: str
-    schema: pyarrow.Schema
-    attempts: Sequence[str]
-    num_rows: int
-    size_bytes: int
-    refused: pyarrow.Table
-
-    def source(self, connection: Connection) -> str:
-        """Return a subquery with the rows. Raise Incomplete if the server has lost any."""
-        found = execute(connection, f"SELECT count(*) {self._from}").scalar_one()
-        if found != self.num_rows:
-            raise Incomplete(self._loss(found))
-        names = enumerate(self.schema.names)
-        columns = ", ".join(f"c{number} AS {quote(connection, name)}" for number, name in names)
-        return f"(SELECT {columns} {self._from}) staged"
-
-    def read(self) -> pyarrow.Table:
-        """Read all rows into memory, in the frame's order. Possible only with dead letters."""
-        query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
-        found = self.connections.run(lambda each: execute(each, query).all(), reads=True)
-        place = {attempt: number for number, attempt in enumerate(self.attempts)}
-        ordered = sorted((place[row.attempt], bytes(row.original)) for row in found)
-        rows = unpacked((original for _, original in ordered), self.schema)
-        if len(rows) != self.num_rows:
-            raise NotHeld(sink=self.sink, window_id=self.window_id, reason=self._loss(len(rows)))
-        return rows
-
-    @property
-    def _from(self) -> str:
-        attempts = ", ".join(f"'{attempt}'" for attempt in self.attempts) or "NULL"
-        return f"FROM {self.table} WHERE attempt IN ({attempts})"
-
-    def _loss(self, found: int) -> str:
-        return (
-            f"the staging table {self.table} has {found} of the {self.num_rows} rows that the"
-            " tasks loaded, as after a crash or failover of the server"
-        )
 
 
 class StagingTables:

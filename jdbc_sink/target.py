@@ -13,6 +13,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.conversion import are_related, coarser, completed, shape_of
 from jdbc_sink.databases.base import TableName, execute, fold, quote
+from jdbc_sink.databases.generic import Generic
 from jdbc_sink.errors import TargetUnsuitable
 from jdbc_sink.modes import Mode, OwnStatements
 from jdbc_sink.statements import RANK, Terms
@@ -257,7 +258,7 @@ class TargetTable:
         self._create(connection, kinds)
 
     def _custom_findings(self, connection: Connection) -> Iterator[str]:
-        if isinstance(self.mode, OwnStatements) and not self.database.has_relations:
+        if isinstance(self.mode, OwnStatements) and isinstance(self.database, Generic):
             yield (
                 "the mode sql(…) needs a temporary table, which the sink cannot create in this"
                 " database: use call(…)"

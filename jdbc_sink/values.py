@@ -11,10 +11,10 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.staging import pieces_of
+from jdbc_sink.rows import pieces_of
 
 if TYPE_CHECKING:
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 
 # ----------------------------------------------------------------------------

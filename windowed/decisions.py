@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.errors import DecisionRefused
 from windowed.frames import arrow_schema, cached, convertible
+from windowed.run_errors import DecisionRefused
 from windowed.spark_plans import shared_parts
 from windowed.state import Made, NextState, State
 from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost

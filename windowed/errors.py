@@ -67,6 +67,21 @@ from windowed.refusals import (
     TargetChanged,
     TargetLost,
 )
+from windowed.run_errors import (
+    ChoiceRefused,
+    DecisionRefused,
+    InUse,
+    NotDeterministic,
+    NotLocated,
+    OutOfTurn,
+    RunsOnImport,
+    StreamingFrame,
+    TargetNotEmpty,
+    TimedOut,
+    WorkersUnfit,
+    WrongCheckpoint,
+    WrongOutputs,
+)
 from windowed.spark_version import SparkTooOld
 from windowlog.errors import KitError
 
@@ -111,93 +126,3 @@ __all__ = [
     "WrongCheckpoint",
     "WrongOutputs",
 ]
-
-
-class WrongOutputs(KitError):
-    """{what} pipeline {pipeline!r} {gave} {found}; {allowed}. The window was not written. Correct
-    the code and run the pipeline again to replay it."""
-
-    code = "WD12"
-
-
-class TimedOut(KitError):
-    """Pipeline {pipeline!r} timed out after {timeout_s} s: it ran {ran} of {wanted} windows. Those
-    are committed, and the next run continues after them. Increase timeout_s=, or use
-    until=drained() to stop when no data is left."""
-
-    code = "WD13"
-
-
-class NotLocated(KitError):
-    """Cannot load a pipeline from {locator!r}: {reason}. Pass MODULE:NAME or FILE.py:NAME, where
-    NAME is a Pipeline or a call that returns one, for example jobs/counts.py:pipeline or
-    "jobs.counts:build('in')"."""
-
-    code = "WD14"
-
-
-class ChoiceRefused(KitError):
-    """The command `{command}` was refused: {reason}. Nothing was changed. {remedy} {looked}"""
-
-    code = "WD15"
-
-
-class OutOfTurn(KitError):
-    """{what}. Call next(), then hold() with the window that it returned, then next() again."""
-
-    code = "WD16"
-
-
-class InUse(KitError):
-    """Pipeline {pipeline!r} is already running in this process. Nothing was changed. Stop that run
-    first, or create a second Pipeline object to inspect it."""
-
-    code = "WD17"
-
-
-class RunsOnImport(KitError):
-    """The module of pipeline {pipeline!r} tried to run it while a command was importing it. The
-    pipeline was not run. Move the call under `if __name__ == "__main__":` and try again."""
-
-    code = "WD18"
-
-
-class WorkersUnfit(KitError):
-    """Spark's Python workers cannot run this pipeline: {reason}. The workers use {workers}; the
-    driver uses {driver}. The window was not committed, and the next run replays it. Before the
-    session is created, set PYSPARK_PYTHON to a Python that has the driver's packages and the same
-    path on every machine that runs tasks: `export PYSPARK_PYTHON={driver}`.{also}"""
-
-    code = "WD21"
-
-
-class WrongCheckpoint(KitError):
-    """Stream {name!r} is running batch {batch_id}, but not from the checkpoint {where}: {reason}.
-    Nothing was written. Set checkpoint= to the query's checkpointLocation, pass on Spark's batch id
-    unchanged, and run only one driver on a checkpoint."""
-
-    code = "WD31"
-
-
-class StreamingFrame(KitError):
-    """{what} is a streaming DataFrame, which only a streaming query can read. Nothing was written.
-    For a stream, use stream.writeStream.foreachBatch(windowed.exactly_once(NAME, sinks=…)). For a
-    batch job, use spark.read and windowed.write_once(frame, NAME, run=…, sinks=…). See
-    docs/existing_jobs.md."""
-
-    code = "WD32"
-
-
-class DecisionRefused(KitError):
-    """{what} of {pipeline!r} is decided, but its recorded rows cannot be written. {standing}
-    Running again does not call the transform. The cause: {cause}"""
-
-    code = "WD36"
-
-
-class NotDeterministic(UserWarning):
-    """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
-
-
-class TargetNotEmpty(UserWarning):
-    """A pipeline's first run writes to a target that already has rows."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.errors import StreamingFrame, WrongOutputs
+from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowed.spark_plans import empty_like
 from windowlog.errors import KitError
 from windowlog.values import Plan

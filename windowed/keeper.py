@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import DataType, StructType
 
+    from windowed.components import Parts
     from windowed.facts import Facts, Restart
-    from windowed.lifecycle import Parts
     from windowlog.contracts import Frame, Staged, StateStore
     from windowlog.window import Window
 

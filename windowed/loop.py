@@ -34,6 +34,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from windowed import lifecycle
+from windowed.components import close, close_quietly, error_name
 from windowed.decisions import TwoPhases
 from windowed.frames import (
     Stager,
@@ -49,18 +50,26 @@ from windowed.keeper import Keeper
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
 from windowed.spark_plans import plans_of, warn_if_not_deterministic
-from windowlog.errors import Fenced, NotHeld, RecordingLost, SourceChanged, pipeline_command
+from windowed.workers import explaining_worker_errors
+from windowlog.errors import (
+    Fenced,
+    NotHeld,
+    RecordingLost,
+    SourceChanged,
+    pipeline_command,
+)
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
+    from windowed.components import Parts
     from windowed.facts import Facts
-    from windowed.lifecycle import Clock, Parts
     from windowed.progress import Listener
     from windowed.recovery import Decision
     from windowed.state import Made, State
+    from windowed.stopping import Clock
     from windowlog.contracts import Frame, Sink
     from windowlog.recordings import LogRecorder
 
@@ -400,7 +409,7 @@ class Loop:
                 pause_s = 0.0 if self.stop.is_set() else self.parts.retry.pause_s(attempt)
                 when = f"in {pause_s:g} s" if pause_s else "at once"
                 message = "window %d failed with %s (attempt %d of %d); retrying %s"
-                cause = f"{lifecycle.error_name(error)} in sink {error.values.get('sink')}"
+                cause = f"{error_name(error)} in sink {error.values.get('sink')}"
                 self._log(logging.WARNING, message, window.id, cause, attempt, attempts, when)
                 self.clock.wait(pause_s, self.stop)
 
@@ -574,3 +583,42 @@ def _describe(window: Window) -> str:
         + (f", {size_text(plan.bytes)}" if plan.bytes else "")
         for name, plan in window.plans.items()
     )
+
+
+logger = logging.getLogger(__name__)
+
+
+@contextmanager
+def opened_loop(loop: Loop) -> Iterator[Loop]:
+    """Open the loop and close it afterwards. A normal end also checkpoints and purges."""
+    with loop.parts.exclusively():
+        yield from _opened(loop)
+
+
+def _opened(loop: Loop) -> Iterator[Loop]:
+    parts = loop.parts
+    logger.info("%s: run %s started with log %s", parts.pipeline, loop.run_id, parts.log.describe())
+    # The retry policy is not applied across the `yield`: a user's own loop may interleave several
+    # pipelines, or leave its `with` block in another thread.
+    try:
+        with explaining_worker_errors():
+            with parts.retry.applied():
+                loop.open()
+            yield loop
+            # No window is in flight, so being overtaken by another driver loses nothing.
+            with parts.retry.applied(), suppress(Fenced):
+                loop.checkpoint()
+                loop.release()
+                loop.purge()
+    except BaseException as error:
+        logger.warning("%s: run %s ended with %s", parts.pipeline, loop.run_id, error_name(error))
+        loop.listener.failed(error)
+        with parts.retry.applied():
+            close_quietly(parts)
+        raise
+    else:
+        with parts.retry.applied():
+            close(parts)
+        logger.info("%s: run %s ended", parts.pipeline, loop.run_id)
+    finally:
+        loop.listener.ended()

@@ -13,6 +13,7 @@ from uuid import uuid4
 import pyarrow
 
 from windowed import lifecycle, validation
+from windowed.components import Parts, close_quietly
 from windowed.frames import (
     explaining_input_errors,
     frame_names,
@@ -20,18 +21,12 @@ from windowed.frames import (
     outputs_by_sink,
     read_all,
 )
-from windowed.lifecycle import (
-    Clock,
-    Parts,
-    SystemClock,
-    close_quietly,
-    explaining_worker_errors,
-    opened_loop,
-)
-from windowed.loop import Loop
+from windowed.loop import Loop, opened_loop
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.run import OwnRun, Run, Trigger, Until, drained
 from windowed.state import Made, NextState, State, split_result
+from windowed.stopping import Clock, SystemClock
+from windowed.workers import explaining_worker_errors
 from windowlog.access.urls import naming_argument
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound

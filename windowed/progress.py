@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TextIO
 
-from windowed.lifecycle import CutShort, where_stopped
+from windowed.stopping import CutShort, where_stopped
 from windowlog.values import Lag
 from windowlog.window import Window
 

@@ -16,7 +16,7 @@ from windowed.refusals import Names, Problem, Refused
 from windowlog.contracts import STATE
 
 if TYPE_CHECKING:
-    from windowed.lifecycle import Parts
+    from windowed.components import Parts
 
 
 @dataclass(frozen=True, slots=True)

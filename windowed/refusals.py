@@ -19,7 +19,7 @@ from windowlog.errors import Choice, KitError
 from windowlog.sink_place import SinkPlace
 
 if TYPE_CHECKING:
-    from windowed.lifecycle import Parts
+    from windowed.components import Parts
 
 Names = tuple[str, ...]
 

@@ -14,21 +14,14 @@ from datetime import datetime
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from windowed.errors import OutOfTurn, TimedOut
+from windowed.components import error_name
 from windowed.frames import outputs_by_sink
-from windowed.lifecycle import (
-    CutShort,
-    StopFlag,
-    SystemClock,
-    error_name,
-    interrupting,
-    opened_loop,
-    spark_is_gone,
-)
-from windowed.loop import Loop, Timing
+from windowed.loop import Loop, Timing, opened_loop
 from windowed.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.progress import Summary
+from windowed.run_errors import OutOfTurn, TimedOut
 from windowed.state import Made, NextState, State, check_next
+from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
 from windowlog.errors import BadArgument, Fenced, KitError
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from windowed.errors import NotDeterministic
 from windowed.jobs.classic import is_classic
+from windowed.run_errors import NotDeterministic
 from windowlog.errors import warn
 
 if TYPE_CHECKING:

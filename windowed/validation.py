@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import TYPE_CHECKING, Any
 
-from windowed.errors import RunsOnImport
 from windowed.frames import frame_names, is_frame, refuse_streaming, rejects_of
 from windowed.progress import Listener
 from windowed.run import Trigger, Until
+from windowed.run_errors import RunsOnImport
 from windowed.spark_version import check_spark_version
 from windowlog import records
 from windowlog.access.hdfs_path import contains_folder, folders_overlap

@@ -12,16 +12,13 @@ from typing import Any
 
 import pyarrow
 
-from connectors.files.filesystems import (
-    FileSystem,
-    LocalFileSystem,
-    compile_pattern,
-)
+from connectors.files.filesystems import FileSystem, compile_pattern
 from connectors.files.formats import Format
 from connectors.files.formats._columns import EVOLVE
 from connectors.files.formats._rows import METADATA
 from connectors.files.formats._typed import TypedFormat, text
 from connectors.files.hdfs_filesystem import HdfsFileSystem
+from connectors.files.local_filesystem import LocalFileSystem
 from connectors.files.object_filesystem import ObjectFileSystem
 from connectors.files.text import check_encoding
 from connectors.schema import arrow_schema

@@ -30,17 +30,12 @@ from connectors.files.errors import (
     Notices,
     UnreadVanished,
 )
-from connectors.files.filesystems import (
-    ALL_FILES,
-    LocalFileSystem,
-    OpenFile,
-    Tree,
-    link_to,
-)
+from connectors.files.filesystems import ALL_FILES, OpenFile, Tree
 from connectors.files.formats import Format, find_format
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.index import FileRange, Index, printable, ranges_of, to_part
 from connectors.files.inference import Sampler
+from connectors.files.local_filesystem import LocalFileSystem, link_to
 from connectors.files.locator import Decompressor, Locator
 from connectors.files.matching import Matcher, Matches
 from connectors.files.planning import Planner, Tails

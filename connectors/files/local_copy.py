@@ -15,7 +15,7 @@ import os
 import re
 import shutil
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, reduce
@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
-from connectors.files.formats.lines import SCHEMA, Lines
 from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
@@ -32,9 +31,6 @@ if TYPE_CHECKING:
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
-# Each block becomes a row group, and the JVM treats buffers from 512 KiB on as huge objects.
-# Blocks of 1 MiB would also need 15 MB more for each thread in Python.
-COPIED_LINES = Lines(block_bytes=320 * 2**10)
 # Beyond this total size of copies, garbage is collected. Beyond twice as much, no copy is made.
 _COLLECT_BYTES = 2**30
 _PREFIX = "windowed-lines-"
@@ -46,7 +42,6 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
-_LINES = "value string, path string, offset bigint"
 _Task = TypeVar("_Task")
 
 
@@ -66,18 +61,8 @@ def can_copy(spark: SparkSession) -> bool:
     return default_reader and _cleaner(spark._jvm).make_room()
 
 
-def copy_lines(
-    spark: SparkSession, tasks: Sequence[Iterable[pyarrow.RecordBatch]]
-) -> tuple[DataFrame, int]:
-    """Write one file for each task in parallel. Return a frame of all rows, and their number.
-
-    The JVM deletes the files once nothing can read them, at the latest when the session stops.
-    """
-    return _copy(spark, tasks, _write, _LINES)
-
-
 def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame:
-    """Like `copy_lines`, for a table without nested columns whose types in Spark are `schema`."""
+    """Like `copy_tasks`, for a table without nested columns whose types in Spark are `schema`."""
     from pyspark.sql.types import StructField, StructType
 
     # Spark's reader ignores the case of names, so two columns could be confused.
@@ -85,15 +70,19 @@ def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) ->
     stored = StructType([StructField(name, schema[at].dataType) for at, name in enumerate(names)])
     rows, share = table.rename_columns(names), -(-len(table) // local_cores(spark))
     tasks = [rows.slice(start, share) for start in range(0, len(rows), share)]
-    return _copy(spark, tasks, _write_table, stored)[0].toDF(*table.column_names)
+    return copy_tasks(spark, tasks, _write_table, stored)[0].toDF(*table.column_names)
 
 
-def _copy(
+def copy_tasks(
     spark: SparkSession,
     tasks: Sequence[_Task],
     write: Callable[[str, _Task], int],
     schema: StructType | str,
 ) -> tuple[DataFrame, int]:
+    """Have `write` store each task's rows in parallel. Return a frame of all, and their number.
+
+    The JVM deletes the files once nothing can read them, at the latest when the session stops.
+    """
     stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
     paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
@@ -150,19 +139,6 @@ def _folder() -> str:
     from pyspark import SparkFiles
 
     return SparkFiles.getRootDirectory()
-
-
-def _write(path: str, batches: Iterable[pyarrow.RecordBatch]) -> int:
-    from pyarrow.parquet import ParquetWriter
-
-    rows = 0
-    options = {"compression": "none", "use_dictionary": ["path"], "write_statistics": False}
-    pool = pyarrow.system_memory_pool()  # the default one needs 8 MB more for each thread
-    with ParquetWriter(path, SCHEMA, memory_pool=pool, **options) as writer:
-        for batch in batches:
-            writer.write_batch(batch)
-            rows += len(batch)
-    return rows
 
 
 def _write_table(path: str, table: pyarrow.Table) -> int:

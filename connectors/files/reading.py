@@ -15,18 +15,14 @@ import pyarrow
 from connectors.files.arguments import Settings, check_metadata
 from connectors.files.checker import Checker
 from connectors.files.file_readers import local_file, tail_digest
-from connectors.files.filesystems import LocalFileSystem, OpenFile
+from connectors.files.filesystems import OpenFile
 from connectors.files.formats import Format
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import FileFault, TypedFormat
 from connectors.files.index import FileRange
-from connectors.files.local_copy import (
-    COPIED_LINES,
-    COPY_BYTES_MAX,
-    can_copy,
-    copy_lines,
-    local_cores,
-)
+from connectors.files.line_copies import COPIED_LINES, copy_lines
+from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, local_cores
+from connectors.files.local_filesystem import LocalFileSystem
 from connectors.files.object_readers import CHANGED
 from connectors.files.planning import encoding_of
 from connectors.files.problems import REJECTS, LineFinder, Reporter, record_named

@@ -15,14 +15,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from connectors.files.filesystems import (
-    ALL_FILES,
-    FileSystem,
-    OpenFile,
-    compile_pattern,
-    status_at,
-)
+from connectors.files.filesystems import ALL_FILES, FileSystem, OpenFile, compile_pattern
 from connectors.files.hdfs_filesystem import HdfsFileSystem
+from connectors.files.local_filesystem import status_at
 from windowlog.access.hdfs_path import hdfs_path, inside, is_hdfs
 from windowlog.access.urls import shown_place
 from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs

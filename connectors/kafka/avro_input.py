@@ -15,14 +15,15 @@ from typing import Any
 
 import pyarrow
 
-from connectors.files.formats._casts import map_leaves, spark_type
-from connectors.files.formats.avro import column_type
+from connectors.arrow_types import map_leaves, spark_type
+from connectors.avro_types import column_type
 from connectors.kafka.avro_schemas import AvroSchema
 from connectors.kafka.avro_values import NO_FASTAVRO, AvroDecoder, Columns
 from connectors.kafka.errors import AvroMissing, ColumnsUnknown, NewerSchema
 from connectors.kafka.registry import Registry
 from connectors.kafka.registry_connection import connect, explain_registry_error, explaining
-from connectors.kafka.settings import AVRO, Settings
+from connectors.kafka.settings import Settings
+from connectors.messages import AVRO
 from connectors.schema import arrow_type, schema_of, to_ddl
 from windowlog.errors import BadArgument, KitError, warn
 from windowlog.values import Json

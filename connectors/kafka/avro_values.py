@@ -15,7 +15,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 
-from connectors.files.formats.avro import as_text
+from connectors.avro_types import as_text
 from connectors.json_values import (
     Convert,
     JsonOptions,

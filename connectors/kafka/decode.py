@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import json
-import logging
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import pyarrow.compute as arrow
@@ -18,17 +16,29 @@ from connectors.kafka.errors import (
     BadRecord,
     CodecMissing,
     HeaderUnreadable,
-    NoKeyMatches,
     RecordsDamaged,
     TooManySetAside,
 )
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.offsets import OffsetRange
-from connectors.kafka.settings import AVRO, JSON, NOT_UTF8, REJECTS, UTF8, Decoding
+from connectors.kafka.settings import REJECTS, Decoding
+from connectors.messages import (
+    AVRO,
+    JSON,
+    NOT_UTF8,
+    SHOWN,
+    UTF8,
+    JsonValues,
+    Parse,
+    Values,
+    as_structs,
+    as_texts,
+    remedies_for,
+)
 from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
 from windowlog.access.shipping import shipped
-from windowlog.errors import KitError, pipeline_command, warn
+from windowlog.errors import KitError, pipeline_command
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession
@@ -38,16 +48,12 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame
     from windowlog.values import Json
 
-logger = logging.getLogger(__name__)
-
 
 # ----------------------------------------------------------------------------
 # Errors for bad records
 #
 # An error in a task reaches the driver only as text, so it is recognised by markers in that text.
 
-# How many rejects an error lists: enough to see whether they have the same cause.
-SHOWN = 3
 _FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
 
 _SPARK_TIMESTAMP_OVERFLOW = (
@@ -59,32 +65,6 @@ _DAMAGED_FOR_SPARK = (
     r"Record(?: \w+)? for partition ([\w.-]+)-(\d+) at offset (\d+) is invalid, cause: Record is"
 )
 _NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
-# Remedies by a phrase of the reason. They are not part of it, because sinks store reasons.
-_REMEDIES = {
-    "is a number, not timestamp": "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
-    "is outside of timestamp": "If the time is a number, check epoch_unit=",
-    "has no time zone": "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
-    "more exact than microseconds": "Set truncate_nanos=True, or declare the field as string",
-    "by a clock change": "Declare the field as timestamp_ntz, and convert it in the transform",
-    "is a number, not date": "Declare the field as bigint, and convert it in the transform",
-    **dict.fromkeys(
-        ("is not a moment", "is not a date", "is a string, not"),
-        "Declare the field as string, and parse it in the transform",
-    ),
-    "schema registry": (
-        "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
-        " decode it in the transform"
-    ),
-    "the registry does not have": "Check that schema_registry= is the registry of the producers",
-    "none of the expected fields": "Set unwrap= if the fields are in an inner record",
-    "to unwrap": "Correct or remove unwrap=",
-}
-
-
-def remedies_for(*reasons: str) -> list[tuple[str, str]]:
-    """Return the choices that suit these reasons for bad records."""
-    found = (text for phrase, text in _REMEDIES.items() if any(phrase in one for one in reasons))
-    return [(text, "") for text in dict.fromkeys(found)]
 
 
 def error_marks(name: str) -> tuple[str, str]:
@@ -257,53 +237,11 @@ def _bad_record(
 
 
 # ----------------------------------------------------------------------------
-# Records that share no key with the schema
-
-_KEYS_SHOWN, _KEY_LENGTH_SHOWN = 10, 40
-
-
-def _unmatched_text(document: Mapping[str, Any], decoding: Decoding, name: str) -> str:
-    assert decoding.schema is not None, "only JSON has keys"
-    wanted = [field["name"] for field in decoding.schema["fields"]]
-    # A change event has the same keys in "before" and "after". The later one is usually meant.
-    paths = list(_paths(document, set(wanted), decoding.json.unwrap))
-    shared, path = max(reversed(paths), key=lambda one: one[0])
-    remedy = "Correct schema=, or set unwrap= to the key that holds the fields"
-    if shared:
-        remedy = f"Pass unwrap={'.'.join(path)!r} to read the object inside"
-    return (
-        f"Input {name}: a record has the keys {_keys_text(list(document))}, but none of those in"
-        f" schema= ({_keys_text(wanted)}), so all its fields are null. {remedy}. A field that is"
-        " declared NOT NULL makes such records bad records."
-    )
-
-
-def _paths(
-    document: Mapping[str, Any], wanted: set[str], path: tuple[str, ...]
-) -> Iterable[tuple[int, tuple[str, ...]]]:
-    """Yield the number of wanted keys and the path of each object in the document."""
-    yield len(wanted & document.keys()), path
-    for key, inner in document.items():
-        if isinstance(inner, dict):
-            yield from _paths(inner, wanted, (*path, key))
-
-
-def _keys_text(keys: Sequence[str]) -> str:
-    shown = (json.dumps(key[:_KEY_LENGTH_SHOWN], ensure_ascii=False) for key in keys[:_KEYS_SHOWN])
-    more = len(keys) - _KEYS_SHOWN
-    return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
-
-
-# ----------------------------------------------------------------------------
 # Decoding in the driver
-
-_Column: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
-# Returns the value of JSON or Avro, or the rejection reason.
-_Parse: TypeAlias = "Callable[[bytes | None], tuple[Any, str | None]]"
 
 
 def decode_table(
-    table: pyarrow.Table, decoding: Decoding, parsers: Mapping[str, _Parse]
+    table: pyarrow.Table, decoding: Decoding, parsers: Mapping[str, Parse]
 ) -> tuple[pyarrow.Table, pyarrow.Table]:
     """Return the rows and the rejects. Works chunk by chunk, because Python objects are large."""
     decoders = {name: _decoder(name, decoding, parsers.get(name)) for name in ("key", "value")}
@@ -319,8 +257,8 @@ def _joined(chunks: list[pyarrow.RecordBatch], schema: pyarrow.Schema) -> pyarro
 
 
 def _decoder(
-    name: str, decoding: Decoding, parse: _Parse | None
-) -> Callable[[pyarrow.Array], _Column]:
+    name: str, decoding: Decoding, parse: Parse | None
+) -> Callable[[pyarrow.Array], Values]:
     how = decoding.key if name == "key" else decoding.value
     if parse is not None:
         kind = arrow_type(decoding.kind(name))
@@ -328,31 +266,9 @@ def _decoder(
     return as_texts if how == UTF8 else lambda column: (column, [None] * len(column))
 
 
-def as_structs(column: pyarrow.Array, decoder: _Parse, kind: pyarrow.DataType) -> _Column:
-    """Parse each value, and give the reason for each that fails."""
-    found = [decoder(data) for data in column.to_pylist()]
-    return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
-
-
-def as_texts(column: pyarrow.Array) -> _Column:
-    """Decode each value as UTF-8, and give the reason for each that fails."""
-    try:
-        return column.cast(pyarrow.string()), [None] * len(column)
-    except pyarrow.ArrowInvalid:
-        found = [_text(data) for data in column.to_pylist()]
-        return pyarrow.array([one for one, _ in found], pyarrow.string()), [why for _, why in found]
-
-
-def _text(data: bytes | None) -> tuple[str | None, str | None]:
-    try:
-        return None if data is None else data.decode(), None
-    except UnicodeDecodeError:
-        return None, NOT_UTF8
-
-
 def _split(
     chunk: pyarrow.RecordBatch,
-    decoders: dict[str, Callable[[pyarrow.Array], _Column]],
+    decoders: dict[str, Callable[[pyarrow.Array], Values]],
     schema: pyarrow.Schema,
 ) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]:
     keys, problems = decoders["key"](chunk.column("key"))
@@ -378,7 +294,7 @@ def _split(
 _REASON = "_reason"
 
 
-def decode_frame(frame: DataFrame, decoding: Decoding, parsers: Mapping[str, _Parse]) -> DataFrame:
+def decode_frame(frame: DataFrame, decoding: Decoding, parsers: Mapping[str, Parse]) -> DataFrame:
     """Add the parsed columns and the rejection reason, for `good_rows` and `rejected_rows`."""
     from pyspark.sql import functions as f
 
@@ -461,7 +377,7 @@ def _not_utf8(name: str) -> Column:
     return f.when(~valid, f.lit(f"{name}{NOT_UTF8}"))
 
 
-def _parsed(role: str, parse: _Parse, kind: Any) -> Column:
+def _parsed(role: str, parse: Parse, kind: Any) -> Column:
     from pyspark.sql import functions as f
     from pyspark.sql.types import StringType, StructField, StructType
 
@@ -511,21 +427,12 @@ class Decoded:
         self._avro = avro
         self._cached: DataFrame | None = None
         self._count = 0
-        self._warned = False
-        self._json: JsonDecoder | None = None
-        if decoding.value == JSON:
-            self._json = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
+        self._json = JsonValues(decoding) if decoding.value == JSON else None
 
     def check_keys(self, name: str, sampled: Callable[[], Iterable[bytes | None]] = list) -> None:
         """Warn once if a decoded or sampled record shares no key with the schema."""
-        if self._json is None or self._warned:
-            return
-        for value in sampled():
-            self._json(value)
-        if self._json.unmatched is not None:
-            self._warned = True
-            logger.warning("input %s: a record has none of the keys in schema=", name)
-            warn(NoKeyMatches(_unmatched_text(self._json.unmatched, self._decoding, name)))
+        if self._json is not None:
+            self._json.check_keys(name, sampled)
 
     def frames(
         self, read: Frame, spark: SparkSession | None, name: str, window_id: str, end: Json
@@ -553,12 +460,12 @@ class Decoded:
         rows = good_rows(marked, self._decoding, name)
         return rows, rejected_rows(marked)
 
-    def _prepare(self, end: Json, *, in_tasks: bool) -> dict[str, _Parse]:
+    def _prepare(self, end: Json, *, in_tasks: bool) -> dict[str, Parse]:
         """Fix this window's columns, and return the parsers of its keys and values."""
         decoding = self._decoding
-        parsers: dict[str, _Parse] = {}
+        parsers: dict[str, Parse] = {}
         if self._json is not None:
-            parsers["value"] = self._json
+            parsers["value"] = self._json.parse
             if in_tasks:
                 parsers["value"] = JsonDecoder(decoding.schema, pairs=False, options=decoding.json)
         if self._avro is not None:
@@ -570,7 +477,7 @@ class Decoded:
         return parsers
 
     def _tables(
-        self, read: pyarrow.Table, parsers: Mapping[str, _Parse], name: str, window_id: str
+        self, read: pyarrow.Table, parsers: Mapping[str, Parse], name: str, window_id: str
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
         if not self._decoding.active:
             return read, REJECTS.empty_table()

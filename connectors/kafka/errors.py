@@ -27,6 +27,7 @@ TransactionOpen, NothingMatches, NoKeyMatches and NewerSchema are warnings.
 
 from __future__ import annotations
 
+from connectors.messages import NoKeyMatches as NoKeyMatches
 from windowlog.errors import KitError
 
 
@@ -195,10 +196,6 @@ class TransactionOpen(UserWarning):
 
 class NothingMatches(UserWarning):
     """No topic matches an input's pattern, and it has read none yet."""
-
-
-class NoKeyMatches(UserWarning):
-    """A JSON record has none of the keys in `schema`, usually because it is wrapped."""
 
 
 class NewerSchema(UserWarning):

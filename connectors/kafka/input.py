@@ -38,17 +38,14 @@ from connectors.kafka.offsets import (
 from connectors.kafka.read import Measurer, Reading, check_options, explain_stall
 from connectors.kafka.sampling import plan_within_bytes
 from connectors.kafka.settings import (
-    BYTES,
-    MAX_BYTES_PER_WINDOW,
-    MAX_REJECTS,
     Settings,
     checked_decoding,
-    checked_json_options,
     checked_settings,
     first_position,
     milliseconds,
 )
 from connectors.kafka.watching import Watcher
+from connectors.messages import BYTES, MAX_BYTES_PER_WINDOW, MAX_REJECTS, checked_json_options
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip

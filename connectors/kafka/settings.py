@@ -8,17 +8,27 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias
-from zoneinfo import ZoneInfo
 
 import pyarrow
 
-from connectors.json_values import EPOCH_UNITS, JsonOptions
+from connectors.json_values import JsonOptions
 from connectors.kafka import security
 from connectors.kafka.fetch import SCHEMA
 from connectors.kafka.offsets import Offsets, PartitionSnapshot, Position, Snapshot, TopicPosition
 from connectors.kafka.registry import Address
 from connectors.kafka.registry_connection import check_registry, need_fastavro
+from connectors.messages import (
+    AVRO,
+    BYTES,
+    JSON,
+    MAX_BYTES_PER_WINDOW,
+    UTF8,
+    ValueDecoding,
+    checked_value_decoding,
+    kind_of,
+)
 from connectors.schema import arrow_type, schema_of
+from windowlog.arguments import check_choice, check_number
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
@@ -130,24 +140,6 @@ def _are_offsets(item: tuple[Any, Any]) -> bool:
     return all(isinstance(n, int) and not isinstance(n, bool) and n >= 0 for n in numbers)
 
 
-def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
-    """Accept one of the choices."""
-    if value not in choices:
-        allowed = f"Supported values: {', '.join(map(repr, choices))}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return str(value)
-
-
-def check_number(argument: str, value: Any, low: float, high: float) -> float:
-    """Accept a number from `low` to `high`. It must be an int if `low` is one."""
-    kind = int if isinstance(low, int) else int | float
-    if isinstance(value, bool) or not isinstance(value, kind) or not low <= value <= high:
-        what = "a whole number" if isinstance(low, int) else "a number of seconds"
-        allowed = f"Pass {what} from {low:.0f} to {high:.0f}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return value
-
-
 def check_client(value: Any) -> dict[str, Any]:
     """Accept kafka-python options, except those that the input sets itself."""
     if value is None:
@@ -181,14 +173,6 @@ def _renaming(given: str) -> str:
 # ----------------------------------------------------------------------------
 # Decoding options
 
-BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
-# The same reason that `json_values` gives.
-NOT_UTF8 = " is not UTF-8"
-_FAIL, _SET_ASIDE = "fail", "set_aside"
-# More rejects than this usually mean a wrong schema.
-MAX_REJECTS = 100
-# More than any window has.
-_MAX_REJECTS_MAX = 2**31 - 1
 
 # A rejected record is kept unchanged, together with the reason.
 REJECTS = pyarrow.schema(
@@ -202,15 +186,10 @@ REJECTS = pyarrow.schema(
 
 
 @dataclass(frozen=True, slots=True)
-class Decoding:
+class Decoding(ValueDecoding):
     """How keys and values are decoded. For Avro, a schema of None is left to the registry."""
 
     key: str = BYTES
-    value: str = BYTES
-    schema: Any = None
-    sets_aside: bool = False
-    max_rejects: int = MAX_REJECTS
-    json: JsonOptions = field(default_factory=JsonOptions)
     key_schema: Any = None
     registry: Address | None = None
 
@@ -220,8 +199,7 @@ class Decoding:
 
     def kind(self, role: str) -> Any:
         """Return the type of the decoded "key" or "value", in the form of `connectors.schema`."""
-        how, schema = (self.key, self.key_schema) if role == "key" else (self.value, self.schema)
-        return {BYTES: "binary", UTF8: "string"}.get(how, schema)
+        return kind_of(self.key, self.key_schema) if role == "key" else self.value_kind
 
     @property
     def active(self) -> bool:
@@ -237,35 +215,6 @@ class Decoding:
         )
 
 
-def checked_json_options(
-    value: Any, unwrap: Any, epoch_unit: Any, time_zone: Any, truncate_nanos: Any
-) -> JsonOptions:
-    """Validate the arguments that apply only to JSON and Avro, or raise BadArgument."""
-    if not isinstance(truncate_nanos, bool):
-        raise BadArgument(
-            argument="truncate_nanos", value=truncate_nanos, allowed="Pass True or False"
-        )
-    given = {"unwrap": unwrap, "epoch_unit": epoch_unit, "time_zone": time_zone}
-    for argument, one in (given | {"truncate_nanos": truncate_nanos}).items():
-        if one and value not in (JSON, AVRO):
-            allowed = "Also pass value='json' or value='avro'"
-            raise BadArgument(argument=argument, value=one, allowed=allowed)
-    if unwrap is not None and not (isinstance(unwrap, str) and all(unwrap.split("."))):
-        allowed = "Pass a key such as 'payload', or a path such as 'payload.after'"
-        raise BadArgument(argument="unwrap", value=unwrap, allowed=allowed)
-    if epoch_unit is not None:
-        check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
-    if time_zone is not None:
-        try:
-            ZoneInfo(time_zone)
-        except (KeyError, OSError, TypeError, ValueError):
-            allowed = "Pass the name of a time zone, such as 'UTC' or 'Europe/Berlin'"
-            raise BadArgument(argument="time_zone", value=time_zone, allowed=allowed) from None
-    return JsonOptions(
-        tuple(unwrap.split(".")) if unwrap else (), epoch_unit, time_zone, truncate_nanos
-    )
-
-
 def checked_decoding(
     key: Any,
     value: Any,
@@ -279,16 +228,12 @@ def checked_decoding(
     """Validate the decoding arguments, or raise BadArgument."""
     key = check_choice("key", key, (BYTES, UTF8, AVRO))
     value = check_choice("value", value, (BYTES, UTF8, JSON, AVRO))
-    what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
-    most = int(check_number("max_rejects", max_rejects, 1, _MAX_REJECTS_MAX))
-    if value != AVRO and (schema is not None) != (value == JSON):
-        allowed = "Pass schema= and value='json' together, or neither of them"
-        raise BadArgument(argument="schema", value=schema, allowed=allowed)
+    plain = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
     if key_schema is not None and key != AVRO:
         raise BadArgument(argument="key_schema", value=key_schema, allowed="Also pass key='avro'")
-    kind = schema_of(schema) if value == JSON else _avro_kind("schema", schema)
+    kind = plain.schema if value == JSON else _avro_kind("schema", schema)
     found = Decoding(
-        key, value, kind, what == _SET_ASIDE, most, json,
+        value, kind, plain.sets_aside, plain.max_rejects, json, key,
         _avro_kind("key_schema", key_schema), _registry(registry, AVRO in (key, value)),
     )  # fmt: skip
     if found.sets_aside and not found.active:
@@ -296,7 +241,7 @@ def checked_decoding(
             "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
             " value='json' or key='utf8'"
         )
-        raise BadArgument(argument="on_bad_record", value=what, allowed=allowed)
+        raise BadArgument(argument="on_bad_record", value=on_bad_record, allowed=allowed)
     return found
 
 
@@ -334,8 +279,6 @@ FALLBACKS = ("earliest", "latest")
 # This gives a plan of about 700 ranges, far below the log's limit.
 _WINDOW_RECORDS_MAX = 64 * 2**20
 _WINDOW_BYTES_MAX = 2**50
-# A quarter of Spark's default heap.
-MAX_BYTES_PER_WINDOW = 2**28
 STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
 
 # "earliest", "latest", "group", a timestamp, or offsets.

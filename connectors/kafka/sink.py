@@ -25,18 +25,12 @@ from connectors.kafka.producers import (
     Tuning,
     why_not_fast,
 )
-from connectors.kafka.settings import (
-    AVRO,
-    BYTES,
-    JSON,
-    Settings,
-    check_choice,
-    check_number,
-    connection_settings,
-)
+from connectors.kafka.settings import Settings, connection_settings
 from connectors.kafka.sink_connection import GRANT, SinkConnection, Topic
 from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable
 from connectors.kafka.transaction import Move, Transactions
+from connectors.messages import AVRO, BYTES, JSON
+from windowlog.arguments import check_choice, check_number
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone
 from windowlog.sink_place import SinkPlace

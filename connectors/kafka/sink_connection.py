@@ -7,12 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from connectors.kafka.client import Client, Connection
-from connectors.kafka.errors import (
-    AccessDenied,
-    BrokerNotTrusted,
-    BrokerUnavailable,
-    ClientMissing,
-)
+from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing
 from connectors.kafka.settings import Settings
 from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
 from windowlog.errors import KitError

@@ -1,4 +1,4 @@
-"""Turns recorded messages into rows and rejects, with the decoders of KafkaInput."""
+"""Turns recorded messages into rows and rejects."""
 
 from __future__ import annotations
 
@@ -10,8 +10,16 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.json_values import JsonDecoder
-from connectors.kafka.decode import SHOWN, Decoded, as_structs, as_texts, remedies_for
-from connectors.kafka.settings import JSON, UTF8, Decoding
+from connectors.messages import (
+    JSON,
+    SHOWN,
+    UTF8,
+    JsonValues,
+    ValueDecoding,
+    as_structs,
+    as_texts,
+    remedies_for,
+)
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
@@ -43,9 +51,9 @@ class Decoder:
         counts: The numbers of messages and of rejects in the last window, without skipped ones.
     """
 
-    def __init__(self, decoding: Decoding, name: str) -> None:
+    def __init__(self, decoding: ValueDecoding, name: str) -> None:
         self._decoding, self._name = decoding, name
-        self._keys = Decoded(decoding)
+        self._json = JsonValues(decoding) if decoding.value == JSON else None
         self.counts = 0, 0
 
     def tables(
@@ -73,7 +81,7 @@ class Decoder:
         if spark is None:
             return table
         kinds: dict[str, Any] = dict.fromkeys(table.column_names, "string")
-        value = "binary" if "reason" in kinds else self._decoding.kind("value")
+        value = "binary" if "reason" in kinds else self._decoding.value_kind
         kinds |= {"value": value, "timestamp": "timestamp", "headers": _HEADERS}
         fields = [{"name": name, "type": kind, "metadata": {}} for name, kind in kinds.items()]
         return as_dataframe(spark, table, spark_type({"type": "struct", "fields": fields}))
@@ -81,8 +89,8 @@ class Decoder:
     def _values(self, recorded: pyarrow.Table) -> tuple[pyarrow.Array, pyarrow.ChunkedArray]:
         """Return the decoded bodies, and for each message why it is rejected, or null."""
         decoding, bodies = self._decoding, recorded["value"]
-        if decoding.value == JSON:
-            self._keys.check_keys(self._name, bodies[:1].to_pylist)
+        if self._json is not None:
+            self._json.check_keys(self._name, bodies[:1].to_pylist)
             parse = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
             values, problems = as_structs(bodies, parse, arrow_type(decoding.schema))
         elif decoding.value == UTF8:

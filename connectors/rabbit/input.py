@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from connectors.kafka.settings import (
+from connectors.messages import (
     BYTES,
     JSON,
     MAX_BYTES_PER_WINDOW,
     MAX_REJECTS,
     UTF8,
-    check_choice,
-    check_number,
-    checked_decoding,
     checked_json_options,
+    checked_value_decoding,
 )
 from connectors.rabbit.consumer import Consumer, checked_queue
 from connectors.rabbit.decode import PART, Decoder, message_number
@@ -24,6 +22,7 @@ from connectors.rabbit.errors import IdMissing
 from connectors.rabbit.memory import RESET, IdMemory
 from connectors.rabbit.messages import RECORDED, IdRule, Message, NoId, as_table
 from connectors.rabbit.seen import SeenIds, id_hash
+from windowlog.arguments import check_choice, check_number
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument
 from windowlog.retry import Backoff
@@ -41,7 +40,6 @@ logger = logging.getLogger(__name__)
 # AMQP has 16 bits for the prefetch count.
 PREFETCH_MAX = 65_535
 _KEEP_IDS_MAX = 50_000_000
-_ON_BAD = ("fail", "set_aside")
 # Arrow has 31 bits for the offsets of a column's values.
 _WINDOW_BYTES_MAX = 2**30
 
@@ -133,14 +131,13 @@ class RabbitInput(Input):
         # The next window's messages arrive while this one is written.
         self._prefetch = min(2 * self._max_records, PREFETCH_MAX)
         self._timeout_s = check_number("stall_timeout_s", stall_timeout_s, 1.0, 3600.0)
-        self.sets_aside = check_choice("on_bad_record", on_bad_record, _ON_BAD) == "set_aside"
         check_choice("value", value, (BYTES, UTF8, JSON))
         if value != JSON and (unwrap or epoch_unit or time_zone or truncate_nanos):
             allowed = "unwrap=, epoch_unit=, time_zone= and truncate_nanos= need value='json'"
             raise BadArgument(argument="value", value=value, allowed=allowed)
         json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
-        decoding = checked_decoding(BYTES, value, schema, "fail", max_rejects, json)
-        self._decoding = replace(decoding, sets_aside=self.sets_aside)
+        self._decoding = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
+        self.sets_aside = self._decoding.sets_aside
         self._id_of = IdRule(id, json.unwrap)
         self._consumer: Consumer | None = None
         self._memory: IdMemory | None = None

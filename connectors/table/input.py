@@ -87,7 +87,7 @@ class TableInput(Input):
         max_bytes_per_window: int = 64 * 2**20,
         lock_wait_s: float = 30.0,
     ) -> None:
-        from connectors.table.databases import source_of
+        from connectors.table.databases.by_url import source_of
 
         if on_committed not in (None, "delete"):
             allowed = "Pass 'delete', or None to keep the rows"

@@ -24,8 +24,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult, Engine
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.modes import Mode
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 # The name under which SQL statements read a window's rows. It is private to the connection.
 RELATION = "windowed_rows_of_this_window"
@@ -116,7 +115,6 @@ class Database:
         in_file: The URL names a local file. Spools are then placed beside it.
         concurrent_ddl: Others can alter a table while the sink's connection is open.
         transactional_ddl: CREATE TABLE and ALTER TABLE do not commit the transaction.
-        has_relations: SQL can read a window through `relation`. Otherwise `write_rows` is used.
         table_options: SQLAlchemy's dialect options for new tables, such as `mysql_engine`.
         window_id_type: The type of the column that `replace_window` adds.
         add_column: The clause of ALTER TABLE that adds a column.
@@ -130,7 +128,6 @@ class Database:
     in_file = False
     concurrent_ddl = True
     transactional_ddl = True
-    has_relations = True
     table_options: ClassVar[Mapping[str, Any]] = {}
     window_id_type = "BIGINT"
     add_column = "ADD COLUMN"
@@ -499,12 +496,6 @@ class Database:
         for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
             if batch.num_rows:
                 connection.execute(insert, batch.to_pylist())
-
-    def write_rows(
-        self, connection: Connection, table: TableName, mode: Mode, rows: Rows, window_id: int
-    ) -> tuple[Any, ...] | None:
-        """Apply a built-in mode, or return an ambiguous key. Needed only without relations."""
-        raise NotImplementedError
 
     def staging_table_sql(self, table: str, columns: str) -> str:
         """Return the statement that creates a table for tasks to fill. A crash may empty it."""

@@ -32,7 +32,7 @@ from jdbc_sink.databases.base import (
 )
 from jdbc_sink.errors import TransactionOpen
 from jdbc_sink.guard import Guard
-from jdbc_sink.staging import Spool
+from jdbc_sink.rows import Spool
 from jdbc_sink.values import (
     findings_by_column,
 )
@@ -42,7 +42,7 @@ from windowlog.access.duckdb_recovery import sync_folder
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 logger = logging.getLogger(__name__)
 

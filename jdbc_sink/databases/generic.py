@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from sqlalchemy.types import TypeEngine
 
     from jdbc_sink.modes import Mode
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 # Databases that cannot commit two tables together through their drivers, with their dialects.
 _WITHOUT_TRANSACTIONS = {
@@ -76,7 +76,6 @@ class Generic(Database):
     """One sink's database. `engine` must be called first, as it determines the dialect."""
 
     transactional_ddl = False
-    has_relations = False
     add_column = "ADD"
 
     # Connections

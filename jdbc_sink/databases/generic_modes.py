@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 Row = dict[str, Any]
 Key = tuple[Any, ...]

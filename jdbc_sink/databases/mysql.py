@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from sqlalchemy.types import TypeEngine
 
     from jdbc_sink.databases.base import Deletion, Merge, TableName, ValueCheck
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
     from windowlog.access.servers import Password
 
 # The collation that compares bytes and does not ignore trailing spaces. Each server has its own

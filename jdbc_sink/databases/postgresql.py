@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult, Engine
 
     from jdbc_sink.databases.base import ValueCheck
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 _TIMEOUT_MS_MAX = 2**31 - 1
 # The ledger must not lose a commit that the log has recorded. Stricter levels than `on` are kept.

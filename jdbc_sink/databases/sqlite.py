@@ -50,7 +50,7 @@ from windowlog.errors import BadArgument
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from jdbc_sink.staging import Rows
+    from jdbc_sink.rows import Rows
 
 
 _REMEDIES = (

@@ -12,7 +12,7 @@ from typing import Any
 import duckdb
 import pytest
 
-from jdbc_sink.databases import database_of
+from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import DatabaseFailed
 from tests.jdbc_sink.processes import another_process
 from tests.jdbc_sink.windows import Bench, ask

@@ -7,7 +7,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from jdbc_sink.databases import database_of
+from jdbc_sink.dialects import database_of
 from tests.jdbc_sink.test_doublewrite import HEADER, TABLES, Moment, lay, opens, through_the_kit
 from tests.jdbc_sink.windows import Bench
 from windowlog.access.duckdb_recovery import Doublewrite

@@ -14,7 +14,7 @@ import sqlalchemy
 
 from jdbc_sink import accumulate, append
 from jdbc_sink.databases import duckdb as databases_duckdb
-from jdbc_sink.staging import Spool, SpoolFile
+from jdbc_sink.rows import Spool, SpoolFile
 from tests.jdbc_sink.windows import Bench, ask
 from windowlog.errors import NotHeld
 

@@ -8,6 +8,7 @@ from sqlalchemy.dialects import registry
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 
 from jdbc_sink import JdbcSink, accumulate, append, databases, replace_window, sql, upsert
+from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import BadValue, TargetUnsuitable, TransactionEnded
 from tests.jdbc_sink.windows import Bench, ask
 from windowed.testing.sink_contract import SinkContract
@@ -39,11 +40,11 @@ def dropped_in(tmp_path_factory, monkeypatch):
 
 
 def test_a_dialect_without_a_file_is_generic(dropped_in):
-    assert type(databases.database_of("acme:///x.db")[0]).__name__ == "Acme"
+    assert type(database_of("acme:///x.db")[0]).__name__ == "Acme"
     with pytest.raises(BadArgument, match="Supported databases: acme, duckdb, mariadb, "):
         JdbcSink("x.db", table="words")
     dropped_in.unlink()
-    assert type(databases.database_of("acme:///x.db")[0]).__name__ == "Generic"
+    assert type(database_of("acme:///x.db")[0]).__name__ == "Generic"
 
 
 @pytest.mark.parametrize("module", ["base", "generic", "duckdb_types"])

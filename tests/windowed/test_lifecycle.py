@@ -9,9 +9,9 @@ import pytest
 from tests.windowed.made import HeardInput, HeardSink, pipeline, rows
 from tests.windowlog.drafts import begun, records
 from windowed import lifecycle
+from windowed.components import Parts
 from windowed.errors import LedgerLost, LogMismatch
 from windowed.facts import ReadOnlyMemory
-from windowed.lifecycle import Parts
 from windowed.testing.fakes import ListSink, ListStore
 from windowed.testing.faults import STORAGE_VERBS, Crash, Fuse, Seam
 from windowlog.errors import Fenced

@@ -8,8 +8,8 @@ import pytest
 from tests.windowed.made import Ear, pipeline
 from tests.windowed.test_run import Arriving
 from windowed import every, forever, windows
-from windowed.lifecycle import SystemClock
 from windowed.polling import CpuMeter, Pauses
+from windowed.stopping import SystemClock
 from windowed.testing import ListSink, ManualClock
 
 

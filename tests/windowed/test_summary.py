@@ -206,7 +206,7 @@ def test_an_error_after_a_signal_is_an_error_where_spark_is_there(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It has nothing to do with it."""
-    monkeypatch.setattr("windowed.lifecycle.GONE_S", 0.3)
+    monkeypatch.setattr("windowed.stopping.GONE_S", 0.3)
 
     def transform(lines: Any) -> Any:
         signal.raise_signal(signal.SIGTERM)

@@ -14,7 +14,7 @@ from connectors.files.executors_source import RangeSource
 from jdbc_sink import JdbcSink
 from windowed import Pipeline
 from windowed.errors import WorkersUnfit
-from windowed.lifecycle import explaining_worker_errors
+from windowed.workers import explaining_worker_errors
 from windowlog import WindowLog
 
 if TYPE_CHECKING:

@@ -21,8 +21,8 @@ from windowlog.storage.mirrored import pair_of
 from windowlog.wiring import Adoption, Held, InputIdentity
 
 if TYPE_CHECKING:
+    from windowed.components import Parts
     from windowed.facts import StateFacts
-    from windowed.lifecycle import Parts
     from windowlog.contracts import Storage
     from windowlog.storage.mirror_sides import Side
     from windowlog.storage.mirrored import MirroredStorage

@@ -20,12 +20,12 @@ from uuid import uuid4
 import typer
 
 from windowed import errors, lifecycle
-from windowed.errors import ChoiceRefused, NotLocated
+from windowed.components import close_quietly
 from windowed.facts import ReadOnlyMemory
-from windowed.lifecycle import close_quietly
 from windowed.pipeline import LOCATED, Pipeline, folder_note
 from windowed.progress import count_text
 from windowed.recovery import TABLE
+from windowed.run_errors import ChoiceRefused, NotLocated
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
 from windowlog.contracts import InputContext
@@ -35,8 +35,8 @@ from windowlog.window import Draft
 from windowlog.wiring import Adoption
 
 if TYPE_CHECKING:
+    from windowed.components import Parts
     from windowed.facts import Facts
-    from windowed.lifecycle import Parts
     from windowlog.contracts import Input
     from windowlog.values import Json, Seek
     from windowlog.window import Window

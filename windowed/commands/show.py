@@ -28,8 +28,8 @@ from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
+    from windowed.components import Parts
     from windowed.facts import InputFacts, SinkFacts
-    from windowed.lifecycle import Parts
     from windowlog.contracts import Storage
     from windowlog.values import Json
 

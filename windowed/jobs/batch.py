@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, Any, cast
 
+from windowed.components import error_name
 from windowed.decisions import TwoPhases
 from windowed.frames import (
     arrow_schema,
@@ -34,7 +35,6 @@ from windowed.jobs.runs import (
     RedoUnsupported,
     open_run,
 )
-from windowed.lifecycle import error_name
 from windowed.loop import Timing
 from windowed.progress import Listener, WindowMetrics, count_text
 from windowed.spark_plans import plans_of, warn_if_not_deterministic

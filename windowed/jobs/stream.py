@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 import pyarrow
 
+from windowed.components import error_name
 from windowed.decisions import TwoPhases
 from windowed.frames import (
     cached,
@@ -30,7 +31,6 @@ from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
 from windowed.jobs.ledgers import align, checked_adopt
 from windowed.jobs.refusals import STREAM, position
-from windowed.lifecycle import error_name
 from windowed.loop import Timing
 from windowed.progress import Listener, WindowMetrics
 from windowed.spark_plans import plans_of, warn_if_not_deterministic

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from windowed.lifecycle import Parts, error_name
+from windowed.components import Parts, error_name
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowlog.access.urls import shown_place
 from windowlog.codec import format_time, parse_time

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import re
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING
 
-from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument
-from windowlog.storage.by_url import storage_for, url_storages
-from windowlog.storage.database import DatabaseStorage, is_engine_or_url
+from windowlog.storage.database import DatabaseStorage
 from windowlog.storage.hdfs import HdfsStorage
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 from windowlog.storage.mirrored import MirroredStorage
+from windowlog.storage.opening import Place, open_sides, open_storage
 
 if TYPE_CHECKING:
-    from sqlalchemy import URL, Engine
-
     from windowlog.storage.objects import ObjectStorage
 
 __all__ = [
@@ -33,13 +26,6 @@ __all__ = [
     "open_storage",
 ]
 
-Place: TypeAlias = "str | os.PathLike[str] | URL | Engine | Storage"
-
-# Also matches a URL with too few slashes, so that a typo does not create a folder `webhdfs:`.
-_SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+._-]+):(?:[A-Za-z0-9+.-]+:)?/")
-# Database URLs that need no slashes, such as jdbc:sqlite:log.db.
-_WITHOUT_SLASHES = ("jdbc:", "sqlite:", "duckdb:")
-
 
 def __getattr__(name: str) -> type[ObjectStorage]:
     """Import ObjectStorage only for the programs that use it."""
@@ -48,66 +34,3 @@ def __getattr__(name: str) -> type[ObjectStorage]:
     from windowlog.storage.objects import ObjectStorage
 
     return ObjectStorage
-
-
-def open_storage(where: Place) -> Storage:
-    """Return the storage at a location, without reading or creating anything.
-
-    Args:
-        where: A local path, a URL such as `s3://…`, `webhdfs://…` or `postgresql://…`, a
-            SQLAlchemy engine, or a Storage, which is returned as it is.
-
-    Raises:
-        BadArgument: The value is none of these, or no storage supports the URL's scheme.
-
-    Example:
-        >>> open_storage("/var/lib/wordcount").describe()
-        '/var/lib/wordcount'
-    """
-    if _is_database(where):
-        with naming_argument(url="where"):
-            return DatabaseStorage(cast("str | URL | Engine", where))
-    if isinstance(where, str) and _SCHEME.match(where.lstrip()):
-        scheme, separator, _ = where.partition("://")
-        kind = storage_for(scheme) if separator else None
-        if kind is None:
-            raise _unsupported(where)
-        with naming_argument(url="where"):
-            return kind(where)
-    if not Storage.missing_methods(where):
-        return cast("Storage", where)
-    if not isinstance(where, str | os.PathLike):
-        raise _unsupported(where)
-    refuse_bare_address("where", where, "webhdfs")
-    return LocalStorage(where)
-
-
-def _is_database(where: object) -> bool:
-    """Recognise the forms of a database that have no `scheme://`."""
-    if isinstance(where, str):
-        return where.startswith(_WITHOUT_SLASHES) and not os.path.isdir(where)
-    # Paths and storages come first, so that they do not import SQLAlchemy.
-    is_other = isinstance(where, os.PathLike) or not Storage.missing_methods(where)
-    return not is_other and is_engine_or_url(where)
-
-
-def _unsupported(where: object) -> BadArgument:
-    urls = ", ".join(kind.url_example for kind in url_storages() if kind.url_example)
-    allowed = f"Pass the path of a local folder, {urls}, or a Storage such as MemoryStorage()"
-    return BadArgument(argument="where", value=shown_place(where), allowed=allowed)
-
-
-def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
-    """Return the storage of a log, mirrored if `mirror` is given. Does no I/O."""
-    if not isinstance(required, bool):
-        allowed = "Pass True or False"
-        raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
-    if mirror is not None:
-        first = open_storage(where)
-        with naming_argument(where="mirror"):
-            second = open_storage(mirror)
-        return MirroredStorage(first, second, required=required)
-    if not required:
-        allowed = "This log has no mirror. Add mirror=, or leave out mirror_required="
-        raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
-    return open_storage(where)

@@ -10,16 +10,17 @@ from typing import ClassVar
 
 import pyarrow.compute
 
+from connectors.arrow_types import map_leaves, spark_type
 from connectors.files.file_readers import Read
-from connectors.files.formats._casts import Caster, as_json, map_leaves, plain, spark_type
+from connectors.files.formats._casts import Caster, as_json, plain
 from connectors.files.formats._columns import match_columns, name_key
+from connectors.files.formats._notation import OptionParser
 from connectors.files.formats._typed import (
     Ambiguous,
     Bad,
     Decoded,
     FileFault,
     NotThisFormat,
-    OptionParser,
     SeekableFile,
     TypedFormat,
     flag,

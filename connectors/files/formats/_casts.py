@@ -13,6 +13,7 @@ from typing import Any
 import pyarrow
 from pyarrow import compute, types
 
+from connectors.arrow_types import LISTS, WIDER
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import Ambiguous, WrongColumns
 from connectors.files.formats._values import AmbiguousValue, Converter, Notation
@@ -22,59 +23,8 @@ Converted = tuple[pyarrow.Array, dict[int, str]]
 _Cast = Callable[[pyarrow.Array, pyarrow.DataType], pyarrow.Array]
 
 _TEXT = pyarrow.string()
-_SPARK_DIGITS_MAX = 38
 _ARROW_DIGITS_MAX = 76
 _VALUE_CHARACTERS_SHOWN = 80
-# Arrow types that Spark lacks, and the types that hold all their values.
-_WIDER = {
-    pyarrow.uint8(): pyarrow.int16(),
-    pyarrow.uint16(): pyarrow.int32(),
-    pyarrow.uint32(): pyarrow.int64(),
-    pyarrow.uint64(): pyarrow.decimal128(20, 0),
-    pyarrow.float16(): pyarrow.float32(),
-    pyarrow.large_string(): _TEXT,
-    pyarrow.string_view(): _TEXT,
-    pyarrow.large_binary(): pyarrow.binary(),
-    pyarrow.binary_view(): pyarrow.binary(),
-    pyarrow.date64(): pyarrow.date32(),
-}
-_LISTS = (
-    pyarrow.ListType,
-    pyarrow.MapType,
-    pyarrow.LargeListType,
-    pyarrow.FixedSizeListType,
-    pyarrow.ListViewType,
-    pyarrow.LargeListViewType,
-)
-
-
-def map_leaves(
-    field: pyarrow.Field, change: Callable[[pyarrow.Field], pyarrow.DataType]
-) -> pyarrow.DataType:
-    """Return the field's type with `change` applied to each part that is not nested, in order."""
-    kind = field.type
-    if isinstance(kind, pyarrow.BaseExtensionType) and kind != pyarrow.uuid():
-        return map_leaves(field.with_type(kind.storage_type), change)
-    if types.is_struct(kind):
-        return pyarrow.struct([(each.name, map_leaves(each, change)) for each in kind])
-    if types.is_map(kind):
-        return pyarrow.map_(map_leaves(kind.key_field, change), map_leaves(kind.item_field, change))
-    if isinstance(kind, _LISTS):
-        return pyarrow.list_(map_leaves(kind.value_field, change))
-    return change(field)
-
-
-def spark_type(field: pyarrow.Field) -> pyarrow.DataType:
-    """Return the closest type that a schema can name, for a field that is not nested."""
-    kind = field.type.value_type if types.is_dictionary(field.type) else field.type
-    if types.is_timestamp(kind):
-        return pyarrow.timestamp("us", kind.tz and "UTC")
-    if types.is_decimal(kind):
-        fits = kind.precision <= _SPARK_DIGITS_MAX
-        return pyarrow.decimal128(kind.precision, kind.scale) if fits else _TEXT
-    if kind == pyarrow.uuid() or types.is_time(kind) or types.is_duration(kind):
-        return _TEXT
-    return pyarrow.binary() if types.is_fixed_size_binary(kind) else _WIDER.get(kind, kind)
 
 
 def plain(values: pyarrow.Array) -> pyarrow.Array:
@@ -92,7 +42,7 @@ def plain(values: pyarrow.Array) -> pyarrow.Array:
         return compute.binary_join_element_wise(counts, kind.unit, " ")
     if types.is_fixed_size_binary(kind):
         return values.cast(pyarrow.binary())
-    return values.cast(_WIDER[kind]) if not types.is_nested(kind) and kind in _WIDER else values
+    return values.cast(WIDER[kind]) if not types.is_nested(kind) and kind in WIDER else values
 
 
 @dataclass(frozen=True)
@@ -136,7 +86,7 @@ class Caster:
             return pyarrow.nulls(len(values), target), {}
         if types.is_struct(kind) and types.is_struct(target):
             return self.struct(values, target, within=f"{name}.")
-        lists = isinstance(kind, _LISTS) and isinstance(target, _LISTS)
+        lists = isinstance(kind, LISTS) and isinstance(target, LISTS)
         if lists and types.is_map(kind) == types.is_map(target):
             return self._list(values, target, name)
         converted, faults = self._scalars(values, target, name)
@@ -309,7 +259,7 @@ def _shown(value: pyarrow.Scalar) -> Any:
         return _shown(value.value)
     if types.is_struct(kind):
         return {field.name: _shown(value[at]) for at, field in enumerate(kind)}
-    if isinstance(kind, _LISTS):
+    if isinstance(kind, LISTS):
         return [_shown(each) for each in value.values]
     if isinstance(value, pyarrow.BinaryScalar):
         return bytes(value.as_buffer()).decode("utf-8", "backslashreplace")

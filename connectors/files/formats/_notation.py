@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from functools import partial
+from typing import Any
 from zoneinfo import ZoneInfo
 
 from connectors.files.formats._date_patterns import DatePattern
-from connectors.files.formats._typed import OptionParser
 
 
 class BadValue(Exception):
@@ -110,3 +110,6 @@ _OPTIONS: dict[str, tuple[str, OptionParser]] = {
 OPTION_PARSERS: dict[str, OptionParser] = {
     name: partial(_checked, parse) for name, (_, parse) in _OPTIONS.items()
 }
+
+# Checks and converts an option's value. Its ValueError says what to pass instead.
+OptionParser = Callable[[Any], Any]

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 import pyarrow
 
 from connectors.files.file_readers import Read
-from connectors.files.formats import Format
+from connectors.files.formats._base import Format
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._typed import Bad, Decoded, FileFault, TypedFormat, WrongColumns
 from connectors.files.formats._values import AmbiguousValue, Converter, Notation, can_convert

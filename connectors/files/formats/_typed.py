@@ -5,16 +5,14 @@ from __future__ import annotations
 import copy
 import io
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
 from connectors.files.file_readers import Read
-from connectors.files.formats import Format
-
-# Checks and converts an option's value. Its ValueError says what to pass instead.
-OptionParser = Callable[[Any], Any]
+from connectors.files.formats._base import Format
+from connectors.files.formats._notation import OptionParser
 
 
 class Bad(NamedTuple):

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import io
-import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple
 
 import pyarrow
 
+from connectors.avro_types import translate
 from connectors.files.file_readers import Read
 from connectors.files.formats._binary import BATCH_BYTES, BATCH_ROWS, BinaryFormat, StoredTable
 from connectors.files.formats._typed import Decoded, SeekableFile, TypedFormat
@@ -19,30 +19,6 @@ _SYNC_BYTES = 16
 _HEADER_METADATA = {"type": "map", "values": "bytes"}
 _MALFORMED = (EOFError, IndexError, ValueError)
 _BUFFER_BYTES = 2**16
-_DECIMAL_DIGITS_MAX = 38
-_SIMPLE = {
-    "null": pyarrow.null(),
-    "boolean": pyarrow.bool_(),
-    "int": pyarrow.int32(),
-    "long": pyarrow.int64(),
-    "float": pyarrow.float32(),
-    "double": pyarrow.float64(),
-    "bytes": pyarrow.binary(),
-    "fixed": pyarrow.binary(),
-    "string": pyarrow.string(),
-    "enum": pyarrow.string(),
-}
-_LOGICAL = {
-    ("int", "date"): pyarrow.date32(),
-    ("int", "time-millis"): pyarrow.time32("ms"),
-    ("long", "time-micros"): pyarrow.time64("us"),
-    ("long", "timestamp-millis"): pyarrow.timestamp("ms", "UTC"),
-    ("long", "timestamp-micros"): pyarrow.timestamp("us", "UTC"),
-    ("long", "timestamp-nanos"): pyarrow.timestamp("ns", "UTC"),
-    ("long", "local-timestamp-millis"): pyarrow.timestamp("ms"),
-    ("long", "local-timestamp-micros"): pyarrow.timestamp("us"),
-    ("long", "local-timestamp-nanos"): pyarrow.timestamp("ns"),
-}
 
 
 class Avro(BinaryFormat):
@@ -145,7 +121,7 @@ class _Table(StoredTable):
         self._blocks = _fastavro().block_reader(io.BufferedReader(file, _BUFFER_BYTES))
         # Parsing gives each named type its full name.
         written = _fastavro().parse_schema(self._blocks.writer_schema, _ignore_default_error=True)
-        self._row = _translate(written, {})
+        self._row = translate(written, {})
         kind = self._row.arrow
         self._has_fields = pyarrow.types.is_struct(kind)
         self.schema = pyarrow.schema(list(kind) if self._has_fields else [("value", kind)])
@@ -168,84 +144,6 @@ class _Table(StoredTable):
         values = pyarrow.array(list(map(self._row.adapted, records)), self._row.arrow)
         columns = values.flatten() if self._has_fields else [values]
         return pyarrow.RecordBatch.from_arrays(columns, schema=self.schema)
-
-
-class _Type(NamedTuple):
-    """An Arrow type. `adapt` converts fastavro's values if pyarrow cannot take them as they are."""
-
-    arrow: pyarrow.DataType
-    adapt: Callable[[Any], Any] | None = None
-
-    def adapted(self, value: Any) -> Any:
-        return value if value is None or self.adapt is None else self.adapt(value)
-
-
-def as_text(value: Any) -> str:
-    """Return the text of a value that no column type can hold."""
-    if isinstance(value, dict | list | tuple | bool):
-        return json.dumps(value, ensure_ascii=False, default=as_text)
-    return value.hex() if isinstance(value, bytes) else str(value)
-
-
-_AS_TEXT = _Type(pyarrow.string(), as_text)
-
-
-def column_type(schemas: list[Any]) -> pyarrow.DataType:
-    """Return the type of the last parsed schema, which may refer to types of the others."""
-    named: dict[str, _Type] = {}
-    found = [_translate(schema, named) for schema in schemas]
-    return found[-1].arrow
-
-
-def _translate(avro: Any, named: dict[str, _Type]) -> _Type:
-    """Translate an Avro schema, and add the types that it defines to `named`."""
-    if isinstance(avro, str):
-        return named.get(avro) or _Type(_SIMPLE[avro])
-    if isinstance(avro, list):
-        return _union([_translate(member, named) for member in avro])
-    if avro["type"] == "array":
-        item = _translate(avro["items"], named)
-        adapt = item.adapt and (lambda values: list(map(item.adapted, values)))
-        return _Type(pyarrow.list_(item.arrow), adapt)
-    if avro["type"] == "map":
-        item = _translate(avro["values"], named)
-        adapt = item.adapt and (lambda values: [(k, item.adapted(v)) for k, v in values.items()])
-        return _Type(pyarrow.map_(pyarrow.string(), item.arrow), adapt)
-    found = _record(avro, named) if "fields" in avro else _scalar(avro)
-    if "name" in avro:
-        named[avro["name"]] = found
-    return found
-
-
-def _record(avro: Any, named: dict[str, _Type]) -> _Type:
-    named[avro["name"]] = _AS_TEXT  # No column type can contain itself.
-    fields = {field["name"]: _translate(field["type"], named) for field in avro["fields"]}
-    special = {name: kind for name, kind in fields.items() if kind.adapt}
-
-    def adapt(record: dict[str, Any]) -> dict[str, Any]:
-        return record | {name: kind.adapted(record[name]) for name, kind in special.items()}
-
-    struct = pyarrow.struct([(name, kind.arrow) for name, kind in fields.items()])
-    return _Type(struct, adapt if special else None) if fields else _AS_TEXT
-
-
-def _union(members: list[_Type]) -> _Type:
-    members = [member for member in members if member.arrow != pyarrow.null()] or members
-    for narrow, wide in (("int", "long"), ("float", "double")):
-        if {member.arrow for member in members} == {_SIMPLE[narrow], _SIMPLE[wide]}:
-            return _Type(_SIMPLE[wide])
-    return members[0] if len(members) == 1 else _AS_TEXT
-
-
-def _scalar(avro: Any) -> _Type:
-    base, logical = avro["type"], avro.get("logicalType")
-    if logical == "decimal" and base in ("bytes", "fixed"):
-        if avro["precision"] > _DECIMAL_DIGITS_MAX:
-            return _AS_TEXT
-        return _Type(pyarrow.decimal128(avro["precision"], avro.get("scale", 0)))
-    if logical in ("uuid", "duration"):
-        return _AS_TEXT
-    return _Type(_LOGICAL.get((base, logical), _SIMPLE[base]))
 
 
 FORMAT = Avro()

@@ -20,12 +20,12 @@ from connectors.files.formats._csv_cells import Cells, printable
 from connectors.files.formats._csv_layout import Layout, find_layout, first_value, is_empty
 from connectors.files.formats._csv_non_records import NonRecords
 from connectors.files.formats._csv_syntax import Encoding, Syntax
+from connectors.files.formats._notation import OptionParser
 from connectors.files.formats._typed import (
     Ambiguous,
     Bad,
     Decoded,
     NotThisFormat,
-    OptionParser,
     TypedFormat,
     WrongColumns,
     flag,

@@ -29,14 +29,8 @@ from connectors.files.formats._json_records import (
     starts_with_array,
     starts_with_documents,
 )
-from connectors.files.formats._typed import (
-    Bad,
-    Decoded,
-    NotThisFormat,
-    OptionParser,
-    TypedFormat,
-    flag,
-)
+from connectors.files.formats._notation import OptionParser
+from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, flag
 from connectors.files.formats._values import OPTION_PARSERS, AmbiguousValue, merge_types
 from connectors.files.formats.lines import Lines
 from connectors.json_values import EPOCH_UNITS, JsonParser, Unfit, other_type

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pyarrow.compute
 
 from connectors.files.file_readers import Read
-from connectors.files.formats import Format
+from connectors.files.formats._base import Format
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

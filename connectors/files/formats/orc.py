@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pyarrow.orc
 
+from connectors.arrow_types import map_leaves
 from connectors.files.file_readers import Read
 from connectors.files.formats._binary import BATCH_ROWS, BinaryFormat, StoredTable, retyped
-from connectors.files.formats._casts import map_leaves
 from connectors.files.formats._typed import SeekableFile, WrongColumns
 
 # The last field of the postscript. Only the postscript's length, one byte, follows it.

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from connectors.files import file_table, filesystems, working_set
+from connectors.files import file_table, local_filesystem, working_set
 from tests.connectors.files.world import World
 from tests.machine import absent
 
@@ -48,7 +48,7 @@ def any_world(
 ) -> World:
     """The world twice: on a file system that keeps birth times, and on one that does not."""
     if request.param == "no birth times":
-        monkeypatch.setattr(filesystems, "_statx", None)
+        monkeypatch.setattr(local_filesystem, "_statx", None)
     return make_world()
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from connectors.files import filesystems, planning
+from connectors.files import local_filesystem, planning
 from connectors.files.errors import FileRewritten, FileTruncated, UnreadVanished
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import NAME, World
@@ -288,4 +288,4 @@ def test_a_file_that_vanishes_while_it_is_planned_is_no_error(
 
 
 def _has_births(world: World) -> bool:
-    return filesystems.status_at(os.fsencode(world.folder)).id.born_ns != 0
+    return local_filesystem.status_at(os.fsencode(world.folder)).id.born_ns != 0

@@ -10,7 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from connectors import FileInput
-from connectors.files import cleanup, filesystems, removers
+from connectors.files import cleanup, local_filesystem, removers
 from connectors.files.errors import FileKept, NotRemoved
 from tests.connectors.files.hdfs_world import HdfsWorld
 from windowed import Pipeline, windows
@@ -98,7 +98,7 @@ def test_a_move_keeps_subfolders_and_overwrites_nothing(job, target):
 @pytest.mark.parametrize("birth_times", [True, False])
 def test_deliveries_may_reuse_the_name_and_the_inode(job, birth_times, monkeypatch):
     if not birth_times:
-        monkeypatch.setattr(filesystems, "_statx", None)
+        monkeypatch.setattr(local_filesystem, "_statx", None)
     for number in "345":
         job.run()
         deliver("a.txt", f"{number}\n")

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from connectors.files import filesystems, planning
+from connectors.files import local_filesystem, planning
 from connectors.files.errors import LineTooLong
 from connectors.files.formats import lines
 from tests.connectors.files.conftest import MakeWorld
@@ -271,7 +271,7 @@ def test_a_touched_file_that_vanishes_while_it_is_planned_is_not_missed(any_worl
 def test_a_new_file_waits_since_it_came_into_being(world: World) -> None:
     """A time in the future, or one that is set again and again, does not push it back."""
     world.write("a", "a\n")
-    if filesystems.status_at(os.fsencode(world.folder / "a")).id.born_ns == 0:
+    if local_filesystem.status_at(os.fsencode(world.folder / "a")).id.born_ns == 0:
         absent("a file system with birth times")
     world.write("b", "b\n")
     world.set_time("a", -1000)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from connectors.files import filesystems
+from connectors.files import filesystems, local_filesystem
 from connectors.files.filesystems import FileId, Head
 from tests.machine import absent
 
@@ -21,7 +21,10 @@ def _statuses(path: Path) -> list[filesystems.Status]:
     """By path, and of the open file."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        return [filesystems.status_at(os.fsencode(path)), filesystems.status_of(descriptor)]
+        return [
+            local_filesystem.status_at(os.fsencode(path)),
+            local_filesystem.status_of(descriptor),
+        ]
     finally:
         os.close(descriptor)
 
@@ -32,7 +35,7 @@ def test_a_status_is_what_stat_says(
 ) -> None:
     """Device, inode, mode, size and time to the nanosecond; links are followed."""
     if not with_statx:
-        monkeypatch.setattr(filesystems, "_statx", None)
+        monkeypatch.setattr(local_filesystem, "_statx", None)
     path = tmp_path / "a b"
     path.write_bytes(b"12345")
     os.utime(path, ns=(1, 1_234_567_890_123_456_789))
@@ -60,7 +63,7 @@ def test_what_is_not_there_is_an_error(tmp_path: Path) -> None:
     """With its name, with and without statx."""
     missing = os.fsencode(tmp_path / "missing")
     with pytest.raises(FileNotFoundError, match="missing"):
-        filesystems.status_at(missing)
+        local_filesystem.status_at(missing)
 
 
 @pytest.mark.parametrize("code", [errno.ENOSYS, errno.EPERM])
@@ -73,7 +76,7 @@ def test_a_system_that_forbids_statx_has_no_birth_times(
         ctypes.set_errno(code)
         return -1
 
-    monkeypatch.setattr(filesystems, "_statx", forbidden)
+    monkeypatch.setattr(local_filesystem, "_statx", forbidden)
     (tmp_path / "a").write_bytes(b"123")
     for status in _statuses(tmp_path / "a"):
         assert (status.size, status.id.born_ns) == (3, 0)

@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from connectors import FileInput
-from connectors.files import file_table, filesystems, index, working_set
+from connectors.files import file_table, filesystems, index, local_filesystem, working_set
 from connectors.files.errors import FileInDoubt
 from connectors.files.index import Index
 from tests.connectors.files import test_rotation_model
@@ -36,13 +36,13 @@ def saved(world):
 
 @pytest.fixture
 def opened(monkeypatch):
-    paths, real = set(), filesystems.LocalFileSystem.open
+    paths, real = set(), local_filesystem.LocalFileSystem.open
 
     def recording(self, path, name):
         paths.add(path)
         return real(self, path, name)
 
-    monkeypatch.setattr(filesystems.LocalFileSystem, "open", recording)
+    monkeypatch.setattr(local_filesystem.LocalFileSystem, "open", recording)
     return paths
 
 
@@ -55,9 +55,9 @@ def test_a_listing_in_columns_equals_one_of_objects(any_world, monkeypatch, glob
     os.symlink("b.txt", folder / "a.txt")
     os.utime(folder / "sub/c.txt", (0, 10**10))  # the year 2286
     arguments = str(folder), filesystems.compile_pattern(glob), NAME
-    columns = filesystems.walk(*arguments)
+    columns = local_filesystem.walk(*arguments)
     monkeypatch.setattr(file_table, "FEW_FILES", 100)
-    objects = filesystems.walk(*arguments)
+    objects = local_filesystem.walk(*arguments)
     assert type(columns.files) is not type(objects.files)
     assert (dict(columns.files), columns.others) == (objects.files, objects.others)
     paths = [seen.path for seen in (columns.files | columns.others).values()]

@@ -12,7 +12,7 @@ import pytest
 from pyspark import SparkFiles
 
 from connectors import FileInput
-from connectors.files import local_copy, reading
+from connectors.files import line_copies, local_copy, reading
 from windowed import Pipeline
 from windowed.testing import ListSink
 
@@ -115,8 +115,8 @@ def test_no_row_group_is_a_huge_object_for_the_jvm(spark, world, scratch, encodi
 @pytest.mark.parametrize("count", [5, 40])  # Spark lists more than 32 paths in a job
 def test_many_files_keep_their_order(spark, count):
     rows = [{"value": "x" * (n * 7 % 11 * 100), "path": "a", "offset": n} for n in range(count)]
-    tasks = [[pyarrow.RecordBatch.from_pylist([row], local_copy.SCHEMA)] for row in rows]
-    frame, _ = local_copy.copy_lines(spark, tasks)
+    tasks = [[pyarrow.RecordBatch.from_pylist([row], line_copies.SCHEMA)] for row in rows]
+    frame, _ = line_copies.copy_lines(spark, tasks)
     assert [row.asDict() for row in frame.collect()] == rows
 
 
@@ -200,7 +200,7 @@ def test_executors_read_if_the_disk_is_full(spark, world, scratch, monkeypatch, 
         Path(path).touch()
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(local_copy, "_write", write)
+    monkeypatch.setattr(line_copies, "_write", write)
     pipeline, sink = pipeline_of(world)
     assert pipeline.run(spark, progress=False).records == len(ROWS)
     assert rows_of(sink) == ROWS

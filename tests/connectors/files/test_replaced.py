@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 
-from connectors.files import filesystems
+from connectors.files import local_filesystem
 from connectors.files.errors import FileInDoubt, FileReplaced, FileRewritten, UnreadVanished
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
@@ -264,7 +264,7 @@ def test_without_birth_times_an_inode_that_is_used_again_hides_no_unread_rest(
 ) -> None:
     """Other first bytes are another file; what was not read of the one before is not passed over
     silently."""
-    monkeypatch.setattr(filesystems, "_statx", None)
+    monkeypatch.setattr(local_filesystem, "_statx", None)
     world = make_world(max_bytes_per_window=1)
     world.write("a.txt", "one\ntwo\n")
     assert world.run.window() is not None

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from connectors import FileInput
-from connectors.files import filesystems
+from connectors.files import filesystems, local_filesystem
 from connectors.files.errors import FolderMissing, Unreadable
 from connectors.files.filesystems import compile_pattern
 from tests.connectors.files.conftest import MakeWorld
@@ -23,7 +23,7 @@ ALL = compile_pattern("*")
 
 def found(folder: Path, pattern: re.Pattern[str] = ALL) -> list[str]:
     """Paths that a walk finds, sorted."""
-    tree = filesystems.walk(str(folder), pattern, "source")
+    tree = local_filesystem.walk(str(folder), pattern, "source")
     return sorted(seen.path for seen in tree.files.values())
 
 
@@ -155,7 +155,7 @@ def test_a_folder_that_vanishes_during_the_walk_is_not_there(
     (tmp_path / "x").mkdir()
     (tmp_path / "a").touch()
     (tmp_path / "b").touch()
-    real = filesystems.status_at
+    real = local_filesystem.status_at
 
     def removing(path: bytes) -> filesystems.Status:
         for victim in (tmp_path / "a", tmp_path / "b"):
@@ -164,7 +164,7 @@ def test_a_folder_that_vanishes_during_the_walk_is_not_there(
             (tmp_path / "x").rmdir()
         return real(path)
 
-    monkeypatch.setattr(filesystems, "status_at", removing)
+    monkeypatch.setattr(local_filesystem, "status_at", removing)
     assert found(tmp_path) == []
 
 
@@ -226,7 +226,7 @@ def test_a_planned_name_is_found_under_another_locale(tmp_path: Path) -> None:
     """The plan was made where `é` can be written, and is replayed where it cannot: the file is
     known by its id."""
     (tmp_path / "caf\u00e9.txt").write_text("one\n")
-    file_id = filesystems.status_at(os.fsencode(tmp_path / "caf\u00e9.txt")).id
+    file_id = local_filesystem.status_at(os.fsencode(tmp_path / "caf\u00e9.txt")).id
     ascii_only = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     said = subprocess.run(
         [sys.executable, "-c", OPENED_ELSEWHERE, str(tmp_path), str(file_id)],

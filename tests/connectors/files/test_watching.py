@@ -13,7 +13,8 @@ import pytest
 
 from connectors import FileInput
 from connectors.files import watching
-from connectors.files.filesystems import compile_pattern, walk
+from connectors.files.filesystems import compile_pattern
+from connectors.files.local_filesystem import walk
 from tests.machine import absent
 from tests.windowed.made import On, pipeline
 from windowed import forever

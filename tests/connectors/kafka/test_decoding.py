@@ -11,8 +11,9 @@ import pyarrow
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.errors import BadRecord, NoKeyMatches, TooManySetAside
+from connectors.kafka.errors import BadRecord, TooManySetAside
 from connectors.kafka.fetch import SCHEMA
+from connectors.messages import NoKeyMatches
 from tests.connectors.kafka.broker import Broker
 from tests.connectors.kafka.json_cases import BAD, DDL, GOOD, SUMMER
 from tests.connectors.kafka.reading import Row, ordered, readers, running

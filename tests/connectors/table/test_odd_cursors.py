@@ -5,7 +5,7 @@ import warnings
 
 import pytest
 
-from connectors.table.databases import source_of
+from connectors.table.databases.by_url import source_of
 from connectors.table.errors import (
     NullInOrder,
     OrderUnsuitable,

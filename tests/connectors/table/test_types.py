@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 import sqlalchemy
 
-from connectors.table import databases
+from connectors.table.databases import by_url
 from connectors.table.errors import ValueUnsupported
 from tests.connectors.table.gear import Copy, ask, url_of
 
@@ -169,7 +169,7 @@ def test_a_value_that_does_not_fit_is_refused(request, tmp_path, name, kind, lit
 
 @pytest.mark.parametrize("source", [{}, {"query": "SELECT * FROM orders", "key": "id"}])
 def test_a_database_without_a_module_of_its_own(mariadb_url, tmp_path, monkeypatch, source):
-    monkeypatch.delitem(databases._BY_DRIVER, "pymysql")
+    monkeypatch.delitem(by_url._BY_DRIVER, "pymysql")
     cases = [MARIADB[3], MARIADB[5], MARIADB[6], MARIADB[11]]
     expected = fill(mariadb_url, cases)[:1]
     ask(mariadb_url, "DELETE FROM orders WHERE id = 2", "UPDATE orders SET c2 = '2020-01-02'")

@@ -6,7 +6,7 @@ import pytest
 
 from jdbc_sink import arrivals, upsert
 from jdbc_sink.errors import BadValue, SpoolFailed
-from jdbc_sink.tables import Writer
+from jdbc_sink.writer import Writer
 from tests.jdbc_sink import windows
 from tests.jdbc_sink.loads.world import Tasks, words
 from tests.proxy import Proxy

@@ -10,7 +10,8 @@ import pyarrow
 import pytest
 
 from jdbc_sink import staging
-from jdbc_sink.staging import Spool, take_files
+from jdbc_sink.rows import Spool
+from jdbc_sink.staging import take_files
 from jdbc_sink.staging_tasks import SpoolWriter, source_options
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])

@@ -10,7 +10,8 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from jdbc_sink.staging import Incomplete, Spool, SpoolFile, take_files
+from jdbc_sink.rows import Incomplete, Spool, SpoolFile
+from jdbc_sink.staging import take_files
 from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, Frame, save, table, writer
 

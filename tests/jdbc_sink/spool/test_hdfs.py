@@ -15,7 +15,8 @@ import duckdb
 import pytest
 
 from jdbc_sink import JdbcSink
-from jdbc_sink.staging import HdfsSpool, HdfsSpools, Incomplete, take_files
+from jdbc_sink.rows import Incomplete
+from jdbc_sink.staging import HdfsSpool, HdfsSpools, take_files
 from jdbc_sink.staging_tasks import HdfsStore, SpoolWriter, source_options
 from tests.file_sink.hdfs_world import files_of
 from tests.jdbc_sink.spool.tasks import MANIFEST, SCHEMA, table

@@ -17,10 +17,10 @@ import pytest
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
-from windowed import lifecycle
+from windowed import components, lifecycle
 from windowed import loop as loop_module
-from windowed.lifecycle import Parts, opened_loop
-from windowed.loop import Loop
+from windowed.components import Parts
+from windowed.loop import Loop, opened_loop
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import START, ListSink, ManualClock, StorageState
@@ -175,6 +175,7 @@ def prepared(setting: Setting) -> Iterator[None]:
         patch.setattr(loop_module, "PURGE_EVERY", 1)
         patch.setattr(records_module, "datetime", _Stopped)
         # Pytest would keep a log record for each of the many thousand fenced drivers.
-        patch.setattr(lifecycle.logger, "disabled", True)
+        for module in (components, lifecycle, loop_module):
+            patch.setattr(module.logger, "disabled", True)
         setting.patch(patch)
         yield

@@ -12,8 +12,8 @@ from tests.windowed.search.manifest_sink import Manifest, ManifestSink
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
 from windowed import lifecycle
+from windowed.components import Parts
 from windowed.facts import Facts
-from windowed.lifecycle import Parts
 from windowed.loop import Loop
 from windowed.recovery import Decision, decide, refusal_error
 from windowed.testing.fakes import ListSink

@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from windowed import loop as loop_module
+from windowed.components import Parts
 from windowed.facts import Facts, Restart
 from windowed.keeper import Keeper
-from windowed.lifecycle import Parts
 from windowed.testing import fakes
 from windowlog.records import staged_window
 

@@ -1,0 +1,113 @@
+"""Translates Avro schemas into Arrow types, for files and topics alike."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import pyarrow
+
+_DECIMAL_DIGITS_MAX = 38
+_SIMPLE = {
+    "null": pyarrow.null(),
+    "boolean": pyarrow.bool_(),
+    "int": pyarrow.int32(),
+    "long": pyarrow.int64(),
+    "float": pyarrow.float32(),
+    "double": pyarrow.float64(),
+    "bytes": pyarrow.binary(),
+    "fixed": pyarrow.binary(),
+    "string": pyarrow.string(),
+    "enum": pyarrow.string(),
+}
+_LOGICAL = {
+    ("int", "date"): pyarrow.date32(),
+    ("int", "time-millis"): pyarrow.time32("ms"),
+    ("long", "time-micros"): pyarrow.time64("us"),
+    ("long", "timestamp-millis"): pyarrow.timestamp("ms", "UTC"),
+    ("long", "timestamp-micros"): pyarrow.timestamp("us", "UTC"),
+    ("long", "timestamp-nanos"): pyarrow.timestamp("ns", "UTC"),
+    ("long", "local-timestamp-millis"): pyarrow.timestamp("ms"),
+    ("long", "local-timestamp-micros"): pyarrow.timestamp("us"),
+    ("long", "local-timestamp-nanos"): pyarrow.timestamp("ns"),
+}
+
+
+class AvroType(NamedTuple):
+    """An Arrow type. `adapt` converts fastavro's values if pyarrow cannot take them as they are."""
+
+    arrow: pyarrow.DataType
+    adapt: Callable[[Any], Any] | None = None
+
+    def adapted(self, value: Any) -> Any:
+        """Return a value of fastavro as pyarrow takes it."""
+        return value if value is None or self.adapt is None else self.adapt(value)
+
+
+def as_text(value: Any) -> str:
+    """Return the text of a value that no column type can hold."""
+    if isinstance(value, dict | list | tuple | bool):
+        return json.dumps(value, ensure_ascii=False, default=as_text)
+    return value.hex() if isinstance(value, bytes) else str(value)
+
+
+_AS_TEXT = AvroType(pyarrow.string(), as_text)
+
+
+def column_type(schemas: list[Any]) -> pyarrow.DataType:
+    """Return the type of the last parsed schema, which may refer to types of the others."""
+    named: dict[str, AvroType] = {}
+    found = [translate(schema, named) for schema in schemas]
+    return found[-1].arrow
+
+
+def translate(avro: Any, named: dict[str, AvroType]) -> AvroType:
+    """Translate an Avro schema, and add the types that it defines to `named`."""
+    if isinstance(avro, str):
+        return named.get(avro) or AvroType(_SIMPLE[avro])
+    if isinstance(avro, list):
+        return _union([translate(member, named) for member in avro])
+    if avro["type"] == "array":
+        item = translate(avro["items"], named)
+        adapt = item.adapt and (lambda values: list(map(item.adapted, values)))
+        return AvroType(pyarrow.list_(item.arrow), adapt)
+    if avro["type"] == "map":
+        item = translate(avro["values"], named)
+        adapt = item.adapt and (lambda values: [(k, item.adapted(v)) for k, v in values.items()])
+        return AvroType(pyarrow.map_(pyarrow.string(), item.arrow), adapt)
+    found = _record(avro, named) if "fields" in avro else _scalar(avro)
+    if "name" in avro:
+        named[avro["name"]] = found
+    return found
+
+
+def _record(avro: Any, named: dict[str, AvroType]) -> AvroType:
+    named[avro["name"]] = _AS_TEXT  # No column type can contain itself.
+    fields = {field["name"]: translate(field["type"], named) for field in avro["fields"]}
+    special = {name: kind for name, kind in fields.items() if kind.adapt}
+
+    def adapt(record: dict[str, Any]) -> dict[str, Any]:
+        return record | {name: kind.adapted(record[name]) for name, kind in special.items()}
+
+    struct = pyarrow.struct([(name, kind.arrow) for name, kind in fields.items()])
+    return AvroType(struct, adapt if special else None) if fields else _AS_TEXT
+
+
+def _union(members: list[AvroType]) -> AvroType:
+    members = [member for member in members if member.arrow != pyarrow.null()] or members
+    for narrow, wide in (("int", "long"), ("float", "double")):
+        if {member.arrow for member in members} == {_SIMPLE[narrow], _SIMPLE[wide]}:
+            return AvroType(_SIMPLE[wide])
+    return members[0] if len(members) == 1 else _AS_TEXT
+
+
+def _scalar(avro: Any) -> AvroType:
+    base, logical = avro["type"], avro.get("logicalType")
+    if logical == "decimal" and base in ("bytes", "fixed"):
+        if avro["precision"] > _DECIMAL_DIGITS_MAX:
+            return _AS_TEXT
+        return AvroType(pyarrow.decimal128(avro["precision"], avro.get("scale", 0)))
+    if logical in ("uuid", "duration"):
+        return _AS_TEXT
+    return AvroType(_LOGICAL.get((base, logical), _SIMPLE[base]))

@@ -1,0 +1,65 @@
+"""Finds the source for a URL, an engine or a connection."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import Any
+
+import sqlalchemy as sql
+
+from connectors.table.databases.base import Source
+from connectors.table.databases.duckdb import DuckDb
+from connectors.table.databases.generic import Generic
+from connectors.table.databases.mysql import MySql
+from connectors.table.databases.postgresql import PostgreSql
+from connectors.table.databases.sqlite import Sqlite
+from connectors.table.settings import Settings
+from windowlog.access.duckdb_engines import duckdb_engine
+from windowlog.access.servers import Password, server_engine
+from windowlog.access.sqlite_engines import sqlite_engine
+from windowlog.errors import BadArgument
+
+_BY_DRIVER: dict[str, type[Source]] = {
+    "psycopg": PostgreSql,
+    "psycopg2": PostgreSql,
+    "pymysql": MySql,
+}
+
+
+def source_of(given: Any, password: Password, settings: Settings) -> Source:
+    """Return the source for a URL, an engine or a duckdb connection. Nothing connects yet."""
+    if isinstance(given, sql.URL):
+        given = given.render_as_string(hide_password=False)
+    dialect = _dialect_of(given)
+    if dialect in ("duckdb", "sqlite") and password is not None:
+        allowed = "A database in a file has no password. Remove password="
+        raise BadArgument(argument="password", value="***", allowed=allowed)
+    if dialect == "duckdb":
+        return DuckDb(duckdb_engine(given)[0], settings)
+    if dialect == "sqlite":
+        engine = sqlite_engine(given)
+        if engine is None:
+            allowed = "Another connection cannot see its rows. Pass a SQLite database in a file"
+            raise BadArgument(argument="database", value="SQLite in memory", allowed=allowed)
+        return Sqlite(engine, settings)
+    engine = server_engine(given, password=password)
+    # Other databases use PostgreSQL's drivers too, without its catalog.
+    is_known = engine.dialect.name in ("postgresql", "mysql", "mariadb")
+    source = (_BY_DRIVER.get(engine.driver, Generic) if is_known else Generic)(engine, settings)
+    # The user's engine may give one connection to both the input and a sink.
+    source.reads_ahead = isinstance(given, str) and not isinstance(source, Generic)
+    return source
+
+
+def _dialect_of(given: Any) -> str:
+    if isinstance(given, str):
+        return re.split("[:+]", given.removeprefix("jdbc:"))[0]
+    if isinstance(given, sql.Engine):
+        return given.dialect.name
+    # Nobody can hold a connection without having imported its module.
+    duckdb = sys.modules.get("duckdb")
+    if duckdb is not None and isinstance(given, duckdb.DuckDBPyConnection):
+        return "duckdb"
+    allowed = "Pass a URL such as postgresql://user@host/shop, an engine or a duckdb connection"
+    raise BadArgument(argument="database", value=type(given).__name__, allowed=allowed)

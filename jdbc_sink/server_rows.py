@@ -1,0 +1,121 @@
+"""Rows that Spark's tasks have put into a staging table, and the rules that they check."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pyarrow
+
+from jdbc_sink.connections import Connections
+from jdbc_sink.conversion import Changed, convert
+from jdbc_sink.databases.base import execute, quote
+from jdbc_sink.rows import Incomplete
+from jdbc_sink.values import has_null
+from windowlog.errors import NotHeld
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases.base import ValueCheck
+_NUMBER_BYTES = 8
+
+
+def packed(rows: pyarrow.Table, number: int = 0) -> bytes:
+    """Return the rows as bytes that sort by `number`."""
+    buffer, options = pyarrow.BufferOutputStream(), pyarrow.ipc.IpcWriteOptions(compression="zstd")
+    with pyarrow.ipc.new_stream(buffer, rows.schema, options=options) as writer:
+        writer.write_table(rows)
+    return number.to_bytes(_NUMBER_BYTES, "big") + bytes(buffer.getvalue())
+
+
+def unpacked(parts: Iterable[bytes], schema: pyarrow.Schema) -> pyarrow.Table:
+    """Return the rows of several results of `packed`."""
+    streams = (pyarrow.ipc.open_stream(bytes(part[_NUMBER_BYTES:])) for part in parts)
+    return pyarrow.Table.from_batches([batch for each in streams for batch in each], schema)
+
+
+@dataclass(frozen=True)
+class RowRules:
+    """The conversions and checks of a table's Writer, in a form that a task can receive.
+
+    `never_null` pairs each column with the flag of the rows that are exempt, or with None.
+    """
+
+    types: Mapping[str, pyarrow.DataType]
+    never_null: Mapping[str, str | None]
+    checks: Sequence[tuple[str, ValueCheck]]
+
+    def sort(self, rows: pyarrow.Table) -> Iterator[tuple[bool, pyarrow.Table]]:
+        """Yield (True, converted rows) and (False, one refused row), in order."""
+        converted = self._accept(rows)
+        if converted is not None:
+            yield True, converted
+        elif len(rows) == 1:
+            yield False, rows
+        else:
+            yield from self.sort(rows.slice(0, len(rows) // 2))
+            yield from self.sort(rows.slice(len(rows) // 2))
+
+    def _accept(self, rows: pyarrow.Table) -> pyarrow.Table | None:
+        for name, kind in self.types.items():
+            try:
+                column = convert(rows[name], kind)
+            except Changed:
+                return None
+            rows = rows.set_column(rows.schema.get_field_index(name), name, column)
+        if any(has_null(rows, name, flag) for name, flag in self.never_null.items()):
+            return None
+        return None if any(check(rows[name]) for name, check in self.checks) else rows
+
+
+@dataclass(frozen=True, slots=True)
+class ServerRows:
+    """Converted and checked rows in a staging table.
+
+    Attributes:
+        attempts: The UUIDs of the attempts that count, in the order of their partitions.
+        refused: The rows that failed a conversion or check in a task, as Spark gave them.
+    """
+
+    connections: Connections
+    sink: str
+    window_id: int
+    table: str
+    schema: pyarrow.Schema
+    attempts: Sequence[str]
+    num_rows: int
+    size_bytes: int
+    refused: pyarrow.Table
+
+    def source(self, connection: Connection) -> str:
+        """Return a subquery with the rows. Raise Incomplete if the server has lost any."""
+        found = execute(connection, f"SELECT count(*) {self._from}").scalar_one()
+        if found != self.num_rows:
+            raise Incomplete(self._loss(found))
+        names = enumerate(self.schema.names)
+        columns = ", ".join(f"c{number} AS {quote(connection, name)}" for number, name in names)
+        return f"(SELECT {columns} {self._from}) staged"
+
+    def read(self) -> pyarrow.Table:
+        """Read all rows into memory, in the frame's order. Possible only with dead letters."""
+        query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
+        found = self.connections.run(lambda each: execute(each, query).all(), reads=True)
+        place = {attempt: number for number, attempt in enumerate(self.attempts)}
+        ordered = sorted((place[row.attempt], bytes(row.original)) for row in found)
+        rows = unpacked((original for _, original in ordered), self.schema)
+        if len(rows) != self.num_rows:
+            raise NotHeld(sink=self.sink, window_id=self.window_id, reason=self._loss(len(rows)))
+        return rows
+
+    @property
+    def _from(self) -> str:
+        attempts = ", ".join(f"'{attempt}'" for attempt in self.attempts) or "NULL"
+        return f"FROM {self.table} WHERE attempt IN ({attempts})"
+
+    def _loss(self, found: int) -> str:
+        return (
+            f"the staging table {self.table} has {found} of the {self.num_rows} rows that the"
+            " tasks loaded, as after a crash or failover of the server"
+        )

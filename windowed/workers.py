@@ -1,0 +1,76 @@
+"""Explains the errors of Spark's Python workers that lack a package or have another version."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from windowed.run_errors import WorkersUnfit
+
+if TYPE_CHECKING:
+    pass
+
+_VARIABLE = "PYSPARK_PYTHON"
+_SPARK_PACKAGES = ("pyspark", "py4j")
+# The innermost error of a worker comes as text, at the end of a traceback in a message.
+_MODULE = re.compile(r"ModuleNotFoundError: No module named '([\w.]+)'")
+_PACKAGE = re.compile(
+    r"ImportError: \[(?:PACKAGE_NOT_INSTALLED|UNSUPPORTED_PACKAGE_VERSION)\] (.*)"
+)
+_VERSION = re.compile(r"\[PYTHON_VERSION_MISMATCH\] .*?: ([\d.]+) than that in driver: ([\d.]+)")
+_PROGRAM = re.compile(r'Cannot run program "([^"]*)"(?: \([^)]*\))?: (?:error=\d+, )?(.*)')
+# The kit's own tasks need these packages. Any other may be the user's own module.
+_TASK_PACKAGES = ("pyarrow", "hdfs", "requests")
+
+
+@contextmanager
+def explaining_worker_errors() -> Iterator[None]:
+    """Raise WorkersUnfit for Spark's errors about the Python of its workers."""
+    try:
+        yield
+    except Exception as error:
+        found = (
+            _worker_problem(str(error))
+            if type(error).__module__.startswith(_SPARK_PACKAGES)
+            else None
+        )
+        if found is None:
+            raise
+        reason, also = found
+        raise WorkersUnfit(
+            reason=reason, workers=_worker_python(), driver=sys.executable, also=also
+        ) from error
+
+
+def _worker_problem(text: str) -> tuple[str, str] | None:
+    """Return the reason and an extra hint, or None if the error is not about workers."""
+    if found := _MODULE.search(text):
+        package = found[1].partition(".")[0]
+        own = (
+            ""
+            if package in _TASK_PACKAGES
+            else " If it is your own module, send it with --py-files."
+        )
+        return f"they have no module {found[1]}", own
+    if found := _PACKAGE.search(text):
+        return f"they report that {found[1].strip().rstrip('.')}", ""
+    if found := _VERSION.search(text):
+        return f"they run Python {found[1]}, but the driver runs Python {found[2]}", ""
+    found = _PROGRAM.search(text)
+    if found and "python" in found[1].rpartition("/")[2]:
+        return f"{found[1]} cannot be started ({found[2].strip()})", ""
+    return None
+
+
+def _worker_python() -> str:
+    """Describe which Python the workers use, as far as the driver can tell."""
+    chosen = os.environ.get(_VARIABLE)
+    if chosen:
+        return f"{_VARIABLE}={chosen}"
+    here = shutil.which("python3") or "none"
+    return f"python3 from each machine's PATH (here: {here}), because {_VARIABLE} is not set"
