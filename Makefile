@@ -59,7 +59,7 @@ test: .venv/ready
 cover: .venv/ready
 	$(PYTHON_WITH_JAVA) -m coverage run -m pytest -q -m "not soak and not kill"
 	$(BIN)/coverage report --fail-under=100 \
-		--include='windowlog/*,windowed/recovery.py,windowed/refusals.py,jdbc_sink/ledger.py'
+		--include='windowlog/*,windowed/recovery/table.py,windowed/recovery/refusals.py,jdbc_sink/ledger.py'
 
 check: .venv/ready
 	$(BIN)/ruff format --check .
@@ -89,7 +89,7 @@ mysql: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.server_versions --only mysql-server=8.4 tests/connectors/table
 
 soak: .venv/ready oldest spark-versions server-versions
-	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark 3.5 tests/windowed/test_spark_version.py
+	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark 3.5 tests/windowed/spark/test_spark_version.py
 	HYPOTHESIS_PROFILE=soak $(PYTHON_WITH_JAVA) -m pytest -q -m "soak or not soak" --timeout 3600
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds 2000 --spark-rounds 100 --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout windows --rounds 1000 --spark-rounds 36

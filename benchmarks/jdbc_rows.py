@@ -12,11 +12,12 @@ from typing import Literal, cast
 import pyarrow
 import pyarrow.compute as compute
 
-from jdbc_sink import JdbcSink, staging
+from jdbc_sink import JdbcSink
+from jdbc_sink.loads import spools
+from jdbc_sink.loads.spool_tasks import SpoolWriter, source_options
+from jdbc_sink.loads.spools import take_files
 from jdbc_sink.modes import Mode
 from jdbc_sink.rows import Rows, Spool
-from jdbc_sink.staging import take_files
-from jdbc_sink.staging_tasks import SpoolWriter, source_options
 from windowed.testing.sink_story import Story
 
 NAME = "loaded"
@@ -51,7 +52,7 @@ def spooled(count: int, folder: Path) -> Spool:
     """The rows of `table` as a spool of four tasks."""
     folder.mkdir()
     schema = table(1).schema
-    job = SpoolWriter(source_options(str(folder), staging.MANIFEST, schema, _ROWS_PER_FILE))
+    job = SpoolWriter(source_options(str(folder), spools.MANIFEST, schema, _ROWS_PER_FILE))
 
     def task(number: int) -> Iterator[pyarrow.RecordBatch]:
         start, end = count * number // 4, count * (number + 1) // 4
@@ -60,18 +61,18 @@ def spooled(count: int, folder: Path) -> Spool:
             yield from piece.to_batches(max_chunksize=_ROWS_AT_ONCE)
 
     job.commit([job.write(task(number)) for number in range(4)])
-    return take_files(folder, staging.MANIFEST, schema)
+    return take_files(folder, spools.MANIFEST, schema)
 
 
 @contextmanager
 def _as_it_is() -> Iterator[None]:
     """Use a ready-made spool, so that the time Spark needs to write it is not measured."""
-    original = staging.save_frame
-    staging.save_frame = lambda frame, *_: cast(Spool, frame)
+    original = spools.save_frame
+    spools.save_frame = lambda frame, *_: cast(Spool, frame)
     try:
         yield
     finally:
-        staging.save_frame = original
+        spools.save_frame = original
 
 
 @dataclass(frozen=True, slots=True)

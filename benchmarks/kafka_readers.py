@@ -16,7 +16,7 @@ from benchmarks.kafka_topic import VALUE_BYTES, Topic, broker, count_values, fil
 from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import median
 from connectors import KafkaInput
-from connectors.kafka.fetch import fetch_ranges, open_consumer, to_chunks
+from connectors.kafka.cluster.fetch import fetch_ranges, open_consumer, to_chunks
 from windowlog import WindowLog
 from windowlog.contracts import InputContext
 

@@ -15,7 +15,7 @@ from benchmarks.histories import RUN_ID, Subject, grown, killed
 from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import median, percentile
 from windowed import Pipeline
-from windowed.loop import PURGE_EVERY
+from windowed.engine.loop import PURGE_EVERY
 from windowlog import WindowLog
 from windowlog.values import Part, Plan
 from windowlog.window import Draft

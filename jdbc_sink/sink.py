@@ -16,15 +16,15 @@ from sqlalchemy import URL
 from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.dialects import database_of
-from jdbc_sink.early_append import EarlyAppend
 from jdbc_sink.ledger import Ledger, row_name
-from jdbc_sink.loads import Loads
+from jdbc_sink.loads.choice import Loads
+from jdbc_sink.loads.early_append import EarlyAppend
+from jdbc_sink.loads.spools import database_file, folder_beside
+from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.modes import Mode, append
-from jdbc_sink.rejects import DeadLetters, Staged
-from jdbc_sink.staging import database_file, folder_beside
-from jdbc_sink.staging_tables import StagingTables
 from jdbc_sink.tables import ONLY, Ready, Tables
-from jdbc_sink.target import ADD_COLUMNS, FAIL
+from jdbc_sink.target.rejects import DeadLetters, Staged
+from jdbc_sink.target.table import ADD_COLUMNS, FAIL
 from jdbc_sink.transaction import Committer
 from windowlog.access.hdfs_path import HdfsPlace, parse_folder
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place

@@ -12,24 +12,24 @@ import pyarrow.compute as compute
 
 from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import TargetUnsuitable
-from jdbc_sink.loads import Loads, Request
+from jdbc_sink.loads.choice import Loads, Request
 from jdbc_sink.modes import Mode, ReplaceWindow
-from jdbc_sink.rejects import Reject, Staged, check_count, sift
 from jdbc_sink.rows import Spool, as_table
-from jdbc_sink.server_rows import ServerRows
-from jdbc_sink.target import TargetTable
+from jdbc_sink.target.rejects import Reject, Staged, check_count, sift
+from jdbc_sink.target.server_rows import ServerRows
+from jdbc_sink.target.table import TargetTable
+from jdbc_sink.target.writer import Writer
 from jdbc_sink.values import is_delete
-from jdbc_sink.writer import Writer
 from windowlog.wiring import SinkIdentity
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.early_append import EarlyAppend
     from jdbc_sink.ledger import Ledger
-    from jdbc_sink.rejects import DeadLetters
+    from jdbc_sink.loads.early_append import EarlyAppend
     from jdbc_sink.rows import Rows
+    from jdbc_sink.target.rejects import DeadLetters
     from windowlog.contracts import Output, Schema
     from windowlog.window import Window
 

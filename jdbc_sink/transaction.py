@@ -17,9 +17,9 @@ from jdbc_sink.errors import (
     DatabaseUnavailable,
 )
 from jdbc_sink.ledger import Verdict, judge_commit
-from jdbc_sink.rejects import Staged, sift_window
 from jdbc_sink.tables import Tables
-from jdbc_sink.writer import change_of_mode
+from jdbc_sink.target.rejects import Staged, sift_window
+from jdbc_sink.target.writer import change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.errors import CommitUnknown, Fenced, KitError, NotHeld
 
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
-    from jdbc_sink.rejects import DeadLetters
     from jdbc_sink.rows import Rows
+    from jdbc_sink.target.rejects import DeadLetters
     from windowlog.contracts import SinkContext
     from windowlog.window import Window
     from windowlog.wiring import Held

@@ -21,20 +21,22 @@ OPTIONS = ("-Wignore:unclosed <socket:ResourceWarning",)
 
 # Files and their tests; an empty list means all. They share one Spark session. Keep them short.
 _CORE = {
-    "connectors/files/test_formats.py": ["test_both_readers_return_the_formats_rows_and_columns"],
-    "connectors/files/test_local_copy.py": [],
-    "connectors/files/test_readers.py": [],
-    "connectors/files/test_record_count.py": [],
-    "connectors/kafka/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
-    "windowed/test_frames.py": [],
-    "jdbc_sink/test_duckdb_values.py": ["test_spark_values_come_back_as_they_were"],
+    "connectors/files/formats/test_formats.py": [
+        "test_both_readers_return_the_formats_rows_and_columns"
+    ],
+    "connectors/files/reading/test_local_copy.py": [],
+    "connectors/files/reading/test_readers.py": [],
+    "connectors/files/reading/test_record_count.py": [],
+    "connectors/decoding/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
+    "windowed/spark/test_frames.py": [],
+    "jdbc_sink/databases/duckdb/test_values.py": ["test_spark_values_come_back_as_they_were"],
     "jdbc_sink/loads/test_driver.py": [
         "test_pieces_arrive_while_a_task_runs_and_the_result_is_in_order",
         "test_a_job_that_fails_after_some_rows_writes_none",
         "test_rows_past_the_limit_go_to_disk",
     ],
     "jdbc_sink/loads/test_real_tasks.py": ["test_both_loads_store_the_same_values[postgresql]"],
-    "jdbc_sink/spool/test_save.py": ["test_tasks_write_what_the_driver_takes"],
+    "jdbc_sink/loads/spool/test_save.py": ["test_tasks_write_what_the_driver_takes"],
     "file_sink/test_spark.py": [
         "test_every_format_is_read_back_by_spark",
         "test_a_failing_frame_leaves_nothing",

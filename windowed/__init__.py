@@ -5,12 +5,12 @@ This package knows inputs, sinks and state stores only through `windowlog.contra
 
 import logging
 
+from windowed.engine.run import Run, drained, every, forever, windows
 from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once
 from windowed.jobs.stream import exactly_once
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
-from windowed.run import Run, drained, every, forever, windows
 from windowed.state import State
 from windowlog.retry import RetryPolicy
 

@@ -52,7 +52,7 @@ from windowed.jobs.refusals import (
     TargetMissing,
 )
 from windowed.jobs.runs import JobNameTaken, JobSinkChanged, RedoUnsupported
-from windowed.refusals import (
+from windowed.recovery.refusals import (
     InputChanged,
     LedgerLost,
     LogCorrupted,
@@ -82,7 +82,7 @@ from windowed.run_errors import (
     WrongCheckpoint,
     WrongOutputs,
 )
-from windowed.spark_version import SparkTooOld
+from windowed.spark.version import SparkTooOld
 from windowlog.errors import KitError
 
 __all__ = [

@@ -12,21 +12,22 @@ from uuid import uuid4
 
 import pyarrow
 
-from windowed import lifecycle, validation
+from windowed import validation
 from windowed.components import Parts, close_quietly
-from windowed.frames import (
+from windowed.engine import lifecycle
+from windowed.engine.loop import Loop, opened_loop
+from windowed.engine.run import OwnRun, Run, Trigger, Until, drained
+from windowed.progress import Listener, Listeners, Summary, reporter
+from windowed.spark.frames import (
     explaining_input_errors,
     frame_names,
     naming_window,
     outputs_by_sink,
     read_all,
 )
-from windowed.loop import Loop, opened_loop
-from windowed.progress import Listener, Listeners, Summary, reporter
-from windowed.run import OwnRun, Run, Trigger, Until, drained
+from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
 from windowed.stopping import Clock, SystemClock
-from windowed.workers import explaining_worker_errors
 from windowlog.access.urls import naming_argument
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound

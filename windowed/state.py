@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.frames import frame_kind, is_frame, quoted, type_name
 from windowed.run_errors import WrongOutputs
+from windowed.spark.frames import frame_kind, is_frame, quoted, type_name
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import TYPE_CHECKING, Any
 
-from windowed.frames import frame_names, is_frame, refuse_streaming, rejects_of
+from windowed.engine.run import Trigger, Until
 from windowed.progress import Listener
-from windowed.run import Trigger, Until
 from windowed.run_errors import RunsOnImport
-from windowed.spark_version import check_spark_version
+from windowed.spark.frames import frame_names, is_frame, refuse_streaming, rejects_of
+from windowed.spark.version import check_spark_version
 from windowlog import records
 from windowlog.access.hdfs_path import contains_folder, folders_overlap
 from windowlog.contracts import STATE, Input, Sink, StateStore, Storage

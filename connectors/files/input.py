@@ -10,7 +10,32 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from connectors.files.arguments import (
+from connectors.files.errors import (
+    FileRewritten,
+    FileTruncated,
+    NothingMatches,
+    Notices,
+    UnreadVanished,
+)
+from connectors.files.filesystems.base import ALL_FILES, OpenFile, Tree
+from connectors.files.filesystems.local import LocalFileSystem, link_to
+from connectors.files.filesystems.locator import Decompressor, Locator
+from connectors.files.filesystems.removers import remover_for
+from connectors.files.filesystems.watching import Watcher
+from connectors.files.formats import Format, find_format
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.cleanup import Cleanup
+from connectors.files.planning.index import FileRange, Index, printable, ranges_of, to_part
+from connectors.files.planning.matching import Matcher, Matches
+from connectors.files.planning.planner import Planner, Tails
+from connectors.files.planning.resets import Seeker
+from connectors.files.reading.checker import Checker
+from connectors.files.reading.inference import Sampler
+from connectors.files.reading.problems import record_named
+from connectors.files.reading.reader import Reader, Request
+from connectors.files.reading.schemas import Schemas, logged_schema
+from connectors.files.reading.zones import DefaultZone, logged_zone, with_zone
+from connectors.files.settings import (
     MAX_REJECTS,
     Settings,
     check_metadata,
@@ -21,31 +46,6 @@ from connectors.files.arguments import (
     row_fields,
     utc_now,
 )
-from connectors.files.checker import Checker
-from connectors.files.cleanup import Cleanup
-from connectors.files.errors import (
-    FileRewritten,
-    FileTruncated,
-    NothingMatches,
-    Notices,
-    UnreadVanished,
-)
-from connectors.files.filesystems import ALL_FILES, OpenFile, Tree
-from connectors.files.formats import Format, find_format
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.index import FileRange, Index, printable, ranges_of, to_part
-from connectors.files.inference import Sampler
-from connectors.files.local_filesystem import LocalFileSystem, link_to
-from connectors.files.locator import Decompressor, Locator
-from connectors.files.matching import Matcher, Matches
-from connectors.files.planning import Planner, Tails
-from connectors.files.problems import record_named
-from connectors.files.reading import Reader, Request
-from connectors.files.removers import remover_for
-from connectors.files.resets import Seeker
-from connectors.files.schemas import Schemas, logged_schema
-from connectors.files.watching import Watcher
-from connectors.files.zones import DefaultZone, logged_zone, with_zone
 from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
     HdfsPlace,

@@ -27,7 +27,7 @@ TransactionOpen, NothingMatches, NoKeyMatches and NewerSchema are warnings.
 
 from __future__ import annotations
 
-from connectors.messages import NoKeyMatches as NoKeyMatches
+from connectors.decoding.messages import NoKeyMatches as NoKeyMatches
 from windowlog.errors import KitError
 
 

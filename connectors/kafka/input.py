@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.kafka import decode
-from connectors.kafka.avro_input import AvroInput, with_ids_of
-from connectors.kafka.client import Client, Connection
-from connectors.kafka.decode import Decoded
-from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
-from connectors.kafka.offsets import (
+from connectors.decoding.messages import (
+    BYTES,
+    MAX_BYTES_PER_WINDOW,
+    MAX_REJECTS,
+    checked_json_options,
+)
+from connectors.kafka.cluster.client import Client, Connection
+from connectors.kafka.cluster.offsets import (
     Offsets,
     OpenTransaction,
     Position,
@@ -35,17 +37,20 @@ from connectors.kafka.offsets import (
     with_new_partitions,
     without_named,
 )
-from connectors.kafka.read import Measurer, Reading, check_options, explain_stall
-from connectors.kafka.sampling import plan_within_bytes
-from connectors.kafka.settings import (
+from connectors.kafka.cluster.settings import (
     Settings,
     checked_decoding,
     checked_settings,
     first_position,
     milliseconds,
 )
-from connectors.kafka.watching import Watcher
-from connectors.messages import BYTES, MAX_BYTES_PER_WINDOW, MAX_REJECTS, checked_json_options
+from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
+from connectors.kafka.reading import decode
+from connectors.kafka.reading.avro_input import AvroInput, with_ids_of
+from connectors.kafka.reading.decode import Decoded
+from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
+from connectors.kafka.reading.sampling import plan_within_bytes
+from connectors.kafka.reading.watching import Watcher
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
@@ -54,7 +59,7 @@ from windowlog.wiring import InputIdentity
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from connectors.kafka.offsets import OffsetRange
+    from connectors.kafka.cluster.offsets import OffsetRange
     from windowlog.contracts import Frame, InputContext
 
 logger = logging.getLogger(__name__)

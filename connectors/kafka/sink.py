@@ -10,13 +10,17 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pyarrow
 
-from connectors.kafka import json_text
-from connectors.kafka.avro_output import AvroOutput
-from connectors.kafka.encode import BadRecordError, Encoder, Records
+from connectors.decoding.messages import AVRO, BYTES, JSON
+from connectors.kafka.cluster.offsets import Offsets
+from connectors.kafka.cluster.settings import Settings, connection_settings
 from connectors.kafka.input import KafkaInput
-from connectors.kafka.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
-from connectors.kafka.offsets import Offsets
-from connectors.kafka.producers import (
+from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable
+from connectors.kafka.writing import json_text
+from connectors.kafka.writing.avro_output import AvroOutput
+from connectors.kafka.writing.connection import GRANT, SinkConnection, Topic
+from connectors.kafka.writing.encode import BadRecordError, Encoder, Records
+from connectors.kafka.writing.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
+from connectors.kafka.writing.producers import (
     FAST,
     PLAIN,
     FastProducer,
@@ -25,11 +29,7 @@ from connectors.kafka.producers import (
     Tuning,
     why_not_fast,
 )
-from connectors.kafka.settings import Settings, connection_settings
-from connectors.kafka.sink_connection import GRANT, SinkConnection, Topic
-from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable
-from connectors.kafka.transaction import Move, Transactions
-from connectors.messages import AVRO, BYTES, JSON
+from connectors.kafka.writing.transaction import Move, Transactions
 from windowlog.arguments import check_choice, check_number
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone

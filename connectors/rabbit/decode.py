@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.json_values import JsonDecoder
-from connectors.messages import (
+from connectors.decoding.json_values import JsonDecoder
+from connectors.decoding.messages import (
     JSON,
     SHOWN,
     UTF8,
@@ -20,8 +20,8 @@ from connectors.messages import (
     as_texts,
     remedies_for,
 )
+from connectors.decoding.schema import arrow_type, spark_type
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
-from connectors.schema import arrow_type, spark_type
 from connectors.tasks import as_dataframe
 from windowlog.errors import pipeline_command
 

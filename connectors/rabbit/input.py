@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from connectors.messages import (
+from connectors.decoding.messages import (
     BYTES,
     JSON,
     MAX_BYTES_PER_WINDOW,

@@ -12,7 +12,7 @@ from uuid import UUID
 
 import pyarrow
 
-from connectors.json_values import JsonParser, Unfit
+from connectors.decoding.json_values import JsonParser, Unfit
 from windowlog.errors import BadArgument
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.files.local_copy import COPY_BYTES_MAX, can_copy, copy_table, local_cores
+from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, local_cores
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, PositionAhead
 from connectors.table.holdback import HoldBack, Top

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.guard import Guard
+from jdbc_sink.databases.guard import Guard
 from jdbc_sink.values import broken_text, findings_by_column, leaves
 from windowlog.access.servers import Password, server_engine
 from windowlog.access.urls import redacted

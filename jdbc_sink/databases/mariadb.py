@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from jdbc_sink.databases.mysql import MySql
+from jdbc_sink.databases.mysql.database import MySql
 
 
 class MariaDb(MySql):

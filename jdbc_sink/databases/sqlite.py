@@ -29,7 +29,7 @@ from jdbc_sink.databases.base import (
     process_name,
     quote,
 )
-from jdbc_sink.guard import Guard
+from jdbc_sink.databases.guard import Guard
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
@@ -44,7 +44,7 @@ from jdbc_sink.values import (
     shown_value,
     sqlite_values,
 )
-from windowlog.access.sqlite_engines import sqlite_engine
+from windowlog.access.embedded.sqlite_engines import sqlite_engine
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:

@@ -36,10 +36,10 @@ CLASSIC_ONLY = (
 )
 # These need what PySpark has no public call for, and have a fallback for sessions without a JVM.
 WITH_FALLBACK = (
-    Path("connectors/files/local_copy.py"),
-    Path("jdbc_sink/arrivals.py"),
-    Path("windowed/jobs/classic.py"),
-    Path("windowed/spark_plans.py"),
+    Path("connectors/local_copy.py"),
+    Path("jdbc_sink/loads/arrivals.py"),
+    Path("windowed/spark/classic.py"),
+    Path("windowed/spark/plans.py"),
 )
 
 # Arrows that no contract allows.

@@ -15,7 +15,8 @@ from pyspark import TaskContext
 
 from connectors import FileInput
 from file_sink import FileSink
-from jdbc_sink import JdbcSink, staging_table_tasks
+from jdbc_sink import JdbcSink
+from jdbc_sink.loads import staging_table_tasks
 from samples.passthrough import copying
 from samples.session import open_session
 from samples.wordcount.__main__ import main as wordcount

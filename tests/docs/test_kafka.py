@@ -7,7 +7,7 @@ import secrets
 
 import pytest
 
-from connectors.kafka.security import PROTOCOLS, security_protocol
+from connectors.kafka.cluster.security import PROTOCOLS, security_protocol
 from tests.docs.blocks import DOCS, module_of
 
 TESTS = [DOCS.parent / "tests" / folder for folder in ("connectors/kafka", "kill")]

@@ -12,7 +12,7 @@ from tests.windowed.all_cases import CASES
 from tests.windowed.cases import Case
 from tests.windowed.file_world import FileWorld
 from windowed import Refused
-from windowed.recovery import TABLE
+from windowed.recovery.table import TABLE
 
 TEXT = (DOCS / "recovery.md").read_text()
 ONE_EACH = {case.row: case for case in CASES}.values()

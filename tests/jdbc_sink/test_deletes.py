@@ -6,12 +6,13 @@ import random
 import pyarrow
 import pytest
 
-from jdbc_sink import staging, upsert
+from jdbc_sink import upsert
 from jdbc_sink.errors import AmbiguousKey, BadValue, TargetUnsuitable
-from jdbc_sink.staging_tasks import SpoolWriter, source_options
+from jdbc_sink.loads import spools
+from jdbc_sink.loads.spool_tasks import SpoolWriter, source_options
 from tests.jdbc_sink.generic import conftest as generic
+from tests.jdbc_sink.loads.spool.tasks import MANIFEST
 from tests.jdbc_sink.loads.world import Driver, Tasks
-from tests.jdbc_sink.spool.tasks import MANIFEST
 from tests.jdbc_sink.windows import DATABASES, SERVERS, ask, on_servers, soak, url_of
 from windowlog.errors import BadArgument, NotHeld
 
@@ -35,7 +36,7 @@ every_load_in_soak = pytest.mark.parametrize(
 def spooled(frame, folder, schema, rows_per_file):
     job = SpoolWriter(source_options(str(folder), MANIFEST, schema, rows_per_file))
     job.commit([job.write(iter(each.to_batches())) for each in frame.partitions])
-    return staging.take_files(folder, MANIFEST, schema)
+    return spools.take_files(folder, MANIFEST, schema)
 
 
 class Table:
@@ -81,7 +82,7 @@ class Table:
 
 @pytest.fixture
 def table(request, tmp_path, monkeypatch, _databases_on_servers):
-    monkeypatch.setattr(staging, "save_frame", spooled)
+    monkeypatch.setattr(spools, "save_frame", spooled)
     return Table(tmp_path, *request.param.split("-"))
 
 

@@ -9,10 +9,10 @@ from contextlib import closing
 import duckdb
 import pytest
 
-from jdbc_sink.databases.duckdb import DuckDb
+from jdbc_sink.databases.duckdb.database import DuckDb
 from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.windows import DATABASES, Bench, ask
-from windowlog.access import descriptors
+from windowlog.access.embedded import descriptors
 
 TRY_LOCK = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from connectors import KafkaInput
-from connectors.kafka import read
-from connectors.kafka.client import Client
-from connectors.kafka.fetch import to_chunks as original
+from connectors.kafka.cluster.client import Client
+from connectors.kafka.cluster.fetch import to_chunks as original
+from connectors.kafka.reading import readers
 from tests.kill.moments import Trap, after
 
 
@@ -24,9 +24,9 @@ def install(trap: Trap) -> None:
         trap.passed("some records fetched")
         return original(*given)
 
-    def after_rows(reading: read.Reading, *_: Any) -> None:
+    def after_rows(reading: readers.Reading, *_: Any) -> None:
         if reading._fetched is not None:
             trap.passed("fetched rows reused")
 
-    after(read.Reading, "rows", after_rows)
-    vars(read)["to_chunks"] = to_chunks
+    after(readers.Reading, "rows", after_rows)
+    vars(readers)["to_chunks"] = to_chunks

@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import connectors.files.input
-import windowed.loop
+import windowed.engine.loop
 from connectors import FileInput
-from connectors.files.removers import LocalRemover
+from connectors.files.filesystems.removers import LocalRemover
 from jdbc_sink import JdbcSink, append
 from tests.kill import moments
 from tests.kill.plain_gear import OFTEN, RANDOM, was_killed
@@ -145,7 +145,7 @@ class Landing:
 
     def _drive(self, trap, delay_s):
         os.setsid()  # The kill is for this process and its JVM only.
-        windowed.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
+        windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
         moments.install(trap, self.root / "archive")
         moments.after(LocalRemover, "remove", lambda *_: trap.passed(REMOVED))
         if delay_s is not None:

@@ -14,7 +14,7 @@ import pyarrow.compute
 
 import connectors.rabbit.memory
 import connectors.table.databases.postgresql  # Imported once, before the forks.
-import windowed.loop
+import windowed.engine.loop
 from connectors import KafkaSink, RabbitInput, TableInput
 from connectors.rabbit.consumer import Consumer
 from connectors.rabbit.memory import IdMemory
@@ -24,7 +24,7 @@ from jdbc_sink.tables import Tables
 from tests.kill.moments import after, before
 from tests.kill.plain_gear import OFTEN, RANDOM
 from windowed import Listener, Pipeline
-from windowed.decisions import TwoPhases
+from windowed.engine.decisions import TwoPhases
 from windowlog.errors import CommitUnknown, KitError
 from windowlog.recordings import LogRecorder, Recordings
 
@@ -163,7 +163,7 @@ def start(name, places, trap):
         gc.freeze()  # A collection would copy every page of the parent.
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(_RUN_S_MAX)
-        windowed.loop.PURGE_EVERY = OFTEN
+        windowed.engine.loop.PURGE_EVERY = OFTEN
         connectors.rabbit.memory._UNSAVED_MIN = OFTEN * connectors.rabbit.memory._WINDOW_AS_IDS
         _install(trap)
         pipeline = intake(places) if name == INTAKE else relay(places)

@@ -22,7 +22,7 @@ import sqlalchemy.dialects.sqlite  # noqa: F401
 import connectors.files.input
 import file_sink.rollup_files
 import jdbc_sink.databases
-import windowed.loop
+import windowed.engine.loop
 from tests.kill.check import Checker
 from tests.kill.losses import lose_sometimes
 from tests.kill.moments import Trap
@@ -126,7 +126,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
     gc.freeze()  # A collection would copy every page of the parent.
     try:
         warnings.filterwarnings("ignore", category=MirrorAway)
-        windowed.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
+        windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
         file_sink.rollup_files.LISTING_S = 0  # who looks, does so when this driver is dead
         install_all(trap, world.archive, world.variant)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])

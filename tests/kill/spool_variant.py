@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar
 
-from jdbc_sink.staging import HdfsSpool, HdfsSpools
+from jdbc_sink.loads.spools import HdfsSpool, HdfsSpools
 from tests.kill.moments import OF_A_DATABASE, Trap, after
 from tests.kill.variants import Variant
 from tests.windowlog.storage.hdfs_world import names_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from connectors.kafka.transaction import Transactions
+from connectors.kafka.writing.transaction import Transactions
 from tests.kill import pause_gear, plain_gear, spark_gear
 from tests.kill.check import Checker
 from tests.kill.clerk import Clerk

@@ -4,9 +4,9 @@ import random
 import threading
 
 from connectors import KafkaSink
-from connectors.kafka import encode
-from connectors.kafka.ledger import Ledger
-from connectors.kafka.producers import Producer
+from connectors.kafka.writing import encode
+from connectors.kafka.writing.ledger import Ledger
+from connectors.kafka.writing.producers import Producer
 from tests.kill.moments import after, before
 
 # A window has about ten records, and must be sent in several pieces.

@@ -21,7 +21,7 @@ from tests.lake_sink import other_engines
 from tests.lake_sink.other_engines import PIPELINE, SINK, DeltaLake, IcebergLake
 from tests.machine import absent, need_java
 from windowed import Listener
-from windowed.refusals import LogMismatch
+from windowed.recovery.refusals import LogMismatch
 from windowed.testing.services import ServiceUnavailable
 
 pytestmark = [

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 
-from windowed.facts import Facts, InputFacts, SinkFacts, StateFacts
+from windowed.recovery.facts import Facts, InputFacts, SinkFacts, StateFacts
 from windowlog.contracts import Checkpoint
 from windowlog.log import LogState
 from windowlog.values import Json, Plan

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.mirror_job import Job
-from windowed import lifecycle
+from windowed.engine import lifecycle
 from windowlog.errors import MirrorAway, MirrorNotAdopted, StorageFailed
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pyarrow
 import pytest
 
-from windowed.decisions import TwoPhases
+from windowed.engine.decisions import TwoPhases
 from windowed.testing import ListSink
 from windowlog.errors import Fenced, RecordingLost, StorageFailed
 from windowlog.log import WindowLog

@@ -8,11 +8,11 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 from uuid import uuid4
 
-from windowed import lifecycle
 from windowed.commands._common import LOG_REFUSALS, NO_SESSION, SEE_SHOW, Opened, Proposal, refuse
-from windowed.facts import ReadOnlyMemory, furthest, lacks_positions
+from windowed.engine import lifecycle
 from windowed.progress import count_text
-from windowed.refusals import StateLost, command_line, names_text
+from windowed.recovery.facts import ReadOnlyMemory, furthest, lacks_positions
+from windowed.recovery.refusals import StateLost, command_line, names_text
 from windowlog import records
 from windowlog.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, LogUnusable
@@ -22,7 +22,7 @@ from windowlog.wiring import Adoption, Held, InputIdentity
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowed.facts import StateFacts
+    from windowed.recovery.facts import StateFacts
     from windowlog.contracts import Storage
     from windowlog.storage.mirror_sides import Side
     from windowlog.storage.mirrored import MirroredStorage

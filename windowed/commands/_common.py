@@ -19,12 +19,13 @@ from uuid import uuid4
 
 import typer
 
-from windowed import errors, lifecycle
+from windowed import errors
 from windowed.components import close_quietly
-from windowed.facts import ReadOnlyMemory
+from windowed.engine import lifecycle
 from windowed.pipeline import LOCATED, Pipeline, folder_note
 from windowed.progress import count_text
-from windowed.recovery import TABLE
+from windowed.recovery.facts import ReadOnlyMemory
+from windowed.recovery.table import TABLE
 from windowed.run_errors import ChoiceRefused, NotLocated
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
@@ -36,7 +37,7 @@ from windowlog.wiring import Adoption
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowed.facts import Facts
+    from windowed.recovery.facts import Facts
     from windowlog.contracts import Input
     from windowlog.values import Json, Seek
     from windowlog.window import Window

@@ -30,14 +30,14 @@ from windowed.commands._common import (
     seek_position,
     windows_text,
 )
-from windowed.facts import retired_digest
-from windowed.refusals import LogMismatch, continue_command, sink_location
+from windowed.recovery.facts import retired_digest
+from windowed.recovery.refusals import LogMismatch, continue_command, sink_location
 from windowlog.contracts import SinkContext
 from windowlog.errors import RecordNotFound
 from windowlog.wiring import Held
 
 if TYPE_CHECKING:
-    from windowed.facts import SinkFacts
+    from windowed.recovery.facts import SinkFacts
     from windowlog.window import Window
     from windowlog.wiring import InputIdentity
 

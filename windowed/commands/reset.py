@@ -21,7 +21,7 @@ from windowed.commands._common import (
     refuse,
     seek_position,
 )
-from windowed.refusals import MemoryLost, command_line
+from windowed.recovery.refusals import MemoryLost, command_line
 
 REASON = "reset --to {to}"
 

@@ -20,7 +20,7 @@ from windowed.commands._common import (
     opened_pipeline,
     refuse,
 )
-from windowed.refusals import command_line, names_text
+from windowed.recovery.refusals import command_line, names_text
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from windowed.commands._common import (
     record_move,
     refuse,
 )
-from windowed.refusals import command_line
+from windowed.recovery.refusals import command_line
 
 
 def schema(

@@ -14,13 +14,13 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from windowed import lifecycle
 from windowed.commands._common import Locator, Opened, exclusive_parts, open_input, windows_text
+from windowed.engine import lifecycle
 from windowed.monitoring.json_lines import history_path, read_events
 from windowed.monitoring.page import Status, render
 from windowed.progress import count_text, size_text
-from windowed.recovery import Decision, decide, refusal_error
-from windowed.refusals import sink_location
+from windowed.recovery.refusals import sink_location
+from windowed.recovery.table import Decision, decide, refusal_error
 from windowlog.access.urls import redacted
 from windowlog.codec import format_time, parse_time
 from windowlog.errors import BadArgument, KitError, RecordNotFound, RecordTorn
@@ -29,7 +29,7 @@ from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowed.facts import InputFacts, SinkFacts
+    from windowed.recovery.facts import InputFacts, SinkFacts
     from windowlog.contracts import Storage
     from windowlog.values import Json
 

@@ -21,7 +21,7 @@ from windowed.commands._common import (
     windows_text,
 )
 from windowed.progress import count_text
-from windowed.refusals import command_line
+from windowed.recovery.refusals import command_line
 from windowlog.values import Skip
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
     from windowed.commands._common import Opened
-    from windowed.facts import SinkFacts
+    from windowed.recovery.facts import SinkFacts
     from windowlog.contracts import Storage
     from windowlog.storage.mirrored import MirroredStorage
     from windowlog.window import Window

@@ -14,18 +14,9 @@ from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, Any, cast
 
 from windowed.components import error_name
-from windowed.decisions import TwoPhases
-from windowed.frames import (
-    arrow_schema,
-    cached,
-    computed_once,
-    frames_of,
-    is_frame,
-    refuse_streaming,
-    session_of,
-    type_name,
-)
-from windowed.jobs import classic, recording
+from windowed.engine.decisions import TwoPhases
+from windowed.engine.loop import Timing
+from windowed.jobs import recording
 from windowed.jobs.job import Job
 from windowed.jobs.runs import (
     BATCH_JOB,
@@ -35,9 +26,19 @@ from windowed.jobs.runs import (
     RedoUnsupported,
     open_run,
 )
-from windowed.loop import Timing
 from windowed.progress import Listener, WindowMetrics, count_text
-from windowed.spark_plans import plans_of, warn_if_not_deterministic
+from windowed.spark import classic
+from windowed.spark.frames import (
+    arrow_schema,
+    cached,
+    computed_once,
+    frames_of,
+    is_frame,
+    refuse_streaming,
+    session_of,
+    type_name,
+)
+from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
 from windowlog.errors import BadArgument, Fenced, NotHeld, tell

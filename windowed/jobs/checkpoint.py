@@ -21,8 +21,8 @@ from uuid import UUID
 
 import pyarrow
 
-from windowed.jobs import classic
 from windowed.run_errors import WrongCheckpoint
+from windowed.spark import classic
 from windowlog.access.urls import shown_place
 
 # Returns the contents of those of the named files that exist.

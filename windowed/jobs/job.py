@@ -12,11 +12,11 @@ from weakref import WeakValueDictionary
 
 from windowed import validation
 from windowed.components import error_name
-from windowed.frames import Stager, outputs_by_sink
 from windowed.jobs.recording import RecordingPlace
 from windowed.progress import Listener, Listeners
-from windowed.spark_version import check_spark_version
-from windowed.workers import explaining_worker_errors
+from windowed.spark.frames import Stager, outputs_by_sink
+from windowed.spark.version import check_spark_version
+from windowed.spark.workers import explaining_worker_errors
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import PIPELINE, KitError
 from windowlog.retry import RetryPolicy

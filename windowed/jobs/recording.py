@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from windowed import validation
-from windowed.decisions import TwoPhases
+from windowed.engine.decisions import TwoPhases
 from windowlog.access.urls import naming_argument, shown_place
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument

@@ -15,8 +15,16 @@ from weakref import WeakValueDictionary
 import pyarrow
 
 from windowed.components import error_name
-from windowed.decisions import TwoPhases
-from windowed.frames import (
+from windowed.engine.decisions import TwoPhases
+from windowed.engine.loop import Timing
+from windowed.jobs import recording
+from windowed.jobs.checkpoint import Batch, Checkpoint
+from windowed.jobs.job import Job
+from windowed.jobs.ledgers import align, checked_adopt
+from windowed.jobs.refusals import STREAM, position
+from windowed.progress import Listener, WindowMetrics
+from windowed.spark import classic
+from windowed.spark.frames import (
     cached,
     computed_once,
     frames_of,
@@ -26,14 +34,7 @@ from windowed.frames import (
     session_of,
     type_name,
 )
-from windowed.jobs import classic, recording
-from windowed.jobs.checkpoint import Batch, Checkpoint
-from windowed.jobs.job import Job
-from windowed.jobs.ledgers import align, checked_adopt
-from windowed.jobs.refusals import STREAM, position
-from windowed.loop import Timing
-from windowed.progress import Listener, WindowMetrics
-from windowed.spark_plans import plans_of, warn_if_not_deterministic
+from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowlog.access.spark import is_connect
 from windowlog.errors import BadArgument, Fenced, KitError, NotHeld, tell

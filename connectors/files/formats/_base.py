@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import DataFrame
 
-    from connectors.files.file_readers import Read
+    from connectors.files.filesystems.file_readers import Read
 
 
 class Format(ABC):

@@ -10,11 +10,12 @@ from typing import ClassVar
 
 import pyarrow.compute
 
-from connectors.arrow_types import map_leaves, spark_type
-from connectors.files.file_readers import Read
+from connectors.decoding.arrow_types import map_leaves, spark_type
+from connectors.decoding.text.converter import OPTION_PARSERS, Converter, Notation
+from connectors.decoding.text.notation import OptionParser
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._casts import Caster, as_json, plain
 from connectors.files.formats._columns import match_columns, name_key
-from connectors.files.formats._notation import OptionParser
 from connectors.files.formats._typed import (
     Ambiguous,
     Bad,
@@ -25,7 +26,6 @@ from connectors.files.formats._typed import (
     TypedFormat,
     flag,
 )
-from connectors.files.formats._values import OPTION_PARSERS, Converter, Notation
 
 # A batch is large enough to hide Python's overhead, and small enough to be copied a few times.
 BATCH_ROWS = 2**15

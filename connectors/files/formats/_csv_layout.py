@@ -9,7 +9,7 @@ from itertools import islice
 from statistics import median_high
 from typing import Any, NamedTuple
 
-from connectors.files.file_readers import Read
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_syntax import Encoding, Record, Syntax
 

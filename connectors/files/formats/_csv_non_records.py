@@ -9,10 +9,10 @@ from decimal import Decimal
 
 import pyarrow.compute
 
+from connectors.decoding.text.numbers import without_currency
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_cells import Cells
 from connectors.files.formats._csv_layout import Layout, is_empty
-from connectors.files.formats._numbers import without_currency
 from connectors.files.formats._typed import Ambiguous, WrongColumns
 
 # Python's and Arrow's regular expressions both use this pattern, ignoring case.

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from connectors.files.file_readers import Read
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._typed import read_exactly
 
 # Large enough to hide the cost of the calls for each column, and small enough for the CPU's cache.

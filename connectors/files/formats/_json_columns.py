@@ -13,10 +13,7 @@ from typing import Any, NamedTuple
 import pyarrow.compute
 from pyarrow import types
 
-from connectors.files.formats._columns import check_difference, merged_type, name_key
-from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
-from connectors.files.formats._values import AmbiguousValue, Converter, Notation, merge_types
-from connectors.json_values import (
+from connectors.decoding.json_values import (
     JsonOptions,
     NotFinite,
     OtherNumber,
@@ -26,6 +23,9 @@ from connectors.json_values import (
     other_type,
     scalar_of,
 )
+from connectors.decoding.text.converter import AmbiguousValue, Converter, Notation, merge_types
+from connectors.files.formats._columns import check_difference, merged_type, name_key
+from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
 
 # An object with more keys has data as its keys, and is inferred as JSON text.
 _FIELDS_MAX = 1000

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from itertools import accumulate
 from typing import NamedTuple
 
-from connectors.files.file_readers import Read
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._typed import NotThisFormat, read_exactly
 
 # As Python objects, a block takes about ten times its size.

@@ -12,11 +12,11 @@ from urllib.parse import unquote
 
 import pyarrow
 
-from connectors.files.file_readers import Read
+from connectors.decoding.text.converter import AmbiguousValue, Converter, Notation, can_convert
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._typed import Bad, Decoded, FileFault, TypedFormat, WrongColumns
-from connectors.files.formats._values import AmbiguousValue, Converter, Notation, can_convert
 
 METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
 # Tasks return a bad record as a row of nulls, with its Problem in this additional column.

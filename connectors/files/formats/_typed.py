@@ -10,9 +10,9 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
-from connectors.files.file_readers import Read
+from connectors.decoding.text.notation import OptionParser
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
-from connectors.files.formats._notation import OptionParser
 
 
 class Bad(NamedTuple):

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.avro_types import translate
-from connectors.files.file_readers import Read
+from connectors.decoding.avro_types import translate
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._binary import BATCH_BYTES, BATCH_ROWS, BinaryFormat, StoredTable
 from connectors.files.formats._typed import Decoded, SeekableFile, TypedFormat
 

@@ -14,13 +14,21 @@ from typing import Any, ClassVar
 
 import pyarrow.compute
 
-from connectors.files.file_readers import Read
+from connectors.decoding.text.converter import (
+    OPTION_PARSERS,
+    AmbiguousValue,
+    Converter,
+    Notation,
+    can_convert,
+    merge_types,
+)
+from connectors.decoding.text.notation import OptionParser
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import distinct_names, match_columns
 from connectors.files.formats._csv_cells import Cells, printable
 from connectors.files.formats._csv_layout import Layout, find_layout, first_value, is_empty
 from connectors.files.formats._csv_non_records import NonRecords
 from connectors.files.formats._csv_syntax import Encoding, Syntax
-from connectors.files.formats._notation import OptionParser
 from connectors.files.formats._typed import (
     Ambiguous,
     Bad,
@@ -30,14 +38,6 @@ from connectors.files.formats._typed import (
     WrongColumns,
     flag,
     text,
-)
-from connectors.files.formats._values import (
-    OPTION_PARSERS,
-    AmbiguousValue,
-    Converter,
-    Notation,
-    can_convert,
-    merge_types,
 )
 
 # Planning looks for the header in this much of a file, wherever the window ends.

@@ -15,7 +15,10 @@ import pyarrow.compute
 import pyarrow.json
 from pyarrow import types
 
-from connectors.files.file_readers import Read
+from connectors.decoding.json_values import EPOCH_UNITS, JsonParser, Unfit, other_type
+from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
+from connectors.decoding.text.notation import OptionParser
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import merged_type
 from connectors.files.formats._json_columns import Column, Columns, is_json
 from connectors.files.formats._json_records import (
@@ -29,11 +32,8 @@ from connectors.files.formats._json_records import (
     starts_with_array,
     starts_with_documents,
 )
-from connectors.files.formats._notation import OptionParser
 from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, flag
-from connectors.files.formats._values import OPTION_PARSERS, AmbiguousValue, merge_types
 from connectors.files.formats.lines import Lines
-from connectors.json_values import EPOCH_UNITS, JsonParser, Unfit, other_type
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
 

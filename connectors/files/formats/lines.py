@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow.compute
 
-from connectors.files.file_readers import Read
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pyarrow.orc
 
-from connectors.arrow_types import map_leaves
-from connectors.files.file_readers import Read
+from connectors.decoding.arrow_types import map_leaves
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._binary import BATCH_ROWS, BinaryFormat, StoredTable, retyped
 from connectors.files.formats._typed import SeekableFile, WrongColumns
 

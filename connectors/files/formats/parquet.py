@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pyarrow.parquet
 
-from connectors.files.file_readers import Read
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._binary import (
     BATCH_BYTES,
     BATCH_ROWS,

@@ -24,7 +24,7 @@ from connectors.table.databases.base import (
     schema_of,
 )
 from connectors.table.settings import Value
-from windowlog.access.duckdb_engines import doublewrite_of
+from windowlog.access.embedded.duckdb_engines import doublewrite_of
 
 # Spark has no such types, but wider ones.
 _WIDER = {

@@ -10,7 +10,9 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from connectors.files import file_table, local_filesystem, working_set
+from connectors.files.filesystems import file_table
+from connectors.files.filesystems import local as local_filesystem
+from connectors.files.planning import working_set
 from tests.connectors.files.world import World
 from tests.machine import absent
 

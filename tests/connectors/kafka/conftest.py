@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.kafka.reading import READERS, variant
+from tests.connectors.kafka.inputs import READERS, variant
 from windowed.testing.services import KafkaService
 
 if TYPE_CHECKING:
@@ -35,4 +35,4 @@ def how(request: pytest.FixtureRequest) -> dict[str, Any]:
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Snapshot for the cause of a silent read sooner than production does."""
-    monkeypatch.setattr("connectors.kafka.fetch.QUIET_S", 0.5)
+    monkeypatch.setattr("connectors.kafka.cluster.fetch.QUIET_S", 0.5)

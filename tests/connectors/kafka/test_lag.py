@@ -3,8 +3,8 @@
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.client import Client
-from connectors.kafka.offsets import (
+from connectors.kafka.cluster.client import Client
+from connectors.kafka.cluster.offsets import (
     PartitionSnapshot,
     Position,
     Snapshot,

@@ -16,7 +16,7 @@ from urllib.parse import quote
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.read import java_options
+from connectors.kafka.reading.readers import java_options
 from tests.connectors.kafka import verbose_job
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.listeners import Listeners

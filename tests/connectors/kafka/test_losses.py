@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from kafka import TopicPartition
 
+from connectors.kafka.cluster.offsets import ranges_of, to_part
 from connectors.kafka.errors import (
     ClusterChanged,
     OffsetsLost,
@@ -18,10 +19,9 @@ from connectors.kafka.errors import (
     TopicMissing,
     TopicRecreated,
 )
-from connectors.kafka.offsets import ranges_of, to_part
 from tests.connectors.kafka.broker import Broker, numbered, until
+from tests.connectors.kafka.inputs import readers, running, skipping, values
 from tests.connectors.kafka.pipelines import KafkaWorld, commands
-from tests.connectors.kafka.reading import readers, running, skipping, values
 from windowlog.errors import BadArgument, SourceChanged
 
 

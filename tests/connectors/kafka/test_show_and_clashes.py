@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.offsets import Position, TopicPosition, position_text
+from connectors.kafka.cluster.offsets import Position, TopicPosition, position_text
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.pipelines import KafkaWorld
 from windowed import Pipeline

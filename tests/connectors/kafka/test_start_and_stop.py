@@ -14,6 +14,7 @@ from kafka import TopicPartition
 from kafka.structs import OffsetAndMetadata
 
 from connectors.kafka import KafkaInput
+from connectors.kafka.cluster.offsets import position_from_json
 from connectors.kafka.errors import (
     GroupTaken,
     NothingMatches,
@@ -21,9 +22,8 @@ from connectors.kafka.errors import (
     OffsetsTruncated,
     TransactionOpen,
 )
-from connectors.kafka.offsets import position_from_json
 from tests.connectors.kafka.broker import Broker, begin, numbered, until
-from tests.connectors.kafka.reading import running, values
+from tests.connectors.kafka.inputs import running, values
 from windowlog.errors import BadArgument
 
 

@@ -108,9 +108,9 @@ def run(spark: SparkSession, folder: Path, source: KafkaInput) -> None:
 
 def spark_reads(spark: SparkSession, given: dict[str, Any], failing: dict[str, Any]) -> None:
     """A read of offsets that are not there, or with a log-in that fails where Spark reads."""
-    from connectors.kafka.offsets import OffsetRange
-    from connectors.kafka.read import read_in_spark
-    from connectors.kafka.settings import Decoding, checked_settings
+    from connectors.kafka.cluster.offsets import OffsetRange
+    from connectors.kafka.cluster.settings import Decoding, checked_settings
+    from connectors.kafka.reading.readers import read_in_spark
 
     options = {
         "pattern": None, "start": "earliest", "fallback": "earliest", "stop_at": None,

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from connectors.messages import NoKeyMatches
+from connectors.decoding.messages import NoKeyMatches
 from connectors.rabbit.errors import BadMessage, IdMissing, TooManyBadMessages
 from tests.connectors.rabbit.world import names
 from windowed.commands.app import main

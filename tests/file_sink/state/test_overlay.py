@@ -16,9 +16,9 @@ from tests.file_sink.state.totals import (
     totals,
 )
 from tests.file_sink.variants import soak
-from windowed import keeper as module
+from windowed.engine import keeper as module
+from windowed.engine.keeper import Overlay
 from windowed.errors import WrongOutputs
-from windowed.keeper import Overlay
 from windowed.testing import ListSink
 from windowlog.errors import NotHeld
 

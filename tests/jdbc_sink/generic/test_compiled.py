@@ -11,9 +11,9 @@ from sqlalchemy.dialects import mssql, oracle
 
 from jdbc_sink import accumulate
 from jdbc_sink.databases.base import TableName
-from jdbc_sink.databases.generic_modes import Target
-from jdbc_sink.databases.generic_types import Types
 from jdbc_sink.dialects import database_of
+from jdbc_sink.generic.modes import Target
+from jdbc_sink.generic.types import Types
 from jdbc_sink.ledger import Ledger
 
 NOON = datetime.fromisoformat("2024-01-01 12:00")

@@ -9,9 +9,9 @@ from pathlib import Path
 from pyspark import TaskContext
 from pyspark.sql import SparkSession
 
-from jdbc_sink import staging_table_tasks
+from jdbc_sink.loads import staging_table_tasks
+from tests.jdbc_sink.loads.spool.large_window import peak_mb
 from tests.jdbc_sink.loads.world import Driver, staging_tables
-from tests.jdbc_sink.spool.large_window import peak_mb
 from tests.servers import ask
 
 HIDDEN = ("jdbc_sink", "windowlog", "windowed", "sqlalchemy")

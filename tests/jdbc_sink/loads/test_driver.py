@@ -4,9 +4,10 @@ import threading
 
 import pytest
 
-from jdbc_sink import arrivals, upsert
+from jdbc_sink import upsert
 from jdbc_sink.errors import BadValue, SpoolFailed
-from jdbc_sink.writer import Writer
+from jdbc_sink.loads import arrivals
+from jdbc_sink.target.writer import Writer
 from tests.jdbc_sink import windows
 from tests.jdbc_sink.loads.world import Tasks, words
 from tests.proxy import Proxy

@@ -2,8 +2,8 @@
 
 import pytest
 
-from jdbc_sink import loads
-from jdbc_sink.arrivals import UNKNOWN_BYTES
+from jdbc_sink.loads import choice
+from jdbc_sink.loads.arrivals import UNKNOWN_BYTES
 from windowed.testing import ListSink
 from windowed.testing.sink_story import Story
 
@@ -24,9 +24,9 @@ NO_INPUT = (1, 120_000)
     ],
 )
 def test_a_batch_is_predicted_from_comparable_batches(monkeypatch, earlier, estimate, is_large):
-    monkeypatch.setattr(loads, "estimated_bytes", int)
-    forecast, window = loads.Forecast(), Story(ListSink()).window()
+    monkeypatch.setattr(choice, "estimated_bytes", int)
+    forecast, window = choice.Forecast(), Story(ListSink()).window()
     for frame, size_bytes in earlier:
         forecast.expect(frame, window)
         forecast.learn(size_bytes)
-    assert (forecast.expect(estimate, window) >= loads.STAGING_FROM_BYTES) is is_large
+    assert (forecast.expect(estimate, window) >= choice.STAGING_FROM_BYTES) is is_large

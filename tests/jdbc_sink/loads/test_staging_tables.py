@@ -9,8 +9,9 @@ import pyarrow
 import pytest
 import sqlalchemy
 
-from jdbc_sink import accumulate, append, call, replace_window, sql, staging_table_tasks, upsert
+from jdbc_sink import accumulate, append, call, replace_window, sql, upsert
 from jdbc_sink.errors import AmbiguousKey, BadValue, StagingFailed, TargetUnsuitable, TooManyRejects
+from jdbc_sink.loads import staging_table_tasks
 from tests.jdbc_sink.loads.world import Tasks, staging_tables, words
 from tests.pgbouncer import pooled
 from tests.proxy import Proxy

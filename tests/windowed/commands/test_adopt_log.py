@@ -14,7 +14,7 @@ from tests.windowed.cases import LINES, MORE
 from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import RowsWorld, command
 from windowed import Pipeline, Refused, windows
-from windowed.run import OwnRun
+from windowed.engine.run import OwnRun
 from windowed.testing.faults import Crash, Fuse
 from windowlog.errors import Fenced
 from windowlog.storage.memory import MemoryStorage

@@ -10,13 +10,14 @@ import pytest
 from pyspark.sql import functions
 
 from file_sink import FileSink
-from jdbc_sink import JdbcSink, append, arrivals, upsert
+from jdbc_sink import JdbcSink, append, upsert
+from jdbc_sink.loads import arrivals
 from tests import servers
 from tests.jdbc_sink.windows import ask
 from tests.windowed.jobs.queries import SparkQuery, offered
 from tests.windowed.jobs.test_stream import Failing, old_code, published
 from windowed import Listener, Pipeline, RetryPolicy, errors, write_once
-from windowed.jobs import classic
+from windowed.spark import classic
 from windowed.testing import ListSink, RowsInput
 from windowlog.errors import BadArgument, NotHeld
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from connectors.files.local_filesystem import LocalFileSystem
+from connectors.files.filesystems.local import LocalFileSystem
 from tests.windowed.monitoring.jobs import Heard, build, run, write
 from windowed import Listener, WindowMetrics, forever
 from windowed.progress import Listeners

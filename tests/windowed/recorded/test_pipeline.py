@@ -8,7 +8,7 @@ import pytest
 from tests.windowed.recorded.shop import DiesAfter, arrive, ask, build, locator, never, tickets
 from tests.windowed.worlds import command
 from windowed import Pipeline, RetryPolicy
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
 from windowed.errors import DecisionRefused
 from windowed.testing import Crash, ListSink, RowsInput, StorageState, crash_everywhere
 from windowlog.errors import BadArgument, KitError, NotHeld

@@ -17,10 +17,11 @@ import pytest
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
-from windowed import components, lifecycle
-from windowed import loop as loop_module
+from windowed import components
 from windowed.components import Parts
-from windowed.loop import Loop, opened_loop
+from windowed.engine import lifecycle
+from windowed.engine import loop as loop_module
+from windowed.engine.loop import Loop, opened_loop
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import START, ListSink, ManualClock, StorageState

@@ -9,7 +9,7 @@ from tests.windowed.search.drivers import Setting
 from tests.windowed.search.explore import Driver, Search
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import SeamStorage
-from windowed.loop import Loop
+from windowed.engine.loop import Loop
 from windowed.testing.fakes import ListSink
 from windowlog import records
 from windowlog.log import WindowLog

@@ -11,11 +11,11 @@ from tests.windowed.search.drivers import ReadSink
 from tests.windowed.search.manifest_sink import Manifest, ManifestSink
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
-from windowed import lifecycle
 from windowed.components import Parts
-from windowed.facts import Facts
-from windowed.loop import Loop
-from windowed.recovery import Decision, decide, refusal_error
+from windowed.engine import lifecycle
+from windowed.engine.loop import Loop
+from windowed.recovery.facts import Facts
+from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.testing.fakes import ListSink
 from windowlog import log as log_module
 from windowlog import records

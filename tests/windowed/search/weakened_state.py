@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from windowed import loop as loop_module
 from windowed.components import Parts
-from windowed.facts import Facts, Restart
-from windowed.keeper import Keeper
+from windowed.engine import loop as loop_module
+from windowed.engine.keeper import Keeper
+from windowed.recovery.facts import Facts, Restart
 from windowed.testing import fakes
 from windowlog.records import staged_window
 

@@ -9,9 +9,9 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, count, words
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
+from windowed.engine.run import windows
 from windowed.progress import Listener
-from windowed.run import windows
 from windowed.state import State
 from windowed.testing.faults import Crash
 from windowlog.window import Window

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.windowed.state.world import World
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
 from windowed.pipeline import Pipeline
 from windowed.testing.fakes import CRASH
 from windowed.testing.faults import crash_everywhere

@@ -9,8 +9,8 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, words
+from windowed.engine.run import windows
 from windowed.errors import LogCorrupted, StateLost
-from windowed.run import windows
 from windowlog.log import WindowLog
 from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage

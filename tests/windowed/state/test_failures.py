@@ -8,8 +8,8 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, count
+from windowed.engine.run import forever
 from windowed.progress import Listener, Summary, Tally
-from windowed.run import forever
 from windowed.state import State
 from windowed.testing.fakes import ManualClock
 from windowlog.errors import CommitUnknown, NotHeld, SourceChanged

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.windowed.state.world import World
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
 from windowed.testing.fakes import StorageState
 from windowed.testing.faults import Fault, ForgetfulStorage, History, every_fault, oldest
 from windowlog.log import WindowLog

@@ -7,7 +7,7 @@ import copy
 import pytest
 
 from tests.windowed.state.heard import HeardListener, HeardWorld
-from windowed.run import windows
+from windowed.engine.run import windows
 
 
 def _after_a_crash(*texts: str, at: int, every: int) -> HeardWorld:

@@ -9,9 +9,9 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, words
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
+from windowed.engine.run import windows
 from windowed.errors import PlansPurged, StateLost
-from windowed.run import windows
 from windowed.testing.faults import Crash
 
 TEXTS = ("a b", "b", "!a c", "c a", "b b", "!c", "a c", "d")

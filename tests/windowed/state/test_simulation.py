@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from tests.windowed.state.world import SCHEMA, World, by_hand
-from windowed import loop as loop_module
+from windowed.engine import loop as loop_module
 from windowed.errors import PlansPurged, Refused, StateLost
 from windowed.testing.fakes import ListStore, StorageState
 from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Fuse, fused

@@ -10,8 +10,8 @@ import pytest
 
 from tests.windowed.state.world import SCHEMA, World, by_hand, count, table
 from tests.windowed.state_world import StateWorld, counting
-from windowed.keeper import Keeper
-from windowed.run import windows
+from windowed.engine.keeper import Keeper
+from windowed.engine.run import windows
 from windowed.testing.fakes import StorageState
 from windowlog.contracts import StateContext, Storage
 from windowlog.errors import Fenced

@@ -1,0 +1,1 @@
+"""Turns bytes and text into typed values, for all inputs."""

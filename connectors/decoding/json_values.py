@@ -1,0 +1,531 @@
+"""Decode JSON according to a schema, accepting what has one meaning and loses nothing.
+
+This also runs in Spark's tasks. Sinks store the rejection reasons, so rewording one changes the
+rows of a replayed window.
+"""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import json
+import math
+import re
+import struct
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import ROUND_FLOOR, Context, Decimal
+from functools import partial
+from itertools import accumulate
+from typing import Any, TypeAlias
+from zoneinfo import ZoneInfo
+
+from connectors.decoding.times import parse_time
+
+# ----------------------------------------------------------------------------
+# Scalar values
+
+Convert: TypeAlias = Callable[[Any], Any]
+
+_INTEGERS = {
+    "byte": ("tinyint", 8),
+    "short": ("smallint", 16),
+    "integer": ("int", 32),
+    "long": ("bigint", 64),
+}
+# Longer integers fit no column, and are slow to parse.
+_INTEGER_LENGTH_MAX = 20
+_DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
+_EXACT = Context(prec=50)
+# Numbers in strings follow JSON's grammar, so that "007" does not lose its zeros.
+_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)((?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?)")
+_NOT_FINITE = ("NaN", "Infinity", "-Infinity")
+_BOOLEANS = {"true": True, "false": False, "1": True, "0": False}
+# The power of ten that converts each unit to microseconds.
+EPOCH_UNITS = {"s": 6, "ms": 3, "us": 0, "ns": -3}
+# As times since the epoch, these digits would lie in 1970 or after 2500.
+_COMPACT_DATE = re.compile(r"(?:19|20)\d\d(?:0[1-9]|1[0-2])[0-3]\d(?:\d{6}|\d{9})?")
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class JsonOptions:
+    """KafkaInput's arguments of the same names. `unwrap` is split into its keys."""
+
+    unwrap: tuple[str, ...] = ()
+    epoch_unit: str | None = None
+    time_zone: str | None = None
+    truncate_nanos: bool = False
+
+
+class Unfit(Exception):
+    """A value does not fit its column. The text continues a sentence that starts with "value"."""
+
+    def __init__(self, why: str, path: str = "") -> None:
+        super().__init__(why)
+        self._path = path
+
+    def __str__(self) -> str:
+        return f"{self._path} {self.args[0]}"
+
+    def below(self, step: str) -> None:
+        """Prefix the path with the step from the enclosing value."""
+        self._path = step + self._path
+
+
+class WholeNumber(str):
+    """A JSON number without fraction and exponent, as it was written."""
+
+    __slots__ = ()
+
+
+class OtherNumber(str):
+    """A JSON number with a fraction or an exponent, as it was written."""
+
+    __slots__ = ()
+
+
+class NotFinite(str):
+    """NaN or an infinity without quotes, as Python writes them."""
+
+    __slots__ = ()
+
+
+def other_type(given: Any, wanted: str) -> Unfit:
+    """Return the error for a wrong type. It omits the value, because reasons appear in logs."""
+    if type(given) is NotFinite:
+        return Unfit(f"is {given}, not {wanted}")
+    names = {dict: "an object", list: "an array", str: "a string", bool: "a boolean"}
+    found = "null" if given is None else names.get(type(given), "a number")
+    return Unfit(f"is {found}, not {wanted}")
+
+
+def scalar_of(kind: str, options: JsonOptions) -> Convert:
+    """Return a function that converts a non-null JSON value to this type or raises Unfit."""
+    if kind in _INTEGERS:
+        return _integer(*_INTEGERS[kind])
+    match = _DECIMAL.fullmatch(kind)
+    if match is not None:
+        return _decimal(int(match[1]), int(match[2]))
+    converters: dict[str, Convert] = {
+        "boolean": _boolean,
+        "float": _single,
+        "double": _double,
+        "string": _string,
+        "binary": _binary,
+        "date": _date,
+        "json": json_text,
+        "timestamp": partial(_timestamp, options),
+        "timestamp_ntz": partial(_timestamp_ntz, options),
+    }
+    return converters[kind]
+
+
+def _is_number(given: Any) -> bool:
+    """Tell whether this is a number, with or without quotes."""
+    if type(given) is str:
+        return _NUMBER.fullmatch(given) is not None
+    return type(given) in (WholeNumber, OtherNumber)
+
+
+def _whole(given: Any, name: str) -> str:
+    """Return the digits of an integer that was sent like 12.0 or "12"."""
+    if type(given) is OtherNumber:
+        # From 2**53 on, the sender's float may already have lost digits.
+        with suppress(ArithmeticError):
+            number = Decimal(given)
+            if number.copy_abs() < 2**53 and number == int(number):
+                return str(int(number))
+        raise Unfit(f"has a fraction or an exponent, and is not {name}")
+    # The string "1.000" could mean a thousand.
+    match = _NUMBER.fullmatch(given) if type(given) is str else None
+    if match is None or match[1]:
+        raise other_type(given, name)
+    return match[0]
+
+
+def _integer(name: str, bits: int) -> Convert:
+    high = 2 ** (bits - 1)
+
+    def convert(given: Any) -> int:
+        if type(given) is not WholeNumber:
+            given = _whole(given, name)
+        number = int(given) if len(given) <= _INTEGER_LENGTH_MAX else high
+        if not -high <= number < high:
+            raise Unfit(f"is outside of {name}")
+        return number
+
+    return convert
+
+
+def _double(given: Any) -> float:
+    return _float(given, "double")
+
+
+def _single(given: Any) -> float:
+    """Round to 32 bits, as the column will."""
+    number = _float(given, "float")
+    try:
+        rounded: float = struct.unpack("<f", struct.pack("<f", number))[0]
+    except OverflowError:
+        raise Unfit("is outside of float") from None
+    return rounded
+
+
+def _float(given: Any, name: str) -> float:
+    if given in _NOT_FINITE:
+        return float(given)
+    if not _is_number(given):
+        raise other_type(given, name)
+    number = float(given)
+    if math.isinf(number):
+        raise Unfit(f"is outside of {name}")
+    return number
+
+
+def _decimal(digits: int, scale: int) -> Convert:
+    name = f"decimal({digits},{scale})"
+    unit = Decimal(1).scaleb(-scale)
+
+    def convert(given: Any) -> Decimal:
+        if not _is_number(given):
+            raise other_type(given, name)
+        try:
+            number = Decimal(given)
+        except ArithmeticError:
+            raise Unfit(f"is outside of {name}") from None
+        if number.is_zero():
+            return unit * 0
+        if number.adjusted() >= digits - scale:
+            raise Unfit(f"is outside of {name}")
+        if not _ends_within(number, scale):
+            raise Unfit(f"has more decimal places than {name}")
+        return number.quantize(unit, context=_EXACT)
+
+    return convert
+
+
+def _ends_within(number: Decimal, scale: int) -> bool:
+    """Tell whether all digits after `scale` decimal places are zero."""
+    _, figures, exponent = number.as_tuple()
+    behind = -scale - int(exponent)
+    return behind <= 0 or (behind < len(figures) and not any(figures[-behind:]))
+
+
+def _boolean(given: Any) -> bool:
+    if type(given) is bool:
+        return given
+    if isinstance(given, str) and given.lower() in _BOOLEANS:
+        return _BOOLEANS[given.lower()]
+    raise other_type(given, "boolean")
+
+
+def _string(given: Any) -> str:
+    if type(given) is NotFinite:  # pandas writes NaN for a missing string.
+        raise other_type(given, "string")
+    return given if type(given) is str else json_text(given)
+
+
+def json_text(given: Any) -> str:
+    """Write a value as compact JSON, with its keys in order and its numbers as they were sent."""
+    if type(given) is dict:
+        members = (f"{json_text(key)}:{json_text(one)}" for key, one in given.items())
+        return "{" + ",".join(members) + "}"
+    if type(given) is list:
+        return "[" + ",".join(map(json_text, given)) + "]"
+    if type(given) in (WholeNumber, OtherNumber, NotFinite):
+        return str(given)
+    return json.dumps(given, ensure_ascii=False)
+
+
+def _binary(given: Any) -> bytes:
+    if type(given) is not str:
+        raise other_type(given, "binary (a string in base64)")
+    try:
+        return base64.b64decode(given, validate=True)
+    except ValueError:
+        raise Unfit("is not base64") from None
+
+
+def _date(given: Any) -> date:
+    if type(given) is not str:
+        raise other_type(given, "date (a string)")
+    with suppress(ValueError):
+        found, finer = parse_time(given)
+        if found.time() == time() and not finer and not found.utcoffset():
+            return found.date()
+    raise Unfit("is not a date like 2001-02-03")
+
+
+def _timestamp(options: JsonOptions, given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp", options)
+    if found.tzinfo is None:
+        if options.time_zone is None:
+            raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
+        found = found.replace(tzinfo=ZoneInfo(options.time_zone))
+        if found.utcoffset() != found.replace(fold=1).utcoffset():
+            raise Unfit(f"is skipped or repeated by a clock change in {options.time_zone}")
+    try:
+        return found.astimezone(UTC)
+    except OverflowError:
+        raise Unfit("is outside of timestamp") from None
+
+
+def _timestamp_ntz(options: JsonOptions, given: Any) -> datetime:
+    found = _parse_timestamp(given, "timestamp_ntz", options)
+    if found.tzinfo is not None and not _is_number(given):
+        raise Unfit("has a time zone, which timestamp_ntz cannot keep")
+    return found.replace(tzinfo=None)
+
+
+def _parse_timestamp(given: Any, name: str, options: JsonOptions) -> datetime:
+    if _is_number(given):
+        found, finer = _since_epoch(given, name, options.epoch_unit)
+    elif type(given) is not str:
+        raise other_type(given, f"{name} (a string)")
+    else:
+        try:
+            found, finer = parse_time(given)
+        except ValueError:
+            raise Unfit("is not a moment like 2001-02-03T04:05:06Z") from None
+    if finer and not options.truncate_nanos:
+        raise Unfit("is more exact than microseconds")
+    return found
+
+
+def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, bool]:
+    """Return the time, and whether it had digits below microseconds."""
+    if unit is None:
+        raise Unfit(f"is a number, not {name} (a string)")
+    if type(given) is str and _COMPACT_DATE.fullmatch(given):
+        raise Unfit("looks like a date without separators, not like a time since 1970")
+    try:
+        exact = Decimal(given).scaleb(EPOCH_UNITS[unit], _EXACT)
+        whole = exact.quantize(Decimal(1), ROUND_FLOOR, _EXACT)
+        return _EPOCH + timedelta(microseconds=int(whole)), whole != exact
+    except ArithmeticError:
+        raise Unfit(f"is outside of {name}") from None
+
+
+# ----------------------------------------------------------------------------
+# Documents and nested values
+#
+# A record must mean the same with every reader, session and Spark version. Spark's parser turns
+# mismatches into null, accepts duplicate keys, and depends on the session's time zone.
+
+# Deeper documents could hit Python's recursion limit, which differs between processes.
+DEPTH_MAX = 100
+_NAME_SHOWN_MAX = 40
+# An unterminated string matches to the end. Searching again from each quote in it took a minute for
+# 100 KB.
+_STRINGS = re.compile(rb'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
+_BRACKETS = re.compile(rb"[\[{\]}]")
+_SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")
+# A schema registry's serializer writes a zero and a four-byte schema id before the document.
+_REGISTRY_HEADER_BYTES = 5
+
+# Either (struct, None) or (None, rejection reason).
+Decoded: TypeAlias = "tuple[dict[str, Any] | None, str | None]"
+
+
+class JsonParser:
+    """Parses JSON and keeps its numbers as they were written."""
+
+    def __init__(self) -> None:
+        self._parse = json.JSONDecoder(
+            object_pairs_hook=_object,
+            parse_int=WholeNumber,
+            parse_float=OtherNumber,
+            parse_constant=NotFinite,
+        ).decode
+
+    def __call__(self, data: bytes) -> Any:
+        """Return the one value in these bytes of UTF-8, or raise Unfit."""
+        try:
+            text = data.decode()
+        except UnicodeDecodeError:
+            raise Unfit("is not UTF-8") from None
+        if not text:
+            raise Unfit("is empty")
+        if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth(data) > DEPTH_MAX:
+            raise Unfit(f"is nested deeper than {DEPTH_MAX}")
+        try:
+            document = self._parse(text)
+        except json.JSONDecodeError as error:
+            raise Unfit(f"is not JSON from character {error.pos + 1} on") from None
+        if _SURROGATE.search(text) is not None:
+            _check_surrogates(document)
+        return document
+
+
+class JsonDecoder:
+    """Decodes bytes to a struct. Maps are dicts for Spark, or with `pairs` lists for pyarrow.
+
+    Attributes:
+        unmatched: The first object that had keys, but none of the schema's.
+    """
+
+    def __init__(
+        self, schema: dict[str, Any], *, pairs: bool, options: JsonOptions | None = None
+    ) -> None:
+        options = options or JsonOptions()
+        self.unmatched: dict[str, Any] | None = None
+        self._given = schema, pairs, options
+        self._unwrap = options.unwrap
+        self._names = {field["name"].lower() for field in schema["fields"]}
+        self._convert = _converter_of(schema, pairs, options)
+        self._document = JsonParser()
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _rebuild, self._given
+
+    def __call__(self, data: bytes | None) -> Decoded:
+        """Return the struct or the rejection reason. A tombstone has neither."""
+        if data is None:
+            return None, None
+        try:
+            return self._row(self._document(_as_utf8(bytes(data)))), None
+        except Unfit as why:
+            return None, str(why)
+
+    def _row(self, document: Any) -> Any:
+        for key in self._unwrap:
+            if type(document) is not dict or key not in document:
+                raise Unfit(f"has no {'.'.join(self._unwrap)} to unwrap")
+            document = document[key]
+            if document is None:
+                return None
+            if type(document) is str:  # Many envelopes carry their JSON as text.
+                document = self._document(document.encode())
+        if type(document) is dict and document and self._names.isdisjoint(map(str.lower, document)):
+            self.unmatched = self.unmatched or document
+        return self._convert(document)
+
+
+def _rebuild(schema: dict[str, Any], pairs: bool, options: JsonOptions) -> JsonDecoder:
+    return JsonDecoder(schema, pairs=pairs, options=options)
+
+
+def _as_utf8(data: bytes) -> bytes:
+    """Remove a schema registry's header or a byte order mark. JSON cannot start like either."""
+    if data.startswith(b"\0") and len(data) > _REGISTRY_HEADER_BYTES:
+        data = data[_REGISTRY_HEADER_BYTES:]
+        if not data.lstrip().startswith(b"{"):
+            raise Unfit("starts like a schema registry's header, but no JSON object follows")
+    elif data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with suppress(UnicodeDecodeError):
+            return data.decode("utf-16").encode() or data
+    return data.removeprefix(codecs.BOM_UTF8)
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise Unfit(f"has the key {json.dumps(name[:_NAME_SHOWN_MAX])} twice in one object")
+    return found
+
+
+def _depth(data: bytes) -> int:
+    """Return the deepest nesting of brackets, even in invalid JSON."""
+    found = _BRACKETS.findall(_STRINGS.sub(b"", data))
+    return max(accumulate(1 if one in b"[{" else -1 for one in found), default=0)
+
+
+def _check_surrogates(document: Any) -> None:
+    """Reject an escaped lone surrogate, which cannot be stored as UTF-8."""
+    try:
+        json.dumps(document, ensure_ascii=False).encode()
+    except UnicodeEncodeError:
+        raise Unfit("has half of a surrogate pair") from None
+
+
+def _converter_of(kind: Any, pairs: bool, options: JsonOptions) -> Convert:
+    if isinstance(kind, str):
+        return scalar_of(kind, options)
+    if kind["type"] == "array":
+        return _array(_converter_of(kind["elementType"], pairs, options), kind["containsNull"])
+    if kind["type"] == "map":
+        return _map(
+            _converter_of(kind["valueType"], pairs, options), kind["valueContainsNull"], pairs
+        )
+    return _struct(
+        [
+            (field["name"], _converter_of(field["type"], pairs, options), field["nullable"])
+            for field in kind["fields"]
+        ]
+    )
+
+
+def _struct(fields: list[tuple[str, Convert, bool]]) -> Convert:
+    def convert(given: Any) -> dict[str, Any]:
+        if type(given) is not dict:
+            raise other_type(given, "an object")
+        found: dict[str, Any] = {}
+        for name, inner, nullable in fields:
+            one = given.get(name)
+            if one is None:
+                _check_absent(name, given, nullable)
+                found[name] = None
+                continue
+            try:
+                found[name] = inner(one)
+            except Unfit as why:
+                why.below(f".{name}")
+                raise
+        return found
+
+    return convert
+
+
+def _check_absent(name: str, given: dict[str, Any], nullable: bool) -> None:
+    if name in given:
+        if not nullable:
+            raise Unfit("is null, which it may not be", f".{name}")
+        return
+    # Returning null would silently lose a value whose key differs only in case.
+    if any(key.lower() == name.lower() for key in given):
+        raise Unfit("is there in other upper and lower case", f".{name}")
+    if not nullable:
+        raise Unfit("is missing", f".{name}")
+
+
+def _array(inner: Convert, nullable: bool) -> Convert:
+    def convert(given: Any) -> list[Any]:
+        if type(given) is not list:
+            raise other_type(given, "an array")
+        found = []
+        for number, one in enumerate(given):
+            try:
+                found.append(_or_null(one, inner, nullable))
+            except Unfit as why:
+                why.below(f"[{number}]")
+                raise
+        return found
+
+    return convert
+
+
+def _map(inner: Convert, nullable: bool, pairs: bool) -> Convert:
+    def convert(given: Any) -> Any:
+        if type(given) is not dict:
+            raise other_type(given, "an object")
+        try:
+            found = {key: _or_null(one, inner, nullable) for key, one in given.items()}
+        except Unfit as why:
+            why.below("[…]")
+            raise
+        return list(found.items()) if pairs else found
+
+    return convert
+
+
+def _or_null(given: Any, inner: Convert, nullable: bool) -> Any:
+    if given is not None:
+        return inner(given)
+    if not nullable:
+        raise Unfit("is null, which it may not be")
+    return None

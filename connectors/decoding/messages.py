@@ -1,0 +1,210 @@
+"""Decodes the values of messages as text or JSON, for topics and queues alike."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+from zoneinfo import ZoneInfo
+
+import pyarrow
+
+from connectors.decoding.json_values import EPOCH_UNITS, JsonDecoder, JsonOptions
+from connectors.decoding.schema import schema_of
+from windowlog.arguments import check_choice, check_number
+from windowlog.errors import BadArgument, warn
+
+logger = logging.getLogger(__name__)
+
+BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
+# The same reason that `json_values` gives.
+NOT_UTF8 = " is not UTF-8"
+_FAIL, _SET_ASIDE = "fail", "set_aside"
+# More rejects than this usually mean a wrong schema.
+MAX_REJECTS = 100
+# More than any window has.
+_MAX_REJECTS_MAX = 2**31 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class ValueDecoding:
+    """How the values of messages are decoded, and what becomes of those that cannot be."""
+
+    value: str = BYTES
+    schema: Any = None
+    sets_aside: bool = False
+    max_rejects: int = MAX_REJECTS
+    json: JsonOptions = field(default_factory=JsonOptions)
+
+    @property
+    def value_kind(self) -> Any:
+        """The type of the decoded value, in the form of `connectors.decoding.schema`."""
+        return kind_of(self.value, self.schema)
+
+
+def kind_of(how: str, schema: Any) -> Any:
+    """Return the type of what is decoded in the format `how`."""
+    return {BYTES: "binary", UTF8: "string"}.get(how, schema)
+
+
+def checked_value_decoding(
+    value: str, schema: Any, on_bad_record: Any, max_rejects: Any, json: JsonOptions
+) -> ValueDecoding:
+    """Validate the arguments that go with the format `value`. An Avro schema is left out."""
+    what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
+    most = int(check_number("max_rejects", max_rejects, 1, _MAX_REJECTS_MAX))
+    if value != AVRO and (schema is not None) != (value == JSON):
+        allowed = "Pass schema= and value='json' together, or neither of them"
+        raise BadArgument(argument="schema", value=schema, allowed=allowed)
+    kind = schema_of(schema) if value == JSON else None
+    return ValueDecoding(value, kind, what == _SET_ASIDE, most, json)
+
+
+def checked_json_options(
+    value: Any, unwrap: Any, epoch_unit: Any, time_zone: Any, truncate_nanos: Any
+) -> JsonOptions:
+    """Validate the arguments that apply only to JSON and Avro, or raise BadArgument."""
+    if not isinstance(truncate_nanos, bool):
+        raise BadArgument(
+            argument="truncate_nanos", value=truncate_nanos, allowed="Pass True or False"
+        )
+    given = {"unwrap": unwrap, "epoch_unit": epoch_unit, "time_zone": time_zone}
+    for argument, one in (given | {"truncate_nanos": truncate_nanos}).items():
+        if one and value not in (JSON, AVRO):
+            allowed = "Also pass value='json' or value='avro'"
+            raise BadArgument(argument=argument, value=one, allowed=allowed)
+    if unwrap is not None and not (isinstance(unwrap, str) and all(unwrap.split("."))):
+        allowed = "Pass a key such as 'payload', or a path such as 'payload.after'"
+        raise BadArgument(argument="unwrap", value=unwrap, allowed=allowed)
+    if epoch_unit is not None:
+        check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
+    if time_zone is not None:
+        try:
+            ZoneInfo(time_zone)
+        except (KeyError, OSError, TypeError, ValueError):
+            allowed = "Pass the name of a time zone, such as 'UTC' or 'Europe/Berlin'"
+            raise BadArgument(argument="time_zone", value=time_zone, allowed=allowed) from None
+    return JsonOptions(
+        tuple(unwrap.split(".")) if unwrap else (), epoch_unit, time_zone, truncate_nanos
+    )
+
+
+# A quarter of Spark's default heap.
+MAX_BYTES_PER_WINDOW = 2**28
+
+# How many rejects an error lists: enough to see whether they have the same cause.
+SHOWN = 3
+# Remedies by a phrase of the reason. They are not part of it, because sinks store reasons.
+_REMEDIES = {
+    "is a number, not timestamp": "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
+    "is outside of timestamp": "If the time is a number, check epoch_unit=",
+    "has no time zone": "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
+    "more exact than microseconds": "Set truncate_nanos=True, or declare the field as string",
+    "by a clock change": "Declare the field as timestamp_ntz, and convert it in the transform",
+    "is a number, not date": "Declare the field as bigint, and convert it in the transform",
+    **dict.fromkeys(
+        ("is not a moment", "is not a date", "is a string, not"),
+        "Declare the field as string, and parse it in the transform",
+    ),
+    "schema registry": (
+        "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
+        " decode it in the transform"
+    ),
+    "the registry does not have": "Check that schema_registry= is the registry of the producers",
+    "none of the expected fields": "Set unwrap= if the fields are in an inner record",
+    "to unwrap": "Correct or remove unwrap=",
+}
+
+
+def remedies_for(*reasons: str) -> list[tuple[str, str]]:
+    """Return the choices that suit these reasons for bad records."""
+    found = (text for phrase, text in _REMEDIES.items() if any(phrase in one for one in reasons))
+    return [(text, "") for text in dict.fromkeys(found)]
+
+
+_KEYS_SHOWN, _KEY_LENGTH_SHOWN = 10, 40
+
+
+class JsonValues:
+    """Parses an input's JSON in the driver, and warns once of a record with no expected key."""
+
+    def __init__(self, decoding: ValueDecoding) -> None:
+        self._decoding = decoding
+        self._warned = False
+        self.parse = JsonDecoder(decoding.schema, pairs=True, options=decoding.json)
+
+    def check_keys(self, name: str, sampled: Callable[[], Iterable[bytes | None]] = list) -> None:
+        """Warn if a parsed or sampled record shares no key with the schema."""
+        if self._warned:
+            return
+        for value in sampled():
+            self.parse(value)
+        if self.parse.unmatched is not None:
+            self._warned = True
+            logger.warning("input %s: a record has none of the keys in schema=", name)
+            warn(NoKeyMatches(_unmatched_text(self.parse.unmatched, self._decoding, name)))
+
+
+def _unmatched_text(document: Mapping[str, Any], decoding: ValueDecoding, name: str) -> str:
+    assert decoding.schema is not None, "only JSON has keys"
+    wanted = [field["name"] for field in decoding.schema["fields"]]
+    # A change event has the same keys in "before" and "after". The later one is usually meant.
+    paths = list(_paths(document, set(wanted), decoding.json.unwrap))
+    shared, path = max(reversed(paths), key=lambda one: one[0])
+    remedy = "Correct schema=, or set unwrap= to the key that holds the fields"
+    if shared:
+        remedy = f"Pass unwrap={'.'.join(path)!r} to read the object inside"
+    return (
+        f"Input {name}: a record has the keys {_keys_text(list(document))}, but none of those in"
+        f" schema= ({_keys_text(wanted)}), so all its fields are null. {remedy}. A field that is"
+        " declared NOT NULL makes such records bad records."
+    )
+
+
+def _paths(
+    document: Mapping[str, Any], wanted: set[str], path: tuple[str, ...]
+) -> Iterable[tuple[int, tuple[str, ...]]]:
+    """Yield the number of wanted keys and the path of each object in the document."""
+    yield len(wanted & document.keys()), path
+    for key, inner in document.items():
+        if isinstance(inner, dict):
+            yield from _paths(inner, wanted, (*path, key))
+
+
+def _keys_text(keys: Sequence[str]) -> str:
+    shown = (json.dumps(key[:_KEY_LENGTH_SHOWN], ensure_ascii=False) for key in keys[:_KEYS_SHOWN])
+    more = len(keys) - _KEYS_SHOWN
+    return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
+
+
+Values: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
+# Returns the value of JSON or Avro, or the rejection reason.
+Parse: TypeAlias = "Callable[[bytes | None], tuple[Any, str | None]]"
+
+
+def as_structs(column: pyarrow.Array, decoder: Parse, kind: pyarrow.DataType) -> Values:
+    """Parse each value, and give the reason for each that fails."""
+    found = [decoder(data) for data in column.to_pylist()]
+    return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
+
+
+def as_texts(column: pyarrow.Array) -> Values:
+    """Decode each value as UTF-8, and give the reason for each that fails."""
+    try:
+        return column.cast(pyarrow.string()), [None] * len(column)
+    except pyarrow.ArrowInvalid:
+        found = [_text(data) for data in column.to_pylist()]
+        return pyarrow.array([one for one, _ in found], pyarrow.string()), [why for _, why in found]
+
+
+def _text(data: bytes | None) -> tuple[str | None, str | None]:
+    try:
+        return None if data is None else data.decode(), None
+    except UnicodeDecodeError:
+        return None, NOT_UTF8
+
+
+class NoKeyMatches(UserWarning):
+    """A JSON record has none of the keys in `schema`, usually because it is wrapped."""

@@ -1,0 +1,115 @@
+"""The options that say how a file writes numbers, dates and missing values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, tzinfo
+from functools import partial
+from typing import Any
+from zoneinfo import ZoneInfo
+
+from connectors.decoding.text.date_patterns import DatePattern
+
+
+class BadValue(Exception):
+    """A text is no value of its column's type. The message completes "The text ..."."""
+
+
+class AmbiguousValue(Exception):
+    """A text has several meanings, and neither the options nor the file decide between them.
+
+    Attributes:
+        reason: Completes the sentence "The text ...".
+        remedy: A clause that names the option that decides.
+        value: The text.
+        row: Its first position in the column.
+    """
+
+    def __init__(self, reason: str, remedy: str, value: str = "", row: int = 0) -> None:
+        super().__init__(reason, remedy, value, row)
+        self.reason, self.remedy, self.value, self.row = reason, remedy, value, row
+
+    def __str__(self) -> str:
+        return f"{self.value!r} {self.reason}: {self.remedy}"
+
+
+@dataclass(frozen=True)
+class Notation:
+    """What the user has stated. What is None is found from each file's values."""
+
+    decimal: str | None = None
+    currency: str = ""
+    date_format: DatePattern | None = None
+    timestamp_format: DatePattern | None = None
+    timestamp_ntz_format: DatePattern | None = None
+    time_zone: tzinfo | None = None
+    null_values: tuple[str, ...] = ()
+
+    @classmethod
+    def from_options(cls, options: Mapping[str, object]) -> Notation:
+        """Read the options of OPTION_PARSERS, and ignore others. Raises ValueError."""
+        given = _OPTIONS.keys() & options.keys()
+        return cls(**{_OPTIONS[name][0]: _OPTIONS[name][1](options[name]) for name in given})
+
+
+def _decimal_mark(value: object) -> str:
+    if value not in (".", ","):
+        raise ValueError("Pass '.' for 1,234.56 or ',' for 1.234,56")
+    return str(value)
+
+
+def _currency(value: object) -> str:
+    if not isinstance(value, str) or not re.fullmatch(r"[^-+\u2212()\d\s.,%\\]+\.?", value):
+        raise ValueError("Pass one sign or code as the files have it, such as '$', '€' or 'CHF'")
+    return value
+
+
+def _pattern(value: object) -> DatePattern:
+    try:
+        return DatePattern(str(value))
+    except ValueError as error:
+        examples = "'dd/MM/yyyy' or 'dd/MM/yyyy HH:mm:ss'"
+        raise ValueError(f"{error}. Pass a pattern as in Spark, such as {examples}") from None
+
+
+def _time_zone(value: object) -> tzinfo | None:
+    name = str(value)
+    try:
+        if re.fullmatch(r"UTC|[+-]\d\d:\d\d", name):
+            return datetime.strptime(name.replace("UTC", "Z"), "%z").tzinfo
+        return ZoneInfo(name)
+    except (KeyError, ValueError, OSError):
+        raise ValueError("Pass a zone such as 'Europe/Berlin', 'UTC' or '+01:00'") from None
+
+
+def _null_values(value: object) -> tuple[str, ...]:
+    texts = tuple(value) if isinstance(value, list | tuple) else (value,)
+    if not all(isinstance(text, str) for text in texts):
+        raise ValueError("Pass a string, or a list such as ['NULL', 'n/a']")
+    return tuple(map(str, texts))
+
+
+def _checked(parse: OptionParser, value: object) -> object:
+    parse(value)
+    return value
+
+
+# Each option's field of Notation, and its parser.
+_OPTIONS: dict[str, tuple[str, OptionParser]] = {
+    "decimal": ("decimal", _decimal_mark),
+    "currency": ("currency", _currency),
+    "dateFormat": ("date_format", _pattern),
+    "timestampFormat": ("timestamp_format", _pattern),
+    "timestampNTZFormat": ("timestamp_ntz_format", _pattern),
+    "timeZone": ("time_zone", _time_zone),
+    "nullValue": ("null_values", _null_values),
+}
+# A format keeps the options as the user wrote them, so that they can be shown.
+OPTION_PARSERS: dict[str, OptionParser] = {
+    name: partial(_checked, parse) for name, (_, parse) in _OPTIONS.items()
+}
+
+# Checks and converts an option's value. Its ValueError says what to pass instead.
+OptionParser = Callable[[Any], Any]

@@ -1,0 +1,107 @@
+"""The steps by which a column of text becomes a column of one type."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from connectors.decoding.text.notation import AmbiguousValue, BadValue
+
+# Spreadsheets pad and group with no-break and thin spaces too.
+SPACES = " \u00a0\u2009\u202f"
+# This many first values show which form a column has, without a pass over all of it.
+GLANCE_ROWS = 32
+_NULL_WORDS = frozenset({"null", "none", "nil", "na", "n/a", "#n/a", "nan", "nat", "\\n", "-"})
+
+# A regular expression, and a function that converts an array of texts that match it.
+Shortcut = tuple[str, Callable[[pa.Array], pa.Array]]
+
+
+class Parser(ABC):
+    """Converts one column. `parse` defines the result; the other hooks only make it faster."""
+
+    type: pa.DataType
+
+    @abstractmethod
+    def parse(self, text: str) -> object:
+        """Return the value of a trimmed text. Raises BadValue or AmbiguousValue."""
+
+    def cast_clean(self, texts: pa.Array) -> pa.Array | None:
+        """Convert a column in which all texts are clean. Else return None or raise ArrowInvalid."""
+        return None
+
+    def shortcuts(self, texts: pa.Array) -> Iterator[Shortcut]:
+        """Yield the forms that Arrow can convert. A function gives up by raising ArrowInvalid."""
+        yield from ()
+
+    def convert(self, texts: pa.Array) -> tuple[pa.Array, dict[int, str]]:
+        """Return the values, with NULL in bad rows, and the reason for each bad row."""
+        with suppress(pa.ArrowInvalid):
+            # A cast is slow to fail, because it makes an error for each value.
+            self.cast_clean(texts[:GLANCE_ROWS])
+            if (values := self.cast_clean(texts)) is not None:
+                return values, {}
+        rest = trimmed(texts)
+        values = pa.nulls(len(texts), self.type)
+        for form, cast in self.shortcuts(rest):
+            fitting = matches(rest, form)
+            if fitting.true_count:
+                with suppress(pa.ArrowInvalid):
+                    values = pc.coalesce(cast(without(rest, pc.invert(fitting))), values)
+                    rest = without(rest, fitting)
+            if rest.null_count == len(rest):
+                return values, {}
+        parsed, bad = self._parse_distinct(rest)
+        return pc.coalesce(parsed, values), bad
+
+    def _parse_distinct(self, texts: pa.Array) -> tuple[pa.Array, dict[int, str]]:
+        encoded = texts.dictionary_encode()
+        values: list[object] = [None] * len(encoded.dictionary)
+        reasons = {}
+        for code, text in enumerate(encoded.dictionary.to_pylist()):
+            try:
+                values[code] = self.parse(text)
+            except BadValue as error:
+                reasons[code] = f"{error}{_null_hint(text)}"
+            except AmbiguousValue as error:
+                row = encoded.indices.index(code).as_py()
+                raise AmbiguousValue(error.reason, error.remedy, text, row) from None
+        bad = {}
+        if reasons:
+            rows = pc.indices_nonzero(pc.is_in(encoded.indices, pa.array(list(reasons))))
+            codes = encoded.indices.take(rows).to_pylist()
+            bad = {row: reasons[code] for row, code in zip(rows.to_pylist(), codes, strict=True)}
+        return pa.array(values, self.type).take(encoded.indices), bad
+
+
+def _null_hint(text: str) -> str:
+    if text.lower() not in _NULL_WORDS:
+        return ""
+    return f" (if it stands for a missing value, set options={ {'nullValue': text} })"
+
+
+def matches(texts: pa.Array, form: str) -> pa.Array:
+    """Return for each text whether all of it matches the regular expression."""
+    return pc.match_substring_regex(texts, f"^(?:{form})$")
+
+
+def any_matches(texts: pa.Array, form: str) -> bool:
+    """Return whether a text matches the regular expression."""
+    return bool(matches(texts, form).true_count)
+
+
+def without(texts: pa.Array, unwanted: pa.Array) -> pa.Array:
+    """Return the texts with NULL in the unwanted rows."""
+    if not unwanted.true_count:
+        return texts
+    return pc.if_else(unwanted, pa.scalar(None, texts.type), texts)
+
+
+def trimmed(texts: pa.Array) -> pa.Array:
+    """Return the texts without blanks around them, and NULL where nothing is left."""
+    texts = pc.utf8_trim(texts, f"{SPACES}\t\r\n")
+    return without(texts, pc.equal(texts, ""))

@@ -1,0 +1,206 @@
+"""A folder on HDFS, read through WebHDFS.
+
+WebHDFS has no descriptors, so a rotation could swap a file between two requests. Files are
+therefore read by `fileId`, which survives renames and is never reused. A file that is being
+written is read only up to the length that the name node reports: it refuses offsets beyond that,
+even if data nodes have the bytes.
+"""
+
+from __future__ import annotations
+
+import re
+import stat
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from connectors.files.errors import FolderMissing, Unreadable
+from connectors.files.filesystems.base import (
+    NEVER_AGAIN,
+    Cut,
+    FileId,
+    FileSystem,
+    Gone,
+    Listing,
+    OpenFile,
+    Progress,
+    Status,
+    Tree,
+    is_hidden,
+)
+from connectors.files.filesystems.file_readers import Blocks
+from windowlog.access.hdfs_in_tasks import login_of
+from windowlog.access.hdfs_path import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
+from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowlog.errors import BadArgument, StorageUnsuitable
+from windowlog.storage.hdfs import explain_hdfs_error
+
+_MISSING = "FileNotFoundException"
+_FORBIDDEN = "AccessControlException"
+_BELOW_A_FILE = "is not a directory"
+_BY_FILE_ID = "/.reserved/.inodes"
+_DEVICE = 0
+_NS_IN_MS = 1_000_000
+# HDFS numbers its files from 16386 on (INodeId.ROOT_INODE_ID is 16385).
+_FIRST_FILE_ID = 16_386
+
+
+class _RangeClient(WebHdfs):
+    """Does not retry a read beyond the end of a file, which HDFS reports like an outage."""
+
+    def _read(
+        self, number: int, path: str, options: Mapping[str, str], excluded: list[str]
+    ) -> bytes:
+        offset, length = int(options["offset"]), int(options["length"])
+        try:
+            data = super()._read(number, path, options, excluded)
+            if len(data) == length:
+                return data
+        except (Unavailable, Unanswered):
+            status = self._json(number, "GETFILESTATUS", path, {})["FileStatus"]
+            if status["length"] >= offset + length:
+                raise
+        raise Cut(f"it ends before byte {offset + length}")
+
+
+class HdfsFileSystem(FileSystem):
+    """A folder on HDFS. `location` is the URL that Spark would use, such as `hdfs://cluster/in`.
+
+    It raises StorageFailed and StorageUnsuitable in the same cases as HdfsStorage.
+    """
+
+    def __init__(self, location: str, name_nodes: HdfsPlace) -> None:
+        self.location = location
+        self.in_tasks = not name_nodes.kerberos
+        self._root = inside(location)
+        self._name_nodes = name_nodes
+        self.web = _RangeClient(name_nodes)
+
+    def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
+        """List each folder with one request. Links are ignored."""
+        listing = Listing(progress)
+        folders = [""]
+        while folders:
+            folder = folders.pop()
+            for each in self._list(folder, name):
+                if is_hidden(each["pathSuffix"]):
+                    continue
+                path = f"{folder}{each['pathSuffix']}"
+                if each["type"] == "DIRECTORY":
+                    folders.append(f"{path}/")
+                elif each["type"] == "FILE":
+                    listing.add(path, _status(each), selected=bool(pattern.fullmatch(path)))
+            listing.advance()
+        return listing.tree()
+
+    def _list(self, folder: str, name: str) -> list[Any]:
+        where = f"{self.location}/{folder}".rstrip("/")
+        try:
+            with self._translating_errors(where, "listing it", name):
+                answer = self.web.ask("LISTSTATUS", f"{self._root}/{folder}".rstrip("/"))
+            found: list[Any] = answer["FileStatuses"]["FileStatus"]
+        except Gone:
+            if folder:
+                return []  # deleted during the walk
+            raise FolderMissing(input=name, path=where, found="does not exist") from None
+        if any(not each["pathSuffix"] for each in found):
+            if folder:
+                return []
+            raise FolderMissing(input=name, path=where, found="is not a folder")
+        return found
+
+    def url(self) -> str:
+        """Return the WebHDFS URL, without options."""
+        return f"{self._name_nodes.text.rstrip('/')}{self._root}"
+
+    def reads(self, pattern: re.Pattern[str], path: str) -> bool:
+        """Match an `hdfs://` or `webhdfs://` URL if it has the same name nodes as this folder."""
+        below = self._inside(path)
+        if below is None or not below.startswith(f"{self._root}/"):
+            return False
+        relative = below.removeprefix(f"{self._root}/")
+        hidden = any(map(is_hidden, relative.split("/")))
+        return not hidden and pattern.fullmatch(relative) is not None
+
+    def _inside(self, path: str) -> str | None:
+        """A URL's path on these name nodes; None if it is elsewhere, or no such URL."""
+        try:
+            if is_hdfs(path):
+                found = hdfs_path(path)
+                here = found.split("/")[2].lower() == self.location.split("/")[2].lower()
+                return inside(found) if here else None
+            place = parse_place(path, {})
+        except BadArgument:
+            return None
+        here = not set(place.name_nodes).isdisjoint(self._name_nodes.name_nodes)
+        return place.path if here else None
+
+    def status(self, path: str, name: str) -> Status | None:
+        """Ask the name node for the status."""
+        try:
+            with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
+                found = self.web.status(f"{self._root}/{path}")
+        except Gone:
+            return None
+        return None if found is None else _status(found)
+
+    def open(self, path: str, name: str) -> OpenFile | None:
+        """Asks for its status; bytes come when they are read."""
+        found = self.status(path, name)
+        if found is None or not stat.S_ISREG(found.mode):
+            return None
+        address = f"{_BY_FILE_ID}/{found.id.inode}"
+        blocks = Blocks(partial(self._fetch, address, path, name), found.size)
+        written = partial(self._is_written, address, path, name, found.size)
+        return OpenFile(path, found, address, blocks.read, close=lambda: None, is_written=written)
+
+    def _fetch(self, address: str, path: str, name: str, offset: int, length: int) -> bytes:
+        with self._translating_errors(f"{self.location}/{path}", "reading it", name):
+            return self.web.read(address, offset, length)
+
+    def _is_written(self, address: str, path: str, name: str, size: int) -> bool:
+        with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
+            found = self.web.ask("GET_BLOCK_LOCATIONS", address)["LocatedBlocks"]
+        # A writer may have ended since the size was asked for: then the last line is longer.
+        return bool(found["isUnderConstruction"]) or found["fileLength"] != size
+
+    def task_login(self) -> Mapping[str, Any]:
+        """Tasks log in as the same user as the driver."""
+        return login_of(self._name_nodes)
+
+    def close(self) -> None:
+        """The next call makes new connections."""
+        self.web.close()
+
+    @contextmanager
+    def _translating_errors(self, where: str, doing: str, name: str) -> Iterator[None]:
+        """Translate WebHDFS failures to Gone, Unreadable or a storage error."""
+        try:
+            yield
+        except (Refusal, Unavailable, Unanswered) as outcome:
+            if isinstance(outcome, Refusal):
+                if outcome.kind == _MISSING or _BELOW_A_FILE in outcome.reason:
+                    raise Gone(f"{where} disappeared while {doing}") from None
+                if outcome.kind == _FORBIDDEN:
+                    reason = outcome.reason
+                    raise Unreadable(input=name, path=where, reason=reason) from None
+            raise explain_hdfs_error(outcome, where, doing) from None
+
+
+def _status(found: Any) -> Status:
+    """Convert a WebHDFS FileStatus."""
+    number = found.get("fileId", 0)
+    if number < _FIRST_FILE_ID:
+        raise _invalid_file_id(number)
+    file_id = FileId(_DEVICE, number, NEVER_AGAIN)
+    kind = stat.S_IFREG if found["type"] == "FILE" else stat.S_IFDIR
+    return Status(file_id, kind, found["length"], found["modificationTime"] * _NS_IN_MS)
+
+
+def _invalid_file_id(number: object) -> StorageUnsuitable:
+    return StorageUnsuitable(
+        where="the name node",
+        reason=f"it reports the invalid file id {number}, so it is probably a proxy",
+        remedy="Pass the addresses of the name nodes themselves in storage=.",
+    )

@@ -1,0 +1,142 @@
+"""Opens a listed or planned file wherever it is now, and decompresses it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import cached_property
+
+from connectors.files.filesystems.base import (
+    FileId,
+    FileSystem,
+    Head,
+    OpenFile,
+    Status,
+    Tree,
+    head_of,
+)
+from connectors.files.filesystems.compression import Decompressed, Undecodable, codec_of
+from connectors.files.filesystems.file_readers import TAIL_BYTES
+from connectors.files.filesystems.file_table import FileTable
+
+# Each takes up to 4 KiB. This covers the files of the largest window.
+_MEASURED_MAX = 10_000
+
+
+class Decompressor:
+    """Remembers the size and last bytes of compressed files, which take a full pass to find."""
+
+    def __init__(self) -> None:
+        self._measured: dict[Status, tuple[int, bytes] | Undecodable] = {}
+
+    def content(self, file: OpenFile) -> OpenFile:
+        """Return a view of the file's uncompressed bytes. Raises Undecodable."""
+        codec = codec_of(file.read, file.path)
+        if codec is None:
+            return file
+        stream = Decompressed(file.read, codec)
+        size, last = self._measure(file.status, stream)
+
+        def read(length: int, offset: int) -> bytes:
+            at = offset - (size - len(last))
+            return last[at : at + length] if at >= 0 else stream.read(length, offset)
+
+        status = file.status._replace(size=size)
+        return replace(
+            file, status=status, read=read, codec=codec, compressed_size=file.status.size
+        )
+
+    def _measure(self, status: Status, stream: Decompressed) -> tuple[int, bytes]:
+        if status not in self._measured:
+            if len(self._measured) >= _MEASURED_MAX:
+                del self._measured[next(iter(self._measured))]
+            try:
+                size = stream.size()
+                self._measured[status] = size, stream.read(TAIL_BYTES, max(0, size - TAIL_BYTES))
+            except Undecodable as error:
+                self._measured[status] = Undecodable(str(error), error.incomplete)
+        found = self._measured[status]
+        if isinstance(found, Undecodable):
+            raise Undecodable(str(found), found.incomplete)
+        return found
+
+
+class Locator:
+    """Opens files by id. It lists the folder at most once, when a file has left its path."""
+
+    def __init__(
+        self,
+        folder: FileSystem,
+        name: str,
+        walk: Callable[[], Tree],
+        decompressor: Decompressor | None = None,
+    ) -> None:
+        self._decompressor = decompressor or Decompressor()
+        self.folder = folder
+        self._name = name
+        self._walk = walk
+        self._now: Tree | None = None
+
+    @contextmanager
+    def open(
+        self, path: str, file_id: FileId, head: Head | None, *, raw: bool = False
+    ) -> Iterator[OpenFile | None]:
+        """Yield the file, or None if gone. Raises Unreadable, and Undecodable unless `raw`."""
+        file = self._try(path, file_id, head)
+        if file is None:
+            moved = self.find(file_id)
+            file = self._try(moved, file_id, head) if moved is not None else None
+        try:
+            yield file if raw or file is None else self._decompressor.content(file)
+        finally:
+            if file is not None:
+                file.close()
+
+    def status(self, path: str) -> Status | None:
+        """What stands at a path now; None if nothing does."""
+        return self.folder.status(path, self._name)
+
+    def now(self) -> Tree:
+        """The folder as a fresh walk sees it: one walk for each Locator."""
+        if self._now is None:
+            self._now = self._walk()
+        return self._now
+
+    def find(self, file_id: FileId) -> str | None:
+        """The path that a file has now, by a fresh walk."""
+        now = self.now()
+        seen = now.files.get(file_id) or now.others.get(file_id)
+        if seen is None and file_id.born_ns and isinstance(now.files, FileTable):
+            alike = now.files.with_inodes([file_id.inode])
+            seen = next((alike[i] for i in alike if i.could_be(file_id)), None)
+        return seen.path if seen is not None else self._on_any_device.get(file_id[1:])
+
+    @cached_property
+    def _on_any_device(self) -> dict[tuple[int, int], str]:
+        """The files that are not kept in columns, by inode and birth time."""
+        now = self.now().around(())
+        return {i[1:]: seen.path for i, seen in (now.files | now.others).items() if i.born_ns}
+
+    def _try(self, path: str, file_id: FileId, head: Head | None) -> OpenFile | None:
+        file = self.folder.open(path, self._name)
+        if file is None:
+            return None
+        try:
+            if _is_it(file, file_id, head):
+                return file
+        except BaseException:
+            file.close()
+            raise
+        file.close()
+        return None
+
+
+def _is_it(file: OpenFile, file_id: FileId, head: Head | None) -> bool:
+    found = file.status
+    if not found.id.could_be(file_id):
+        return False
+    # Truncated to less than the head: what is left decides, and the size is refused elsewhere.
+    if head is None or found.size < head.length:
+        return True
+    return head_of(file.read, found.size, head.length) == head

@@ -1,0 +1,129 @@
+"""Random access to one version of an object in a bucket, in the driver and in executors.
+
+This also runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from connectors.files.filesystems.file_readers import AHEAD_BYTES, Read
+from windowlog.access.object_store_in_tasks import open_store, reason_of
+
+# The key and the ETag, without its quotes.
+Version = tuple[str, str]
+# fetch(version, start, end) returns exactly these bytes.
+Fetch = Callable[[Version, int, int], bytes]
+
+# A request costs money, and takes as long as the transfer of about this much.
+BLOCK_BYTES = 256 * 2**10
+# Planning reads an object's first MiB and its end, so a smaller one is fetched whole.
+WHOLE_BYTES = 2 * 2**20
+# A read of this size is part of a sequential scan.
+_SCAN_BYTES = 2**20
+# Enough for a window of the default size, or to read ahead in twenty columns of a Parquet file.
+CACHE_BYTES = 80 * 2**20
+
+# Spark passes only the text of a task's error to the driver, which looks for these words.
+CHANGED = "was overwritten or deleted after its window was planned"
+FAILED = "could not be read by a task:"
+
+
+def fetch_range(store: Any, version: Version, start: int, end: int) -> bytes | None:
+    """Return bytes [start, end) of this version, or None if the key has another one now."""
+    from obstore.exceptions import PreconditionError
+
+    key, etag = version
+    try:
+        answer = store.get(key, options={"if_match": f'"{etag}"', "range": (start, end)})
+    except PreconditionError:
+        return None
+    # Some servers ignore the condition.
+    if (answer.meta["e_tag"] or "").strip('"') != etag:
+        return None
+    data = bytes(answer.bytes())
+    return data if len(data) == end - start else None
+
+
+class BlockCache:
+    """Reads objects in blocks and keeps those used last. A version never changes."""
+
+    def __init__(self, fetch: Fetch) -> None:
+        self._fetch = fetch
+        self._blocks: OrderedDict[tuple[Version, int], bytes] = OrderedDict()
+        self._bytes = 0
+
+    def read(self, version: Version, size: int, length: int, offset: int) -> bytes:
+        """Read within the first `size` bytes of an object, with at most one request."""
+        end = min(offset + length, size)
+        if offset >= end:
+            return b""
+        starts = range(offset - offset % BLOCK_BYTES, end, BLOCK_BYTES)
+        found = []
+        for start in starts:
+            if not self.has(version, start, end):
+                low, high = _request_for(size, start, end, scans=length >= _SCAN_BYTES)
+                data = self._fetch(version, low, high)
+                self.add(version, low, data)
+                found.append(memoryview(data)[max(offset, start) - low : end - low])
+                break
+            self._blocks.move_to_end((version, start))
+            block = memoryview(self._blocks[version, start])
+            found.append(block[max(offset - start, 0) : end - start])
+        return b"".join(found)
+
+    def has(self, version: Version, start: int, end: int) -> bool:
+        """Tell whether the block at `start` is cached, as far as it lies before `end`."""
+        return len(self._blocks.get((version, start), b"")) >= min(BLOCK_BYTES, end - start)
+
+    def add(self, version: Version, start: int, data: bytes) -> None:
+        """Keep bytes that begin at the start of a block."""
+        for at in range(0, len(data), BLOCK_BYTES):
+            self._bytes -= len(self._blocks.pop((version, start + at), b""))
+            self._blocks[version, start + at] = block = data[at : at + BLOCK_BYTES]
+            self._bytes += len(block)
+            while self._bytes > CACHE_BYTES:
+                self._bytes -= len(self._blocks.popitem(last=False)[1])
+
+
+def _request_for(size: int, start: int, end: int, *, scans: bool) -> tuple[int, int]:
+    """Return the range to request when the block at `start` is needed, up to `end`."""
+    if size <= WHOLE_BYTES:
+        return 0, size
+    high = max(end, start + AHEAD_BYTES) if scans else end
+    return start, min(high + -high % BLOCK_BYTES, size)
+
+
+class TaskObjects:
+    """Opens objects in a task, with one client for all its ranges. `login` contains secrets."""
+
+    def __init__(self, login: Mapping[str, Any]) -> None:
+        self._login = login
+        self._store: Any = None
+        self._cache = BlockCache(self._fetch)
+
+    @contextmanager
+    def open(self, address: str, end: int) -> Iterator[Read]:
+        """Open the first `end` bytes of the version that `address` holds as JSON."""
+        yield partial(self._cache.read, tuple(json.loads(address)), end)
+
+    def _fetch(self, version: Version, start: int, end: int) -> bytes:
+        from obstore.exceptions import BaseError
+
+        problem = CHANGED
+        try:
+            if self._store is None:
+                self._store = open_store(self._login)
+            if (data := fetch_range(self._store, version, start, end)) is not None:
+                return data
+        except FileNotFoundError:
+            pass
+        except BaseError as error:
+            problem = f"{FAILED} {reason_of(error, self._login)}"
+        # Raised outside the handler, because Spark shows the original, which may hold a secret.
+        raise RuntimeError(f"{version[0]} in the bucket {self._login['bucket']} {problem}")

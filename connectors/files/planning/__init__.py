@@ -1,0 +1,1 @@
+"""Decides which bytes a window reads, and remembers what was read."""

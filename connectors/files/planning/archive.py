@@ -1,0 +1,120 @@
+"""The index entries of files that left the folder long ago, kept in columns.
+
+There can be millions. As an Arrow table they load quickly and cost an idle pipeline nothing.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import pyarrow.compute
+
+from connectors.files.filesystems.base import FileId, Seen
+from connectors.files.filesystems.file_table import decode_table, encode_table, table_of
+
+_TEXT, _NUMBER = pyarrow.string(), pyarrow.int64()
+_SCHEMA = pyarrow.schema(
+    {
+        "device": _TEXT,
+        "file": _TEXT,  # inode and birth time
+        "path": pyarrow.large_binary(),
+        "offset": _NUMBER,
+        "mtime_s": _NUMBER,
+        "mtime_ns": _NUMBER,  # within that second
+        "tail": _TEXT,
+        "head_length": _NUMBER,
+        "head": _TEXT,
+    }
+)
+_NS = 10**9
+_CHUNKS_MAX = 64
+
+
+@dataclass
+class Archive:
+    """Takes and returns entries as the JSON rows of `index.entries_to_json`.
+
+    `removed` holds the ids of rows that no longer count. They are deleted by the next `add`.
+    """
+
+    table: pyarrow.Table = field(default_factory=_SCHEMA.empty_table)
+    removed: set[str] = field(default_factory=set)
+
+    @property
+    def rows(self) -> int:
+        """The number of entries."""
+        return int(self.table.num_rows)
+
+    def add(self, entries: Sequence[Any]) -> None:
+        """Append entries of files that were read to their end."""
+        if self.removed and self.rows:
+            join = pyarrow.compute.binary_join_element_wise
+            ids = join(self.table["device"], self.table["file"], "-")
+            removed = pyarrow.compute.is_in(ids, pyarrow.array(self.removed, _TEXT))
+            self.table = self.table.filter(pyarrow.compute.invert(removed))
+        self.removed.clear()
+        if entries:
+            added = table_of([_to_row(entry) for entry in entries], _SCHEMA)
+            self.table = pyarrow.concat_tables([self.table, added])
+        if self.table["file"].num_chunks > _CHUNKS_MAX:
+            self.table = self.table.combine_chunks()
+
+    def take_ids(self, ids: Iterable[FileId]) -> list[Any]:
+        """Remove and return the entries of these files, whatever their device number was."""
+        return self._take(self._among("file", [f"{i.inode}-{i.born_ns}" for i in ids]))
+
+    def take_alike(
+        self, files: Sequence[Seen], heads: list[str], distinct_bytes: int, *, same_size: bool
+    ) -> list[Any]:
+        """Remove and return entries with such a head, if they are large or as old as such a file.
+
+        With `same_size`, a large entry must also have the size of such a file.
+        """
+        compute = pyarrow.compute
+        large = compute.greater_equal(self.table["offset"], distinct_bytes)
+        if same_size:
+            large = compute.and_(large, self._among("offset", [seen.size for seen in files]))
+        as_old = self._among("mtime_s", [seen.mtime_ns // _NS for seen in files])
+        return self._take(compute.and_(self._among("head", heads), compute.or_(large, as_old)))
+
+    def take_paths(self, files: Sequence[Seen]) -> list[Any]:
+        """Remove and return the entries that have the path of one of these files."""
+        return self._take(self._among("path", [os.fsencode(seen.path) for seen in files]))
+
+    def encode(self) -> bytes:
+        """Return the table as a compressed Arrow stream, or nothing if it is empty."""
+        return encode_table(self.table)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Archive:
+        """Undo `encode`."""
+        return cls(decode_table(data, _SCHEMA))
+
+    def _among(self, column: str, values: list[Any]) -> pyarrow.ChunkedArray:
+        found = self.table[column]
+        return pyarrow.compute.is_in(found, pyarrow.array(values, found.type))
+
+    def _take(self, mask: pyarrow.ChunkedArray) -> list[Any]:
+        found = map(_from_row, self.table.filter(mask).to_pylist())
+        entries = [entry for entry in found if entry[0] not in self.removed]
+        self.removed.update(entry[0] for entry in entries)
+        return entries
+
+
+def _to_row(entry: Any) -> tuple[Any, ...]:
+    file_id, path, offset, _, mtime_ns, tail, head, *_ = entry
+    length, digest = head or (0, "")
+    # Both digests of a small file are equal, so one is enough.
+    digests = None if tail == digest else tail, length, digest
+    return *file_id.split("-", 1), os.fsencode(path), offset, *divmod(mtime_ns, _NS), *digests
+
+
+def _from_row(row: dict[str, Any]) -> list[Any]:
+    file_id, offset = f"{row['device']}-{row['file']}", row["offset"]
+    tail = row["head"] if row["tail"] is None else row["tail"]
+    head = [row["head_length"], row["head"]] if row["head"] else []
+    mtime_ns = row["mtime_s"] * _NS + row["mtime_ns"]
+    return [file_id, os.fsdecode(row["path"]), offset, offset, mtime_ns, tail, head, 0]

@@ -1,0 +1,152 @@
+"""Decides when `on_committed` deletes or moves a file.
+
+A file is removed only if logged plans cover all of its bytes, no part of it was skipped, and none
+of these windows can be replayed. The index cannot tell that, because it also counts skipped bytes
+as done. Nothing is stored: the log keeps a file's plans until it is removed, so a run that follows
+a kill finds the same work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+
+from connectors.files.errors import FileKept, Notices, NotRemoved, logger
+from connectors.files.filesystems.base import FileId, OpenFile
+from connectors.files.filesystems.locator import Locator
+from connectors.files.filesystems.removers import Remover
+from connectors.files.planning.index import FileRange, Index, printable, ranges_of
+from connectors.files.planning.planner import Tails
+from windowlog.contracts import InputContext
+from windowlog.errors import KitError
+
+# A file that is never finished must not keep the log from being purged.
+UNFINISHED_WINDOWS_MAX = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class _Progress:
+    """The windows that read a file, its newest range, and whether they read every byte up to it."""
+
+    first_window: int
+    last_window: int
+    piece: FileRange
+    gapless: bool
+
+
+class Cleanup:
+    """Removes the finished files of one input during one run.
+
+    Attributes:
+        waiting: The paths that will be removed as soon as they are quiet.
+    """
+
+    def __init__(self, remover: Remover, context: InputContext, tails: Tails) -> None:
+        self.waiting: list[str] = []
+        self._remover = remover
+        self._context = context
+        self._tails = tails
+        self._notices = Notices(context.name)
+        self._files: dict[FileId, _Progress] = {}
+        self._followed = 0
+
+    def finished_window(self) -> int:
+        """Return the newest window up to which no plan is needed any more."""
+        return min((each.first_window - 1 for each in self._files.values()), default=self._followed)
+
+    def release(self, window_id: int, newest: int, index: Index, locator: Locator) -> None:
+        """Remove the files that were finished by this window. `newest` is the index's window."""
+        self._follow_plans(newest)
+        self.waiting = []
+        written = cache(self._remover.open_for_writing)
+        for file_id, progress in list(self._files.items()):
+            if progress.last_window > window_id:
+                continue
+            with locator.open(progress.piece.path, file_id, None, raw=True) as file:
+                if file is None or _is_rewound(file, progress.piece, index):
+                    del self._files[file_id]
+                elif reason := self._why_kept(file, progress, window_id):
+                    text = f"{printable(file.path)} stays in the folder, because {reason}."
+                    self._notices.give(FileKept, file.path, text)
+                    del self._files[file_id]
+                elif self._is_finished(file, progress.piece, written):
+                    self._remove(file, progress, index, locator)
+        self._tails.keep(set(self._files))
+
+    def _follow_plans(self, newest: int) -> None:
+        if newest <= self._followed:
+            return
+        for window_id, plan in self._context.plans_after(self._followed):
+            skips = self._context.skips_of(window_id) if plan.parts else ()
+            # The names of parts and of single records both begin with PATH@.
+            skipped = {
+                skip.part.rpartition("@")[0] for skip in skips if skip.input == self._context.name
+            }
+            for piece in ranges_of(plan.parts):
+                before = self._files.pop(piece.was or piece.file, None)
+                before = self._files.pop(piece.file, before)
+                first, gapless = window_id, piece.start == 0
+                if before is not None and before.piece.end == piece.start:
+                    first, gapless = before.first_window, before.gapless
+                gapless = gapless and printable(piece.path) not in skipped
+                self._files[piece.file] = _Progress(first, window_id, piece, gapless)
+            newest = max(newest, window_id)
+        self._followed = newest
+
+    def _why_kept(self, file: OpenFile, progress: _Progress, window_id: int) -> str | None:
+        """Say why the file will never be removed, if that is so."""
+        piece, status = progress.piece, file.status
+        if not progress.gapless:
+            return "a part of it was skipped, or was read earlier"
+        if self._remover.is_linked(file):
+            return "it is reached through a symbolic link"
+        if window_id - progress.first_window > UNFINISHED_WINDOWS_MAX:
+            return f"it is still unfinished after {UNFINISHED_WINDOWS_MAX:,} windows"
+        # Without birth times, this may be a new file in a reused inode, which is yet to be read.
+        if status.id.born_ns and status.size <= _size(piece) and status.mtime_ns != piece.mtime_ns:
+            return "it was modified after it was read"
+        return None
+
+    def _is_finished(
+        self, file: OpenFile, piece: FileRange, written: Callable[[], set[str]]
+    ) -> bool:
+        """Tell whether the file ends with this range, and its writer seems to be done."""
+        size, mtime_ns = file.status.size, file.status.mtime_ns
+        if (size, mtime_ns) != (_size(piece), piece.mtime_ns):
+            return False
+        self._tails.unready(piece.file, 0, size, mtime_ns)
+        if not self._tails.quiet(piece.file, 0, size, mtime_ns):
+            self.waiting.append(printable(file.path))
+            return False
+        return not file.is_written() and file.path not in written()
+
+    def _remove(self, file: OpenFile, progress: _Progress, index: Index, locator: Locator) -> None:
+        if locator.status(file.path) != file.status:
+            return  # changed during the checks
+        name, path, target = self._context.name, printable(file.path), self._remover.target
+        action = "deleted" if target is None else f"moved to {target}"
+        try:
+            self._remover.remove(file, progress.last_window)
+        except KitError:
+            raise
+        except OSError as error:
+            if not isinstance(error, FileNotFoundError) or locator.status(file.path) is not None:
+                raise NotRemoved(input=name, path=path, action=action, reason=error) from error
+        left = locator.status(file.path)
+        if left is None or left.id != file.status.id:
+            logger.info("Input %s: %s was %s", name, path, action)
+            del self._files[progress.piece.file]
+            if not file.status.id.born_ns:  # the next file may get the same id
+                index.retire(file.status.id)
+
+
+def _size(piece: FileRange) -> int:
+    """Return the size on disk of a file that ends with this range."""
+    return piece.compressed_size or piece.end
+
+
+def _is_rewound(file: OpenFile, piece: FileRange, index: Index) -> bool:
+    """Tell whether a reset has asked for some of the file to be read again."""
+    entry = index.entries.get(file.status.id) or index.entries.get(piece.file)
+    return entry is None or entry.offset < piece.end

@@ -1,0 +1,564 @@
+"""Chooses the byte ranges of the next window. Changes no stored state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import NoReturn
+
+from connectors.files.errors import (
+    FileIncomplete,
+    FileReplaced,
+    FileRewritten,
+    FileTruncated,
+    InvalidText,
+    LineTooLong,
+    Notices,
+    NotText,
+    UnreadVanished,
+    reset_to,
+)
+from connectors.files.filesystems.base import (
+    HEAD_BYTES,
+    NEVER_AGAIN,
+    FileId,
+    Gone,
+    OpenFile,
+    Seen,
+    head_of,
+)
+from connectors.files.filesystems.compression import Undecodable
+from connectors.files.filesystems.file_readers import Read, tail_digest
+from connectors.files.filesystems.locator import Locator
+from connectors.files.formats import Format
+from connectors.files.formats._encodings import UTF_8, first_invalid, marked_encoding, why_not_text
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.index import Entry, FileRange, Index, printable
+from connectors.files.planning.matching import Matches
+from connectors.files.planning.recognition import refuse_foreign
+
+# Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
+PART_BYTES = 4 * 2**20
+# An Arrow array holds at most 2 GiB, and a task keeps several copies of a record.
+RECORD_BYTES_MAX = 256 * 2**20
+# This much of each planned range is checked for invalid text.
+SAMPLE_BYTES = 2**20
+
+# ----------------------------------------------------------------------------
+# How far a window reads in one file
+
+
+class TooLong(Exception):
+    """The next record exceeds the size limit. `end` is where the record after it begins."""
+
+    def __init__(self, end: int) -> None:
+        super().__init__(end)
+        self.end = end
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What limits a window's range in one file.
+
+    Attributes:
+        start: The first unread byte.
+        bound: The file's size when the folder was listed.
+        size: The file's size now.
+        bytes_left: How many more bytes fit into the window.
+        alone: Whether the window is still empty.
+        record_bytes_max: The size of the longest allowed record.
+        take_tail: Tells whether the end of the file now counts as the end of a record.
+    """
+
+    start: int
+    bound: int
+    size: int
+    bytes_left: int
+    alone: bool
+    record_bytes_max: int
+    take_tail: Callable[[], bool]
+
+
+def choose_end(file_format: Format, read: Read, limits: Limits) -> int | None:
+    """Return where the window stops reading a file, or raise TooLong.
+
+    The result is None if no record is ready, and `limits.start` if the next one does not fit. A
+    record that crosses the bound is read to its end. One that exceeds `bytes_left` is read only if
+    the window is still empty.
+    """
+    if file_format.read_whole:
+        if not limits.take_tail():
+            return None
+        return limits.size if limits.size <= limits.bytes_left or limits.alone else limits.start
+    limit = min(limits.bound, limits.start + limits.bytes_left)
+    whole = file_format.last_record_end(read, limits.start, limit)
+    if whole == limit or (whole is not None and limit < limits.bound):
+        return whole
+    record_start = limits.start if whole is None else whole
+    record_end = _record_end(file_format, read, record_start, limit, limits)
+    if record_end is None:
+        return whole
+    if record_end - record_start > limits.record_bytes_max and whole is None:
+        raise TooLong(record_end)
+    fits = record_end - limits.start <= limits.bytes_left or (whole is None and limits.alone)
+    return (
+        record_end
+        if fits and record_end - record_start <= limits.record_bytes_max
+        else record_start
+    )
+
+
+def _record_end(
+    file_format: Format, read: Read, record_start: int, at: int, limits: Limits
+) -> int | None:
+    """Return the end of the record that crosses `at`, or None if it is not complete yet."""
+    found = file_format.next_record_end(read, record_start, at, limits.size)
+    if found is not None:
+        return found
+    endless = limits.size - record_start > limits.record_bytes_max
+    return limits.size if limits.size > record_start and (endless or limits.take_tail()) else None
+
+
+def part_ends(file_format: Format, read: Read, start: int, end: int) -> list[int]:
+    """Cut [start, end) at record ends into parts of about PART_BYTES, and return their ends."""
+    ends: list[int] = []
+    at = start
+    while not file_format.read_whole and end - at > PART_BYTES + PART_BYTES // 2:
+        cut = file_format.last_record_end(read, at, at + PART_BYTES)
+        cut = cut or file_format.next_record_end(read, at, at + PART_BYTES, end)
+        if cut is None or cut == end:
+            break
+        ends.append(cut)
+        at = cut
+    return [*ends, end]
+
+
+# ----------------------------------------------------------------------------
+# Unterminated last records
+
+_State = tuple[int, int, int]
+
+
+class Tails:
+    """Tracks files whose unread bytes are only a tail: an unterminated record.
+
+    For a format that reads files whole, the tail is the entire file. This decides only when a tail
+    is read, so nothing here needs to survive a restart.
+    """
+
+    def __init__(self, quiet_s: float, *, take: bool, clock: Callable[[], datetime]) -> None:
+        self._quiet_s = quiet_s
+        self._take = take
+        self._clock = clock
+        self._since: dict[FileId, tuple[_State, float]] = {}
+
+    @property
+    def take(self) -> bool:
+        """Whether a tail is read once its file is quiet."""
+        return self._take
+
+    def settled(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> bool:
+        """Tell whether the file is unchanged and its tail still not ready to be read."""
+        known = self._since.get(file_id)
+        if known is None or known[0] != (start, size, mtime_ns):
+            return False
+        return not (self._take and self.quiet(file_id, start, size, mtime_ns))
+
+    def unready(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> None:
+        """Record that only a tail lies between `start` and `size`."""
+        state = start, size, mtime_ns
+        if self._since.get(file_id, (None,))[0] != state:
+            self._since[file_id] = state, self._now_s()
+
+    def quiet(self, file_id: FileId, start: int, size: int, mtime_ns: int) -> bool:
+        """Tell whether the file has been unchanged for `quiet_s`, by its mtime or by observation.
+
+        Observation is needed because an mtime in the future would keep the file from being quiet.
+        """
+        now_s = self._now_s()
+        if now_s - mtime_ns / 1e9 >= self._quiet_s:
+            return True
+        known = self._since.get(file_id)
+        if known is None or known[0] != (start, size, mtime_ns):
+            return self._quiet_s <= 0
+        if now_s < known[1]:
+            self._since[file_id] = known[0], now_s
+            return False
+        return now_s - known[1] >= self._quiet_s
+
+    def keep(self, ids: Container[FileId]) -> None:
+        """Forget all files but these."""
+        self._since = {i: since for i, since in self._since.items() if i in ids}
+
+    def _now_s(self) -> float:
+        return self._clock().timestamp()
+
+
+# ----------------------------------------------------------------------------
+# Planning a window
+#
+# The file that has waited longest comes first, and ties go by path. A known file waits since the
+# modification time it had when last planned, a new one since its birth or modification, whichever
+# is older. A file that keeps growing thus neither starves others nor is starved.
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A file that may have unread bytes. `was` is its stored id, if that is another one."""
+
+    id: FileId
+    seen: Seen
+    entry: Entry | None
+    was: FileId | None
+
+    @property
+    def start(self) -> int:
+        """The first unread byte."""
+        return self.entry.offset if self.entry is not None else 0
+
+    def order(self) -> tuple[int, str]:
+        """Return the sort key: since when the file has waited, and its path."""
+        if self.entry is not None:
+            return self.entry.mtime_ns, self.seen.path
+        kept = self.id.born_ns > NEVER_AGAIN
+        born_ns = self.id.born_ns if kept else self.seen.mtime_ns
+        return min(self.seen.mtime_ns, born_ns), self.seen.path
+
+
+@dataclass(slots=True)
+class Planner:
+    """Plans one window. `name` is the input's, for messages."""
+
+    name: str
+    format: Format
+    index: Index
+    matches: Matches
+    locator: Locator
+    tails: Tails
+    encoding: str | None
+    notices: Notices
+    _pending: list[tuple[FileId, Seen]] | None = None
+
+    def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
+        """Return the next ranges. Only a single record or whole file exceeds `max_bytes`."""
+        working_set = self.matches.working_set
+        while working_set.has_more:
+            everything = False
+            try:
+                if len(self.candidates()) >= max_files and (
+                    pieces := self._plan(max_bytes, max_files)
+                ):
+                    return pieces
+            except (FileReplaced, FileRewritten, FileTruncated, UnreadVanished):
+                everything = True  # a rotated copy among the later files may explain it
+            self.matches.match_more(everything=everything)
+            self._pending = None
+        return self._plan(max_bytes, max_files)
+
+    def _plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
+        self._refuse_replaced()
+        self._refuse_lost()
+        pieces: list[FileRange] = []
+        files, used = 0, 0
+        due = sorted(self.candidates(), key=Candidate.order)
+        self.locator.folder.prefetch((one.seen.path for one in due[:max_files]), max_bytes)
+        for candidate in due:
+            if files >= max_files or used >= max_bytes:
+                break
+            try:
+                found = self._take(candidate, max_bytes - used, alone=not pieces)
+            except Gone:
+                self._refuse_vanished(candidate)
+                found = []
+            except Undecodable as error:
+                self._report_undecodable(candidate, error)
+                found = []
+            if found:
+                pieces += found
+                files += 1
+                used += sum(piece.length for piece in found)
+        return pieces
+
+    def waiting(self) -> list[str]:
+        """Return the paths whose tail will be read once quiet, including those now quiet."""
+        tails = [c for c in self.candidates() if self._has_tail(c)] if self.tails.take else []
+        return sorted([*self.matches.waiting, *(printable(c.seen.path) for c in tails)])
+
+    def unread_bytes(self) -> int:
+        """Count the listed bytes beyond the index. A compressed file counts as it is on disk."""
+        matched = sum(max(0, one.seen.size - one.start) for one in self.candidates())
+        return matched + self.matches.working_set.backlog_bytes()
+
+    def candidates(self) -> list[Candidate]:
+        """Return the files that are new, or whose size or mtime changed since they were planned."""
+        # A file that is done stays so within one listing, and most files of a large folder are.
+        files = self.matches.tree.files.items() if self._pending is None else self._pending
+        found = list(self._changed(files))
+        self._pending = [(candidate.id, candidate.seen) for candidate in found]
+        return found
+
+    def _changed(self, files: Iterable[tuple[FileId, Seen]]) -> Iterator[Candidate]:
+        entries = self.index.entries
+        for file_id, seen in files:
+            entry = entries.active.get(file_id) or entries.get(file_id)
+            if entry is None:
+                if seen.size:
+                    yield Candidate(file_id, seen, None, None)
+            elif not entry.is_done(seen):
+                yield Candidate(file_id, seen, entry, self.index.moved.get(file_id))
+
+    def _take(self, candidate: Candidate, bytes_left: int, *, alone: bool) -> list[FileRange]:
+        if self._settled(candidate):
+            return []
+        start = candidate.start
+        with self._open(candidate) as file:
+            if file is None:
+                self._refuse_vanished(candidate)
+                return []
+            candidate = self._checked(candidate, file)
+            if candidate.start == 0:
+                self._refuse_binary(file)
+            if file.status.size > candidate.start and not self._is_complete(file):
+                raise Undecodable(self.format.name, incomplete=True)
+            end = self._end(candidate, file, bytes_left, alone=alone)
+            if end is None:
+                self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
+                return []
+            if end == candidate.start:
+                return []
+            encoding = encoding_of(self.format, file, self.encoding)
+            self._warn_invalid(file, encoding or UTF_8, candidate.start, end)
+            return _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
+
+    def _is_complete(self, file: OpenFile) -> bool:
+        return self.format.is_complete(file.read, file.status.size)
+
+    def _refuse_binary(self, file: OpenFile) -> None:
+        if isinstance(self.format, TypedFormat):
+            refuse_foreign(self.name, self.format, printable(file.path), file.read(HEAD_BYTES, 0))
+        if self.format.is_text:
+            first = file.read(HEAD_BYTES, 0)
+            if reason := why_not_text(first, marked_encoding(first) or self.encoding):
+                remedy = (
+                    "if it is text, pass encoding=, such as 'utf-16-le', or 'utf-8' to keep NULs"
+                )
+                self._not_text(file.path, reason, remedy)
+
+    def _not_text(self, path: str, reason: str, remedy: str) -> NoReturn:
+        choices = [
+            ("exclude the file with pattern=, or move it out of the folder", ""),
+            (remedy, ""),
+            ("skip the file's current content", self._reset(path, "end")),
+        ]
+        raise NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
+
+    def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
+        if isinstance(self.format, TypedFormat):
+            return  # it reports invalid text itself, as bad records
+        sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
+        if (at := first_invalid(sample, encoding)) is not None:
+            text = (
+                f"{printable(file.path)} is not valid {encoding} at byte {start + at}. Such"
+                " bytes are read as U+FFFD. If the file has another encoding, pass it, as in"
+                " encoding='cp1252'."
+            )
+            self.notices.give(InvalidText, file.path, text)
+        elif start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
+            text = (
+                f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
+                " as one line. Save it with LF or CRLF, or split the value in the transform."
+            )
+            self.notices.give(InvalidText, file.path, text)
+
+    def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
+        """Say nothing while the compressed file may still be being written."""
+        path, size, mtime_ns = candidate.seen
+        if not self.tails.quiet(candidate.id, candidate.start, size, mtime_ns):
+            return
+        if not error.incomplete:
+            self._not_text(path, f"it is damaged ({error})", "replace it with an intact copy")
+        kind = self.format.name if self.format.magic else "compressed"
+        text = (
+            f"{printable(path)} ends in the middle of its {kind} data, and will be read once it"
+            " is complete. If nothing is writing it, replace it with an intact copy."
+        )
+        self.notices.give(FileIncomplete, path, text)
+
+    def _settled(self, candidate: Candidate) -> bool:
+        """Ask `Tails.settled` with the current status, as the listing may be as old as the run."""
+        now = self.locator.status(candidate.seen.path)
+        if now is None or now.id != candidate.id:
+            return False
+        return self.tails.settled(candidate.id, candidate.start, now.size, now.mtime_ns)
+
+    def _end(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> int | None:
+        start, found = candidate.start, file.status
+        if file.codec is not None:
+            # It can only be decompressed from its beginning, so it is not split. If it changed
+            # after the listing, it may have been incomplete when matching looked at it.
+            listed = file.compressed_size == candidate.seen.size
+            return found.size if listed and (alone or found.size - start <= bytes_left) else start
+        bound = min(candidate.seen.size, found.size)
+        if bound <= start:
+            # Bytes beyond the bound wait for the next listing.
+            return start if found.size > start else None
+
+        def take_tail() -> bool:
+            tail = candidate.id, start, found.size, found.mtime_ns
+            return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
+
+        limits = Limits(start, bound, found.size, bytes_left, alone, RECORD_BYTES_MAX, take_tail)
+        try:
+            encoding = encoding_of(self.format, file, self.encoding)
+            return choose_end(self.format.with_encoding(encoding), file.read, limits)
+        except TooLong as error:
+            raise LineTooLong(
+                input=self.name,
+                path=printable(file.path),
+                start=start,
+                limit=RECORD_BYTES_MAX,
+                choices=[
+                    ("exclude the file with pattern=, or move it out of the folder", ""),
+                    ("skip this record", self._reset(file.path, error.end)),
+                ],
+            ) from None
+
+    def _checked(self, candidate: Candidate, file: OpenFile) -> Candidate:
+        """Check that what was read is unchanged. A reused inode is returned as a new file."""
+        entry = candidate.entry
+        if entry is None:
+            return candidate
+        another = False
+        if entry.head is not None and file.status.id.born_ns == 0:
+            found = head_of(file.read, file.status.size, entry.head.length)
+            another = found.length == entry.head.length and found != entry.head
+        # The inode of a file that was read to its end may be used again. An unread rest is missed.
+        if another and entry.offset >= entry.size:
+            return replace(candidate, entry=None, was=None)
+        values = {
+            "input": self.name,
+            "path": printable(file.path),
+            "known": entry.offset,
+        }
+        choices = [
+            ("read the file again from its beginning", self._reset(file.path, 0)),
+            ("skip the file's current content", self._reset(file.path, "end")),
+        ]
+        if file.status.size < entry.offset:
+            raise FileTruncated(choices=choices, size=file.status.size, **values)
+        grown = self.format.read_whole and 0 < entry.offset < file.status.size
+        if another or grown or tail_digest(file.read, entry.offset) != entry.tail:
+            raise FileRewritten(choices=choices, **values)
+        return candidate
+
+    def _reset(self, path: str, at: int | str) -> str:
+        return reset_to(self.name, f"{printable(path)}@{at}")
+
+    def _has_tail(self, candidate: Candidate) -> bool:
+        # A writer may keep its file open for days, so its last record is not waited for.
+        if candidate.seen.size <= candidate.start:
+            return False
+        try:
+            with self._open(candidate) as file:
+                more = file is not None and not file.codec and file.status.size > candidate.start
+                return (
+                    file is not None and more and not file.is_written() and self._is_complete(file)
+                )
+        except (Gone, Undecodable):
+            return False
+
+    def _open(self, candidate: Candidate) -> AbstractContextManager[OpenFile | None]:
+        return self.locator.open(candidate.seen.path, candidate.id, None)
+
+    def _refuse_replaced(self) -> None:
+        """Let the user decide where either guess could lose or repeat records."""
+        for found in sorted(self.matches.questions, key=lambda found: found.path):
+            known = found.entry.offset
+            target, words, agreement = "end", "its current end", "that starts the same way"
+            if found.follows and not self.format.read_whole:
+                target, words = str(known), f"byte {known}"
+                agreement = "with the same bytes before that offset"
+            raise FileReplaced(
+                input=self.name,
+                path=printable(found.path),
+                known=known,
+                agreement=agreement,
+                choices=[
+                    (f"it is a copy: continue at {words}", self._reset(found.path, target)),
+                    ("it is a new file: read all of it", self._reset(found.path, "beginning")),
+                ],
+            )
+
+    def _refuse_lost(self) -> None:
+        """Stop if a partly read file has disappeared, unless its copy is still arriving."""
+        for file_id in self.index.gone(self.matches.tree):
+            entry = self.index.entries[file_id]
+            if printable(entry.path) in self.matches.waiting:
+                continue
+            if entry.offset < entry.size and self.locator.find(file_id) is None:
+                self._vanished(entry.path, entry.offset, entry.size)
+
+    def _refuse_vanished(self, candidate: Candidate) -> None:
+        entry = candidate.entry
+        if entry is not None and candidate.seen.size > entry.offset:
+            self._vanished(entry.path, entry.offset, max(candidate.seen.size, entry.size))
+
+    def _vanished(self, path: str, known: int, size: int) -> NoReturn:
+        choices = [
+            ("move the original file back, under any name", ""),
+            ("restore a copy under the same name", ""),
+            ("skip the unread bytes", self._reset(path, "end")),
+        ]
+        raise UnreadVanished(
+            choices=choices, input=self.name, path=printable(path), known=known, size=size
+        )
+
+
+def encoding_of(file_format: Format, file: OpenFile, default: str | None) -> str | None:
+    """Return a file's encoding, or None for UTF-8. A byte order mark overrides the default."""
+    found = (marked_encoding(file.read(4, 0)) or default) if file_format.is_text else None
+    return None if found == UTF_8 else found
+
+
+def _pieces(
+    file_format: Format,
+    encoding: str | None,
+    candidate: Candidate,
+    file: OpenFile,
+    end: int,
+    *,
+    tail_counts: bool,
+) -> list[FileRange]:
+    start, found = candidate.start, file.status
+    file_format = file_format.with_encoding(encoding)
+    # An unterminated record that would never be read is not missed when its file is deleted.
+    more = tail_counts or file_format.next_record_end(file.read, end, end, found.size) is not None
+    size = found.size if more else end
+    head = head_of(file.read, found.size)
+    pieces: list[FileRange] = []
+    before = tail_digest(file.read, start)
+    for piece_end in [end] if file.codec else part_ends(file_format, file.read, start, end):
+        piece_start = pieces[-1].end if pieces else start
+        after = tail_digest(file.read, piece_end)
+        pieces.append(
+            FileRange(
+                path=file.path,
+                file=found.id,
+                size=size,
+                mtime_ns=found.mtime_ns,
+                start=piece_start,
+                end=piece_end,
+                before_start=before,
+                before_end=after,
+                head=head,
+                was=candidate.was,
+                compressed_size=file.compressed_size,
+                encoding=encoding,
+            )
+        )
+        before = after
+    return pieces

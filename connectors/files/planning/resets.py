@@ -1,0 +1,224 @@
+"""Resolves the targets of `reset` and `adopt` to index entries. Changes no stored state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import chain
+
+from connectors.files.filesystems.base import (
+    HEAD_BYTES,
+    FileId,
+    OpenFile,
+    Tree,
+    head_of,
+)
+from connectors.files.filesystems.compression import Undecodable, codec_of
+from connectors.files.filesystems.file_readers import tail_digest
+from connectors.files.filesystems.locator import Locator
+from connectors.files.formats import Format
+from connectors.files.formats._encodings import marked_encoding, why_not_text
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.index import Entry, Index, entries_to_json, printable
+from connectors.files.planning.matching import Replacement
+from connectors.files.planning.planner import encoding_of
+from windowlog.errors import BadArgument
+from windowlog.values import Json, Seek
+
+_ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
+
+
+@dataclass(frozen=True)
+class Seeker:
+    """Resolves a reset against one listing of the folder. Files that arrive later count as new."""
+
+    format: Format
+    index: Index
+    tree: Tree
+    locator: Locator
+    questions: list[Replacement]
+    encoding: str | None
+
+    def seek(self, to: str) -> Seek:
+        """Return the new position and its cost in records, or raise BadArgument."""
+        if to == "beginning":
+            again = _total([self._records_read(file_id) for file_id in self.tree.files])
+            return self._answer(to, {}, again=again, clear=True)
+        if to == "end":
+            return self._to_end()
+        path, _, target = to.rpartition("@")
+        file_id = self._lost(path) if target == "end" else None
+        file_id = file_id or self._find(path)
+        if not (path and (target in ("beginning", "end") or _is_number(target))):
+            raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
+        if file_id is None:
+            allowed = f"The input knows no file {path}. Pass a path relative to its folder"
+            raise BadArgument(argument="to", value=to, allowed=allowed)
+        if file_id not in self.tree.files:
+            return self._give_up(to, file_id, target)
+        return self._to_offset(to, file_id, target)
+
+    @cached_property
+    def _old(self) -> dict[FileId, FileId]:
+        """Map each replacing file to the file that it replaced."""
+        return {r.new: r.old for r in self.questions}
+
+    def _lost(self, path: str) -> FileId | None:
+        """Find a deleted file with unread bytes at this path. It has to be resolved first."""
+        gone = self.index.gone(self.tree) - set(self._old.values())
+        entries = ((i, self.index.entries[i]) for i in gone)
+        names = ((i, e.path) for i, e in entries if e.offset < e.size)
+        return next((i for i, p in names if path in (p, printable(p))), None)
+
+    def _find(self, path: str) -> FileId | None:
+        """Find a file by its raw or escaped path, preferring one that still exists."""
+        seen = ((i, s.path) for i, s in self.tree.files.items())
+        gone = ((i, e.path) for i, e in self.index.entries.items())
+        return next((i for i, p in chain(seen, gone) if path in (p, printable(p))), None)
+
+    def _entry(self, file_id: FileId) -> Entry | None:
+        return self.index.entry(self._old.get(file_id, file_id), self.tree)
+
+    def _records_read(self, file_id: FileId) -> int | None:
+        entry = self._entry(file_id)
+        if entry is None:
+            return 0
+        with self._open(file_id) as file:
+            if file is None:
+                return 0
+            return self._count(file, 0, min(entry.offset, file.status.size))
+
+    def _to_end(self) -> Seek:
+        """Move each file past its last complete record, so that a growing one is not cut in two."""
+        entries: dict[FileId, Entry] = {}
+        counts: list[int | None] = []
+        for file_id in self.tree.files:
+            with self._open(file_id) as file:
+                if file is not None and file.status.size:
+                    known = self._entry(file_id)
+                    start = known.offset if known is not None else 0
+                    end = self._complete_end(file, start)
+                    entries[file_id] = _entry_at(file, end)
+                    counts.append(self._count(file, start, end))
+        return self._answer("end", entries, passed_over=_total(counts), clear=True)
+
+    def _to_offset(self, to: str, file_id: FileId, target: str) -> Seek:
+        with self._open(file_id) as file:
+            if file is None:
+                raise BadArgument(argument="to", value=to, allowed=_ALLOWED)
+            known = self._entry(file_id)
+            start = min(known.offset if known is not None else 0, file.status.size)
+            offset = self._offset(file, target, start)
+            if not self._is_boundary(file, offset):
+                size = file.status.size
+                allowed = f"Pass an offset where a record begins, from 0 to {size}"
+                if self.format.read_whole:
+                    allowed = "This format reads files whole. Pass PATH@beginning or PATH@end"
+                raise BadArgument(argument="to", value=to, allowed=allowed)
+            again, passed_over = self._count(file, offset, start), self._count(file, start, offset)
+            entries = {file_id: _entry_at(file, offset)}
+            seek = self._answer(to, entries, again=again, passed_over=passed_over)
+        continues = known is None and _is_number(target) and isinstance(self.format, TypedFormat)
+        if continues and (lost := self._lost(file.path)):
+            # Many editors save a corrected file as a new one, which leaves the original unfinished.
+            old = self.index.entries[lost]
+            entries[lost] = replace(old, offset=old.size)
+            note = "this file replaces the missing, partly read file of the same name"
+            return replace(seek, end=self._answer(to, entries).end, notes=(note,))
+        return seek
+
+    def _offset(self, file: OpenFile, target: str, start: int) -> int:
+        if target == "beginning":
+            return 0
+        if target == "end":
+            # If only an unterminated record is left, that is what the user wants to skip.
+            end = self._complete_end(file, start)
+            return end if end > start else file.status.size
+        return int(target)
+
+    def _is_boundary(self, file: OpenFile, offset: int) -> bool:
+        if offset in (0, file.status.size):
+            return True
+        if self.format.read_whole or offset > file.status.size:
+            return False
+        return self._format(file).next_record_end(file.read, 0, offset - 1, offset) == offset
+
+    def _complete_end(self, file: OpenFile, start: int) -> int:
+        """Return the end of the last complete record, but never go back before `start`."""
+        size = file.status.size
+        if self.format.read_whole or file.codec or self._is_binary(file):
+            return size
+        if start > size:  # the file was truncated
+            start = 0
+        return self._format(file).last_record_end(file.read, start, size) or start
+
+    def _count(self, file: OpenFile, start: int, end: int) -> int | None:
+        return self._format(file).count_records(file.read, start, end) if start < end else 0
+
+    def _give_up(self, to: str, file_id: FileId, target: str) -> Seek:
+        """Skip the unread bytes of a deleted file."""
+        if target != "end":
+            allowed = "This file no longer exists. Pass PATH@end to skip its unread bytes"
+            raise BadArgument(argument="to", value=to, allowed=allowed)
+        entry = self.index.entries[file_id]
+        return self._answer(to, {file_id: replace(entry, offset=entry.size)}, passed_over=None)
+
+    def _answer(
+        self,
+        to: str,
+        entries: dict[FileId, Entry],
+        *,
+        again: int | None = 0,
+        passed_over: int | None = 0,
+        clear: bool = False,
+    ) -> Seek:
+        before = self.index.moved | self._old
+        if not clear:
+            # If this reset takes the id of a truncated file, its successor must keep the entry.
+            moved = (new for new, old in self.index.moved.items() if old in entries)
+            entries = {new: self.index.entries[new] for new in moved} | entries
+        reset: dict[str, Json] = {
+            "to": to,
+            "clear": clear,
+            "drop": [str(before[i]) for i in entries if i in before],
+            "files": entries_to_json(entries.items()),
+        }
+        return Seek({**self.index.end(), "reset": reset}, again, passed_over)
+
+    def _format(self, file: OpenFile) -> Format:
+        return self.format.with_encoding(encoding_of(self.format, file, self.encoding))
+
+    def _is_binary(self, file: OpenFile) -> bool:
+        first = file.read(HEAD_BYTES, 0)
+        reason = why_not_text(first, marked_encoding(first) or self.encoding)
+        return bool(codec_of(file.read, file.path) or (self.format.is_text and reason))
+
+    @contextmanager
+    def _open(self, file_id: FileId) -> Iterator[OpenFile | None]:
+        """Open a damaged compressed file as it is, so that it can be skipped."""
+        path = self.tree.files[file_id].path
+        with ExitStack() as stack:
+            try:
+                file = stack.enter_context(self.locator.open(path, file_id, None))
+            except Undecodable:
+                file = stack.enter_context(self.locator.open(path, file_id, None, raw=True))
+            yield file
+
+
+def _is_number(target: str) -> bool:
+    return target.isascii() and target.isdecimal() and len(target) < 19
+
+
+def _total(counts: list[int | None]) -> int | None:
+    return None if None in counts else sum(count or 0 for count in counts)
+
+
+def _entry_at(file: OpenFile, offset: int) -> Entry:
+    found = file.status
+    head = head_of(file.read, found.size)
+    tail = tail_digest(file.read, offset)
+    on_disk = file.compressed_size
+    done_at = (on_disk, found.mtime_ns) if on_disk and offset == found.size else None
+    return Entry(file.path, offset, found.size, found.mtime_ns, tail, head, done_at=done_at)

@@ -1,0 +1,1 @@
+"""Turns a window's planned byte ranges into rows, and finds their schema."""

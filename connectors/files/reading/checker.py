@@ -1,0 +1,151 @@
+"""Opens the ranges of a plan and checks that their bytes are still those that were planned."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
+from typing import NoReturn
+
+from connectors.files.errors import Unreadable, reset_to
+from connectors.files.filesystems.base import (
+    Cut,
+    FileId,
+    Gone,
+    OpenFile,
+    head_of,
+)
+from connectors.files.filesystems.compression import Undecodable
+from connectors.files.filesystems.file_readers import tail_digest
+from connectors.files.filesystems.locator import Locator
+from connectors.files.planning.index import FileRange, printable
+from connectors.files.planning.rotation import earlier_names, name_of
+from windowlog.errors import Choice, SourceChanged, pipeline_command
+
+_NO_FILE = "no such file (deleted or replaced?)"
+_PUT_BACK = "put the file back, or a copy of it under the same name"
+_UPLOAD_AGAIN = "restore the object with its ETag; on S3, uploading the same bytes usually does"
+
+
+def _difference(piece: FileRange, file: OpenFile | None) -> str:
+    """Describe how the file differs from the planned range, or return "" if it does not."""
+    if file is None:
+        return _NO_FILE
+    if file.status.size < piece.end:
+        return f"a file of {file.status.size} bytes (truncated?)"
+    for offset, digest in ((piece.start, piece.before_start), (piece.end, piece.before_end)):
+        if tail_digest(file.read, offset) != digest:
+            return f"different content before byte {offset} (rewritten?)"
+    return ""
+
+
+def _same_head(piece: FileRange, file: OpenFile) -> bool:
+    head = piece.head
+    return head is None or head_of(file.read, file.status.size, head.length) == head
+
+
+def skip_command(name: str, window: str, parts: Sequence[str]) -> str:
+    """Return the command that leaves these parts of input `name` out of a window."""
+    words = [word for part in parts for word in ("--part", part)]
+    return pipeline_command("skip", window, name, *words, "--reason", "WHY")
+
+
+def leaving_out(name: str, window: str, pieces: Sequence[FileRange]) -> list[Choice]:
+    """Say how to take a file's ranges out of a logged window, and to read them once corrected."""
+    path, start = printable(pieces[0].path), pieces[0].start
+    unchanged = f", with its first {start:,} bytes unchanged" if start else ""
+    # If the file stayed, the run would read its rest, and the reset would repeat those rows.
+    steps = (
+        f"to read a corrected file: (1) run the skip command above; (2) move {path} out of the"
+        f" folder; (3) run the pipeline until window {window} is committed, and stop it (if it"
+        " stops with UnreadVanished, ignore that error's advice); (4) move the corrected file back"
+        f" under the same name{unchanged}; (5) before you start the pipeline again, run"
+    )
+    return [
+        (f"leave {path} out of this window", skip_command(name, window, [p.id for p in pieces])),
+        (steps, reset_to(name, f"{path}@{start}")),
+    ]
+
+
+class Checker:
+    """Opens planned ranges and checks them. `name` and `window` appear in error messages.
+
+    `correctable` are the window's ranges if users are likely to correct its files. An error then
+    offers to skip all ranges of a file, so that the corrected one is not delivered partly twice.
+    """
+
+    def __init__(
+        self, name: str, window: str, locator: Locator, correctable: Sequence[FileRange] = ()
+    ) -> None:
+        self._correctable = correctable
+        self._name = name
+        self.window = window
+        self._locator = locator
+
+    @contextmanager
+    def open(self, piece: FileRange) -> Iterator[OpenFile]:
+        """Open the range's file under its current path, or else a rotated or restored copy.
+
+        Raises SourceChanged unless the file is long enough and has the planned digests before the
+        start and the end of the range.
+        """
+        raw = piece.compressed_size is None
+        # With a birth time, other first bytes are a change of this file, and not another file.
+        head = piece.head if piece.file.born_ns == 0 and raw else None
+        try:
+            with ExitStack() as stack:
+                file = stack.enter_context(
+                    self._locator.open(piece.path, piece.file, head, raw=raw)
+                )
+                if difference := _difference(piece, file):
+                    file = self._open_copy(piece, stack)
+                if file is None:
+                    self._refuse(piece, difference)
+                yield file
+        except (Cut, EOFError, Undecodable) as error:
+            self._refuse(piece, f"a truncated or damaged file ({error})")
+        except Gone:
+            self._refuse(piece, _NO_FILE)
+
+    def check(self, pieces: Sequence[FileRange]) -> None:
+        """Raise SourceChanged for the first range that cannot be opened."""
+        for piece in pieces:
+            with self.open(piece):
+                pass
+
+    def _open_copy(self, piece: FileRange, stack: ExitStack) -> OpenFile | None:
+        if self._locator.folder.has_objects:
+            return None  # another ETag may mean other bytes between the digests
+        named = self._by_earlier_name.get(name_of(piece.path), [])
+        for path, file_id in sorted(named, key=lambda each: (each[0] != piece.path, each)):
+            with suppress(Gone, Undecodable, Unreadable), ExitStack() as attempt:
+                file = attempt.enter_context(self._locator.open(path, file_id, None))
+                if file is not None and _same_head(piece, file) and not _difference(piece, file):
+                    stack.push(attempt.pop_all())
+                    return file
+        return None
+
+    @cached_property
+    def _by_earlier_name(self) -> dict[str, list[tuple[str, FileId]]]:
+        tree = self._locator.now()
+        found: dict[str, list[tuple[str, FileId]]] = {}
+        for file_id, seen in (tree.files | tree.others).items():
+            for name in (name_of(seen.path), *earlier_names(seen.path)):
+                found.setdefault(name, []).append((seen.path, file_id))
+        return found
+
+    def _refuse(self, piece: FileRange, found: str) -> NoReturn:
+        skip = skip_command(self._name, self.window, [piece.id])
+        choices = [(f"skip these {piece.length:,} bytes", skip)]
+        if of_file := [other for other in self._correctable if other.path == piece.path]:
+            choices = leaving_out(self._name, self.window, of_file)
+        restore = _UPLOAD_AGAIN if self._locator.folder.has_objects else _PUT_BACK
+        raise SourceChanged(
+            input=self._name,
+            part=f"part {piece.id}",
+            window_id=self.window,
+            expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
+            found=found,
+            remedy="",
+            choices=[(restore, ""), *choices],
+        )

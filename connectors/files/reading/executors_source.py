@@ -1,0 +1,195 @@
+"""The `executors` reader: a Python data source whose tasks read byte ranges and yield Arrow.
+
+The code is pickled by value, so executors need no package of this kit. They need pyarrow, and
+the same files under the same paths, or else the package `hdfs` or `obstore`.
+"""
+
+from __future__ import annotations
+
+import json
+import pickle
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from pyspark.accumulators import Accumulator, AccumulatorParam
+from pyspark.cloudpickle import dumps
+from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
+from pyspark.sql.pandas.types import from_arrow_schema
+
+from connectors.files.filesystems.compression import Decompressed
+from connectors.files.filesystems.file_readers import Read, hdfs_file, local_file, tail_digest
+from connectors.files.filesystems.object_readers import TaskObjects
+from connectors.files.formats import Format
+from windowlog.access.spark import is_connect, register_data_source
+
+if TYPE_CHECKING:
+    import pyarrow
+    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
+
+# (address, path, start, end, digests before start and end, encoding, codec, bytes on disk)
+TaskRange = tuple[str, str, int, int, str, str, str | None, str | None, int]
+# Opens the file at an address, to be read up to an offset.
+Opener = Callable[[str, int], AbstractContextManager[Read]]
+
+_OPTION = "tasks"
+# Spark shows a source's name, so the name holds a number in place of the login.
+_login_numbers: dict[str, int] = {}
+
+
+class _Merge(AccumulatorParam[dict[str, int]]):
+    """Keeps one row count for each task, however often Spark computes it."""
+
+    def zero(self, value: dict[str, int]) -> dict[str, int]:
+        return {}
+
+    def addInPlace(  # noqa: N802
+        self, value1: dict[str, int], value2: dict[str, int]
+    ) -> dict[str, int]:
+        return value1 | value2
+
+
+class RowCounter:
+    """Receives the row counts of tasks. Reuse it, because Spark never frees an accumulator.
+
+    An `Observation` would report only a frame's first action, and block if there is none.
+    Spark Connect returns no accumulators to its client, so there the frame is counted separately.
+    """
+
+    def __init__(self) -> None:
+        self._counts = Accumulator(secrets.randbits(62), dict[str, int](), _Merge())
+        self._keys: list[str] = []
+        self.remote_frame: DataFrame | None = None
+
+    def expect(self, tasks: int) -> list[tuple[int, str]]:
+        """Start a new count, and return what each task passes to `report`."""
+        self._counts.value = {}
+        self._keys = [secrets.token_hex(8) for _ in range(tasks)]
+        return [(self._counts.aid, key) for key in self._keys]
+
+    @staticmethod
+    def report(ticket: tuple[int, str], rows: int) -> None:
+        """Report a task's rows. Spark sends a task's accumulators to the driver when it ends."""
+        Accumulator(ticket[0], {ticket[1]: rows}, _Merge())
+
+    def total(self) -> int:
+        """Return the rows of the tasks that have read all their ranges."""
+        if self.remote_frame is not None:
+            return self.remote_frame.count()
+        return sum(self._counts.value.get(key, 0) for key in self._keys)
+
+
+class SealedFormat:
+    """Carries a format as bytes, which only tasks unpickle.
+
+    For each window, two of Spark's planning workers unpickle the source and pickle it again. With
+    the code of a typed format in it, that would be most of their work.
+    """
+
+    def __init__(self, file_format: Format) -> None:
+        self.packed_schema = file_format.packed_schema()
+        self._format: Format | None = file_format
+        self._pickled = b""
+
+    def open(self) -> Format:
+        """Return the format."""
+        return self._format or pickle.loads(self._pickled)
+
+    def __getstate__(self) -> dict[str, Any]:
+        pickled = self._pickled or dumps(self._format)  # type: ignore[no-untyped-call]
+        return {**vars(self), "_format": None, "_pickled": pickled}
+
+
+class RangeSource(DataSource):
+    """Reads the ranges in the option `tasks`. `source_for` sets the format and the opener."""
+
+    format_name = "windowed"
+    file_format: SealedFormat
+    opener: Opener
+
+    @classmethod
+    def name(cls) -> str:
+        """Return the name under which Spark registers the source."""
+        return cls.format_name
+
+    def schema(self) -> StructType:
+        """Return the columns that tasks yield."""
+        return from_arrow_schema(self.file_format.packed_schema, prefer_timestamp_ntz=True)
+
+    def reader(self, schema: Any) -> RangeReader:
+        """Create the reader. Spark calls this when it plans the query."""
+        return RangeReader(json.loads(self.options[_OPTION]), self.file_format, self.opener)
+
+
+class RangeReader(DataSourceReader):
+    """Reads the ranges of each task in order."""
+
+    def __init__(self, tasks: list[Any], file_format: SealedFormat, opener: Opener) -> None:
+        self._tasks = tasks
+        self._format = file_format
+        self._opener = opener
+
+    def partitions(self) -> Sequence[InputPartition]:
+        """Return one partition for each task."""
+        return [InputPartition(task) for task in self._tasks]
+
+    def read(self, partition: InputPartition) -> Iterator[Any]:
+        """Yield the rows in an executor, and report their number."""
+        ticket, ranges = partition.value
+        file_format, rows = self._format.open(), 0
+        for batch in decode_ranges(file_format, self._opener, ranges):
+            rows += len(batch)
+            yield file_format.pack(batch)
+        RowCounter.report(ticket, rows)
+
+
+def decode_ranges(
+    file_format: Format, opener: Opener, ranges: Sequence[TaskRange]
+) -> Iterator[pyarrow.RecordBatch]:
+    """Yield the rows of the ranges. Fail if the bytes are not those that were planned."""
+    for address, path, start, end, before_start, before_end, encoding, codec, size in ranges:
+        with opener(address, size) as raw:
+            read = raw if codec is None else Decompressed(raw, codec).read
+            for offset, digest in ((start, before_start), (end, before_end)):
+                if tail_digest(read, offset) != digest:
+                    raise RuntimeError(
+                        f"{address}: the bytes before byte {offset} have changed since the"
+                        " window was planned. Check that executors see the same files as the"
+                        " driver, then run the pipeline again."
+                    )
+            yield from file_format.with_encoding(encoding).decode(read, path, start, end)
+
+
+def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:
+    """Return the data source for a format in a bucket, on HDFS, or without `login` in a folder.
+
+    The login travels with the pickled class and not as an option, because Spark shows options.
+    """
+    name = f"{RangeSource.format_name}_{file_format.name}"
+    opener: Opener = local_file
+    if login is not None:
+        number = _login_numbers.setdefault(repr(sorted(login.items())), len(_login_numbers))
+        if "bucket" in login:
+            name, opener = f"{name}_objects_{number}", TaskObjects(dict(login)).open
+        else:
+            name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
+    sealed = SealedFormat(file_format)
+    members = {"format_name": name, "file_format": sealed, "opener": staticmethod(opener)}
+    return type(RangeSource.__name__, (RangeSource,), members)
+
+
+def load(
+    spark: SparkSession,
+    source: type[RangeSource],
+    tasks: Sequence[Sequence[TaskRange]],
+    counter: RowCounter,
+) -> DataFrame:
+    """Return a lazy frame of the rows of all tasks, with the format's columns."""
+    reader = spark.read.format(register_data_source(spark, source))
+    counted = list(zip(counter.expect(len(tasks)), tasks, strict=True))
+    frame = source.file_format.open().unpack(reader.option(_OPTION, json.dumps(counted)).load())
+    counter.remote_frame = frame if is_connect(spark) else None
+    return frame

@@ -1,0 +1,256 @@
+"""Infers a schema from a sample of a folder's files, and finds the new columns of a window."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import NamedTuple
+
+import pyarrow
+from pyarrow import types
+
+from connectors.decoding.text.converter import merge_types
+from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
+from connectors.files.filesystems.compression import Undecodable
+from connectors.files.filesystems.locator import Locator
+from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, merged_fields, name_key
+from connectors.files.formats._rows import Problem, with_folder_columns
+from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
+from connectors.files.planning.index import FileRange, printable
+from connectors.files.planning.planner import encoding_of
+from connectors.files.read_errors import AmbiguousFile, ColumnsMismatch, WrongFormat
+from connectors.files.reading.problems import LineFinder, Reporter
+from connectors.files.reading.reader import infer_file
+from connectors.files.reading.sampled_texts import (
+    Texts,
+    checked,
+    may_lack_header,
+    read_texts,
+    row_warnings,
+)
+from windowlog.errors import KitError
+
+# The driver reads the sample before the first window, which should not take more than seconds.
+SAMPLE_FILES = 20
+SAMPLE_BYTES = 2**20
+# The sample is chosen from this many files, so that a huge listing is not sorted.
+_CONSIDERED_MAX = 10_000
+_PATHS_SHOWN = 3
+_FAULTS = (AmbiguousFile, ColumnsMismatch, WrongFormat)
+
+Fields = Iterable["pyarrow.Field"]
+
+
+class Inferred(NamedTuple):
+    """A schema, a description of the sample that it came from, and warnings about its rows."""
+
+    schema: pyarrow.Schema
+    sample: str
+    warnings: tuple[str, ...] = ()
+
+
+class _Head(NamedTuple):
+    schema: pyarrow.Schema
+    texts: Texts
+    is_cut: bool
+
+
+@dataclass(frozen=True)
+class Sampler:
+    """Reads samples for the input `name`. `is_complete` tells if a file's last line is finished."""
+
+    name: str
+    format: TypedFormat
+    encoding: str | None
+    locator: Callable[[], Locator]
+    is_complete: Callable[[OpenFile], bool]
+
+    def infer(self, listed: Mapping[FileId, Seen], planned: Sequence[FileRange]) -> Inferred | None:
+        """Sample the planned files and the whole folder. Return None if no file has a value.
+
+        Files that cannot be read are left out, because their window reports them. If no other file
+        has a value, the error of a planned one is raised.
+        """
+        listed = dict(islice(listed.items(), _CONSIDERED_MAX))
+        due = {piece.file: piece.path for piece in planned}
+        files = dict(_spread(list(due.items()), SAMPLE_FILES // 2))
+        if listed:
+            # In case most files have only a header.
+            largest, seen = max(listed.items(), key=lambda item: item[1].size)
+            files[largest] = seen.path
+        rest = [(i, seen.path) for i, seen in listed.items() if seen.size and i not in files]
+        files.update(_spread(sorted(rest, key=lambda file: file[1]), SAMPLE_FILES - len(files)))
+        heads, errors = self._heads(files)
+        if not heads:
+            for file_id in filter(due.__contains__, errors):
+                raise errors[file_id]
+            return None
+        usual, _ = Counter(_keys(head.schema) for head in heads.values()).most_common(1)[0]
+        return self._combined(heads, usual)
+
+    def infer_newest(self, listed: Mapping[FileId, Seen]) -> Inferred | None:
+        """Sample the files that were modified last. The newest one decides on the columns."""
+        newest = heapq.nlargest(
+            SAMPLE_FILES, listed.items(), key=lambda item: (item[1].mtime_ns, item[1].path)
+        )
+        heads, _ = self._heads({file_id: seen.path for file_id, seen in newest})
+        return self._combined(heads, _keys(next(iter(heads.values())).schema)) if heads else None
+
+    def extend(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> pyarrow.Schema:
+        """Add the columns that these ranges have and the schema lacks. No known type changes."""
+        if not self.format.sparse:
+            planned = list({piece.file: piece for piece in planned}.values())
+        schemas = replace(self, format=self.format.replace(schema=schema))._ranges(planned)
+        found = (one for one in schemas if self.format.sparse or _keys(one) & _keys(schema))
+        return with_columns(schema, _settled(self._united(found)))
+
+    def _heads(
+        self, files: Mapping[FileId, str]
+    ) -> tuple[dict[str, _Head], dict[FileId, KitError]]:
+        """Return the heads of the files that have values, and the errors of those that fail."""
+        heads, locator = {}, self.locator()
+        errors: dict[FileId, KitError] = {}
+        for file_id, path in files.items():
+            with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
+                try:
+                    if file is not None and (head := self._head(file)) is not None:
+                        heads[path] = head
+                except _FAULTS as error:
+                    errors[file_id] = error
+        return heads, errors
+
+    def _head(self, file: OpenFile) -> _Head | None:
+        encoding = encoding_of(self.format, file, self.encoding)
+        end = self._sample_end(file, encoding, file.status.size, complete=self.is_complete(file))
+        if not end:
+            return None
+        schema = infer_file(self.name, self.format, file, encoding, end)
+        with_values = _keys(field for field in schema if not types.is_null(field.type))
+        of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), file.path))
+        has_values = bool(with_values - of_folders)
+        texts = Texts({}, None)
+        if self.format.is_text:
+            texts = read_texts(self.format.with_encoding(encoding), schema, file.read, end)
+        if fault := self._fault(file.path, texts, has_values=has_values):
+            reporter = Reporter(self.name, self.format, LineFinder())
+            raise reporter.error(Problem.of(fault, file.path, 0), file, encoding)
+        return _Head(schema, texts, SAMPLE_BYTES < end < file.status.size) if has_values else None
+
+    def _fault(self, path: str, texts: Texts, *, has_values: bool) -> FileFault | None:
+        """Return the reason why no schema can be inferred from a file that has records."""
+        if texts.bad and not has_values:
+            return NotThisFormat(
+                f"it has no good record to infer the schema from. {texts.bad.reason}",
+                "correct options= if they do not match the file, or pass schema=",
+                texts.bad.offset,
+            )
+        if may_lack_header(self.format, path, texts):
+            return Ambiguous(
+                "this line can be the header or a record, as the file is named like those of Spark"
+                " and FileSink, which write no header by default",
+                "pass options={'header': False} or options={'header': True}",
+                0,
+            )
+        return None
+
+    def _sample_end(self, file: OpenFile, encoding: str | None, end: int, *, complete: bool) -> int:
+        whole = end if complete else 0
+        if self.format.read_whole or (complete and end <= SAMPLE_BYTES):
+            return whole
+        records = self.format.with_encoding(encoding)
+        if end > SAMPLE_BYTES and (cut := records.next_record_end(file.read, 0, SAMPLE_BYTES, end)):
+            return cut
+        return whole or records.last_record_end(file.read, 0, end) or 0
+
+    def _ranges(self, planned: Sequence[FileRange]) -> Iterator[pyarrow.Schema]:
+        locator = self.locator()
+        for piece in planned:
+            # Reading the window reports these errors, together with the way to skip the part.
+            with (
+                suppress(Gone, Undecodable, EOFError, *_FAULTS),
+                locator.open(piece.path, piece.file, piece.head) as file,
+            ):
+                if file is not None:
+                    yield self._range(file, piece)
+
+    def _range(self, file: OpenFile, piece: FileRange) -> pyarrow.Schema:
+        if self.format.sparse:
+            shifted = replace(file, read=lambda size, at: file.read(size, piece.start + at))
+            return infer_file(self.name, self.format, shifted, piece.encoding, piece.length)
+        end = self._sample_end(file, piece.encoding, piece.end, complete=True)
+        return infer_file(self.name, self.format, file, piece.encoding, end)
+
+    def _combined(self, heads: dict[str, _Head], usual: frozenset[str]) -> Inferred:
+        """Merge the files. A stray file must not add columns that make all others fail."""
+        schemas = {path: head.schema for path, head in heads.items()}
+        if not self.format.sparse:
+            schemas = {path: one for path, one in schemas.items() if _keys(one) & usual}
+        fields = self._united(schemas.values())
+        if not self.format.sparse and self.format.evolve not in ALLOWS_MISSING:
+            fields = [field for field in fields if name_key(field.name) in usual]
+        cut = f" (first {SAMPLE_BYTES // 2**20} MiB)"
+        shown = islice(schemas, _PATHS_SHOWN)
+        sample = ", ".join(printable(path) + (cut if heads[path].is_cut else "") for path in shown)
+        if len(schemas) > _PATHS_SHOWN:
+            sample += f" and {len(schemas) - _PATHS_SHOWN} more"
+        if empty := [repr(field.name) for field in fields if types.is_null(field.type)]:
+            sample += f" (no value in {', '.join(empty)}, so string is assumed)"
+        texts = {path: heads[path].texts for path in schemas}
+        results = [checked(field, texts) for field in fields]
+        sample += "".join(f" ({note})" for _, note in results if note)
+        schema = pyarrow.schema(_settled(field for field, _ in results))
+        return Inferred(schema, sample, row_warnings(texts))
+
+    def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
+        merge = merge_types if self.format.is_text else _wider
+        return merged_fields((field for schema in schemas for field in schema), merge)
+
+
+def with_columns(schema: pyarrow.Schema, more: Fields) -> pyarrow.Schema:
+    """Append the columns and nested fields that the schema lacks."""
+    return pyarrow.schema(merged_fields([*schema, *more], lambda known, _: known))
+
+
+def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, str]]:
+    """Pick up to `count` files at even distances, including the first and the last."""
+    if len(files) <= count:
+        return files
+    return [files[step * (len(files) - 1) // (count - 1)] for step in range(count)]
+
+
+def _keys(fields: Fields) -> frozenset[str]:
+    return frozenset(name_key(field.name) for field in fields)
+
+
+def _wider(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+    """Merge two declared types. If they conflict, the first stays and the other file is refused."""
+    schemas = [pyarrow.schema([("", kind)]) for kind in (one, other)]
+    try:
+        wider = pyarrow.unify_schemas(schemas, promote_options="permissive").types[0]
+    except (pyarrow.ArrowTypeError, pyarrow.ArrowInvalid):
+        return one
+    return one if types.is_decimal256(wider) else wider
+
+
+def _settled(fields: Fields) -> list[pyarrow.Field]:
+    """Clean the names, and choose types where the sample had no value."""
+    return [
+        pyarrow.field(clean_name(field.name), _settled_type(field.type), metadata=field.metadata)
+        for field in fields
+    ]
+
+
+def _settled_type(kind: pyarrow.DataType) -> pyarrow.DataType:
+    if types.is_struct(kind):
+        # A struct needs at least one field.
+        anything = pyarrow.map_(pyarrow.string(), pyarrow.string())
+        return pyarrow.struct(_settled(kind)) if kind.num_fields else anything
+    if types.is_list(kind):
+        return pyarrow.list_(_settled_type(kind.value_type))
+    if types.is_map(kind):
+        return pyarrow.map_(kind.key_type, _settled_type(kind.item_type))
+    return pyarrow.string() if types.is_null(kind) else kind

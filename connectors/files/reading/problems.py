@@ -1,0 +1,196 @@
+"""Reports bad records and faulty files by path and line, as errors or as a table of rejects."""
+
+from __future__ import annotations
+
+import codecs
+import io
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+import pyarrow
+
+from connectors.files.errors import reset_to
+from connectors.files.filesystems.base import FileId, OpenFile
+from connectors.files.filesystems.file_readers import tail_digest
+from connectors.files.formats import Format
+from connectors.files.formats._rows import BAD_RECORD, Problem, storable
+from connectors.files.formats._typed import Ambiguous, WrongColumns
+from connectors.files.planning.index import FileRange, printable
+from connectors.files.read_errors import (
+    AmbiguousFile,
+    BadFileRecord,
+    ColumnsMismatch,
+    TooManyRejects,
+    WrongFormat,
+)
+from connectors.files.reading.checker import Checker, leaving_out, skip_command
+from windowlog.errors import Choice, KitError, pipeline_command
+
+REJECTS = pyarrow.schema(
+    {
+        "path": pyarrow.string(),
+        "line": pyarrow.int64(),
+        "offset": pyarrow.int64(),
+        "reason": pyarrow.string(),
+        "text": pyarrow.string(),
+    }
+)
+_ERRORS: dict[str, type[KitError]] = {
+    BAD_RECORD: BadFileRecord,
+    Ambiguous.kind: AmbiguousFile,
+    WrongColumns.kind: ColumnsMismatch,
+}
+# How many rejects an error lists: enough to see whether they have the same cause.
+_SHOWN = 3
+_SCAN_BYTES = 2**20
+_REMEMBERED_FILES_MAX = 1000
+
+
+class LineFinder:
+    """Finds line numbers. It continues where it stopped, so a growing file is scanned only once."""
+
+    def __init__(self) -> None:
+        self._last: dict[FileId, tuple[int, str, int]] = {}
+
+    def line_at(self, file: OpenFile, encoding: str | None, offset: int) -> int:
+        """Return the number, from 1, of the line in which a record begins at byte `offset`."""
+        start, digest, line = self._last.get(file.status.id, (0, "", 1))
+        if start > offset or tail_digest(file.read, start) != digest:
+            start, line = 0, 1
+        characters = codecs.getincrementaldecoder(encoding or "latin-1")("replace")
+        decoder = io.IncrementalNewlineDecoder(characters, translate=True)
+        for at in range(start, offset, _SCAN_BYTES):
+            length = min(_SCAN_BYTES, offset - at)
+            line += decoder.decode(file.read(length, at), at + length == offset).count("\n")
+        if len(self._last) >= _REMEMBERED_FILES_MAX:
+            self._last.clear()
+        self._last[file.status.id] = offset, tail_digest(file.read, offset), line
+        return line
+
+
+def record_named(name: str, pieces: Sequence[FileRange]) -> tuple[str, int] | None:
+    """Return the path and offset that a skip of PATH@record:OFFSET names in these ranges."""
+    found = re.fullmatch(r"(.*)@record:([0-9]{1,19})", name)
+    if found is None:
+        return None
+    return next(((p.path, int(found[2])) for p in pieces if printable(p.path) == found[1]), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """Describes the problems in some ranges. `window` is None if they are not logged yet."""
+
+    name: str
+    format: Format
+    lines: LineFinder
+    pieces: Sequence[FileRange] = ()
+    window: str | None = None
+    inferred: bool = False
+
+    def piece_of(self, problem: Problem) -> FileRange | None:
+        """Return the range that has the problem."""
+        return next((p for p in self.pieces if (p.path, p.start) == problem[:2]), None)
+
+    def rejects(self, problems: Sequence[Problem], checker: Checker) -> pyarrow.Table:
+        """Return a row for each bad record, ordered by path and offset."""
+        pieces = {(piece.path, piece.start): piece for piece in self.pieces}
+        rows = []
+        for key, group in groupby(sorted(problems), lambda one: (one.path, one.start)):
+            with checker.open(pieces[key]) as file:
+                rows += [
+                    {
+                        "path": storable(one.path),
+                        "line": self._line(one, file, pieces[key].encoding),
+                        "offset": one.offset,
+                        "reason": storable(one.reason),
+                        "text": storable(one.text),
+                    }
+                    for one in group
+                ]
+        return pyarrow.Table.from_pylist(rows, REJECTS)
+
+    def error(self, problem: Problem, file: OpenFile, encoding: str | None) -> KitError:
+        """Return the error for a problem of this file, with the ways out."""
+        line = self._line(problem, file, encoding)
+        choices = [(problem.remedy.rstrip("."), "")] if problem.remedy else []
+        if problem.kind == BAD_RECORD:
+            choices += self._record_choices(problem)
+        if problem.kind in (BAD_RECORD, WrongColumns.kind):
+            choices += self._schema_choices()
+        return _ERRORS.get(problem.kind, WrongFormat)(
+            choices=choices + self._file_choices(problem.path),
+            input=self.name,
+            format=self.format.name,
+            path=printable(problem.path),
+            line=line,
+            place=self._place(problem.path, line),
+            reason=storable(problem.reason).rstrip("."),
+            text=problem.text,
+            outcome=self._outcome(),
+        )
+
+    def too_many(
+        self, count: int, limit: int, problems: Sequence[Problem], checker: Checker
+    ) -> TooManyRejects:
+        """Return the error for exceeding `max_rejects`."""
+        first = self.rejects(problems[:_SHOWN], checker).to_pylist()
+        shown = (f"{self._place(row['path'], row['line'])}: {row['reason']}" for row in first)
+        return TooManyRejects(
+            choices=[
+                ("correct schema= or options= if they do not match the files", ""),
+                (f"if this many are expected, raise max_rejects= to {count} or more", ""),
+                *self._schema_choices(),
+                *self._file_choices(problems[0].path),
+            ],
+            input=self.name,
+            count=count,
+            max_rejects=limit,
+            first="; ".join(each.rstrip(".") for each in shown),
+            outcome=self._outcome(),
+        )
+
+    def _line(self, problem: Problem, file: OpenFile, encoding: str | None) -> int | None:
+        if problem.offset is None:
+            return None
+        if not self.format.is_text:
+            return problem.offset + 1
+        return self.lines.line_at(file, encoding, problem.offset)
+
+    def _place(self, path: str, line: int | None) -> str:
+        unit = "line" if self.format.is_text else "record"
+        return printable(path) + (f", {unit} {line}" if line is not None else "")
+
+    def _outcome(self) -> str:
+        if self.window is None:
+            return "Nothing was changed"
+        return f"Window {self.window} is logged, and the next run will stop at the same place"
+
+    def _record_choices(self, problem: Problem) -> list[Choice]:
+        choices = [
+            ("correct schema= or options= if they do not match the file", ""),
+            (f"pass on_bad_record='set_aside' to receive such records in {self.name}_rejects", ""),
+        ]
+        if self.window is not None:
+            record = f"{printable(problem.path)}@record:{problem.offset}"
+            choices.append(("skip this record", skip_command(self.name, self.window, [record])))
+        return choices
+
+    def _schema_choices(self) -> list[Choice]:
+        show = (
+            "show the inferred schema and how to change it",
+            pipeline_command("schema", self.name),
+        )
+        return [show] if self.inferred else []
+
+    def _file_choices(self, path: str) -> list[Choice]:
+        shown, pieces = printable(path), [piece for piece in self.pieces if piece.path == path]
+        if self.window is not None:
+            return leaving_out(self.name, self.window, pieces)
+        if not pieces or (start := pieces[0].start) == 0:
+            return [(f"correct {shown}, move it out of the folder, or exclude it by pattern=", "")]
+        return [
+            (f"correct {shown} without changing its first {start:,} bytes, which were read", ""),
+            ("skip the rest of its current content", reset_to(self.name, f"{shown}@end")),
+        ]

@@ -1,0 +1,336 @@
+"""Turns planned ranges into rows and rejects. The driver and executors give the same result."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+import pyarrow
+
+from connectors.files.filesystems.base import OpenFile
+from connectors.files.filesystems.file_readers import local_file, tail_digest
+from connectors.files.filesystems.local import LocalFileSystem
+from connectors.files.filesystems.object_readers import CHANGED
+from connectors.files.formats import Format
+from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
+from connectors.files.formats._typed import FileFault, TypedFormat
+from connectors.files.planning.index import FileRange
+from connectors.files.planning.planner import encoding_of
+from connectors.files.reading.checker import Checker
+from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
+from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
+from connectors.files.settings import Settings, check_metadata
+from connectors.local_copy import COPY_BYTES_MAX, can_copy, local_cores
+from connectors.tasks import as_dataframe, split_evenly
+from windowlog.errors import SourceChanged
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
+
+    from connectors.files.reading.executors_source import RowCounter, TaskRange
+    from windowlog.contracts import Frame
+
+logger = logging.getLogger("connectors.files.input")
+
+# Up to here the driver alone is faster than tasks with Python workers. CPU seconds of a word count,
+# driver against executors: 0.54 and 0.66 with 30 kB, 1.10 and 0.99 with 1 MB, 2.04 and 1.42 with
+# 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
+DRIVER_BYTES_MAX = 2**20
+
+# The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
+# four, 1.8 s in eight), but a window should keep several cores busy.
+TASK_BYTES = 16 * 2**20
+# Where the cores are known, each gets one task, up to this size.
+TASK_BYTES_MAX = 64 * 2**20
+# Less than this is not worth a task of its own.
+SHARE_BYTES_MIN = 2**20
+
+
+def group_for_tasks(pieces: Sequence[FileRange], cores: int = 0) -> list[list[FileRange]]:
+    """Group consecutive ranges into tasks of similar size. `cores` is 0 if unknown.
+
+    The number of tasks is then a power of two, as core counts usually are. With seven tasks, two
+    cores would be idle for an eighth of the time.
+    """
+    total = sum(piece.length for piece in pieces)
+    count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
+    if 0 < cores < count:
+        count = cores * -(-total // (cores * TASK_BYTES_MAX))
+    return split_evenly(pieces, count)
+
+
+def infer_file(
+    name: str, file_format: TypedFormat, file: OpenFile, encoding: str | None, end: int
+) -> pyarrow.Schema:
+    """Return the columns of a file's first `end` bytes and of its folders, for input `name`."""
+    try:
+        found = file_format.with_encoding(encoding).infer(file.read, end)
+    except FileFault as fault:
+        reporter = Reporter(name, file_format, LineFinder())
+        raise reporter.error(Problem.of(fault, file.path, 0), file, encoding) from None
+    return with_folder_columns(file_format, found, file.path)
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What input `name` reads for a window.
+
+    Attributes:
+        pieces: The ranges that are not skipped.
+        schema: The columns of a typed format.
+        skips: The names of the skipped parts and records.
+        default_zone: Stands in for the option `timeZone`, if the user did not pass it.
+    """
+
+    name: str
+    pieces: Sequence[FileRange]
+    schema: pyarrow.Schema | None
+    skips: Sequence[str]
+    default_zone: str | None
+
+
+class Reader:
+    """Reads one window at a time.
+
+    Attributes:
+        rejects: The records that the last read set aside.
+        in_run: Whether a run is reading. It needs all rows, so a copy of them pays off.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._lines = LineFinder()
+        self._ahead: tuple[Request, tuple[pyarrow.Table, pyarrow.Table]] | None = None
+        self._lazy: tuple[Reporter, Checker] | None = None
+        self._cached: DataFrame | None = None
+        self._driver_records: int | None = 0
+        self.rejects = REJECTS.empty_table()
+        self.in_run = False
+
+    def read_ahead(self, spark: SparkSession | None, request: Request, checker: Checker) -> None:
+        """Decode a window that the driver will read before it is logged, and keep the result.
+
+        A faulty file then raises its error while the user can still simply correct or remove it.
+        """
+        self._ahead = None
+        typed = isinstance(self._settings.format, TypedFormat)
+        if typed and request.pieces and (spark is None or not self._in_executors(request.pieces)):
+            with suppress(SourceChanged):  # its remedies need a logged window, so `read` raises it
+                self._ahead = request, self._tables(request, checker, None)
+
+    def read(self, spark: SparkSession | None, request: Request, checker: Checker) -> Frame:
+        """Return the rows of all ranges in order. Raise SourceChanged if a file has changed."""
+        ahead = self._ahead[1] if self._ahead and self._ahead[0] == request else None
+        self.release()
+        message = "Input %s: reading %d range(s) in %s"
+        if spark is not None and self._in_executors(request.pieces):
+            copy = self._copied_frame(spark, request, checker)
+            if copy is not None:
+                logger.debug(message, request.name, len(request.pieces), "a temporary copy")
+                return copy
+            logger.debug(message, request.name, len(request.pieces), "executors")
+            self._driver_records = None
+            return self._lazy_frame(spark, request, checker)
+        logger.debug(message, request.name, len(request.pieces), "the driver")
+        rows, self.rejects = ahead or self._tables(request, checker, checker.window)
+        self._driver_records = len(rows) + len(self.rejects)
+        return rows if spark is None else as_dataframe(spark, rows, self._spark_schema(rows))
+
+    def record_count(self) -> int:
+        """Return how many records the driver or the executors have read, including rejects."""
+        return self._counter.total() if self._driver_records is None else self._driver_records
+
+    def explain(self, error: Exception) -> Exception | None:
+        """Return the error for the record, file or request that stopped a task, if one did."""
+        if self._lazy is None:
+            return None
+        reporter, checker = self._lazy
+        problem = Stopped.found_in(error, reporter.name)
+        if problem is None and CHANGED in str(error):
+            return self._changed_object(reporter.pieces, checker)
+        if problem is None or (piece := reporter.piece_of(problem)) is None:
+            return self._settings.folder.explain(error)
+        with checker.open(piece) as file:
+            return reporter.error(problem, file, self._encoding(piece, file))
+
+    def _changed_object(self, pieces: Sequence[FileRange], checker: Checker) -> Exception | None:
+        self._settings.folder.close()  # it remembers the objects as they were planned
+        try:
+            checker.check(pieces)
+        except SourceChanged as changed:
+            return changed
+        return None
+
+    def release(self) -> None:
+        """Free the data of the last window. Its frames read the files again if they are used."""
+        cached = self._cached
+        self._cached = self._ahead = self._lazy = None
+        if cached is not None:
+            with suppress(Exception):  # a stopped session raises, but has no cache left either
+                cached.unpersist()
+
+    @cached_property
+    def _counter(self) -> RowCounter:
+        from connectors.files.reading.executors_source import RowCounter
+
+        return RowCounter()
+
+    def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
+        if self._settings.reader == "auto" and self._settings.folder.in_tasks:
+            return sum(piece.length for piece in pieces) > DRIVER_BYTES_MAX
+        # Without ranges there is nothing to start tasks for.
+        return self._settings.reader == "executors" and bool(pieces)
+
+    def _format(self, request: Request) -> Format:
+        settings = self._settings
+        if not isinstance(settings.format, TypedFormat):
+            return settings.format
+        schema = pyarrow.schema([]) if request.schema is None else request.schema
+        metadata = check_metadata(settings.metadata, schema)
+        records = [one for name in request.skips if (one := record_named(name, request.pieces))]
+        inner = settings.format.replace(schema=schema)
+        if request.default_zone:
+            options = {**inner.options, "timeZone": request.default_zone}
+            inner = inner.replace(options=options, zone_is_default=True)
+        return Rows(request.name, inner, metadata, settings.sets_aside, records)
+
+    def _spark_schema(self, rows: pyarrow.Table) -> StructType | None:
+        """Left to itself, Spark would give the session's time zone to timestamp_ntz columns."""
+        from pyspark.sql.pandas.types import from_arrow_schema
+
+        typed = isinstance(self._settings.format, TypedFormat)
+        return from_arrow_schema(rows.schema, prefer_timestamp_ntz=True) if typed else None
+
+    def _encoding(self, piece: FileRange, file: OpenFile) -> str | None:
+        """A wrong encoding stops a typed format, so a new one also applies to a logged window."""
+        settings = self._settings
+        if isinstance(settings.format, TypedFormat) and settings.encoding is not None:
+            return encoding_of(settings.format, file, settings.encoding)
+        return piece.encoding
+
+    def _reporter(self, request: Request, window: str | None) -> Reporter:
+        file_format, inferred = self._settings.format, self._settings.schema is None
+        return Reporter(request.name, file_format, self._lines, request.pieces, window, inferred)
+
+    def _tables(
+        self, request: Request, checker: Checker, window: str | None
+    ) -> tuple[pyarrow.Table, pyarrow.Table]:
+        """Return the rows and the rejects, read in the driver."""
+        file_format, reporter = self._format(request), self._reporter(request, window)
+        batches: list[pyarrow.RecordBatch] = []
+        for piece in request.pieces:
+            with checker.open(piece) as file:
+                encoding = self._encoding(piece, file)
+                decode = file_format.with_encoding(encoding).decode
+                try:
+                    batches += decode(file.read, piece.path, piece.start, piece.end)
+                except Stopped as stopped:
+                    raise reporter.error(stopped.problem, file, encoding) from None
+        table = pyarrow.Table.from_batches(batches, file_format.schema)
+        if not self._settings.sets_aside:
+            return table, REJECTS.empty_table()
+        bad = table[PROBLEM].drop_null()
+        first = bad[: self._settings.max_rejects].to_pylist()
+        rejects = self._rejects(first, len(bad), reporter, checker)
+        good = [batch for batch in batches if batch[PROBLEM].null_count]
+        return pyarrow.Table.from_batches(good, table.schema).drop_columns(PROBLEM), rejects
+
+    def _copied_frame(
+        self, spark: SparkSession, request: Request, checker: Checker
+    ) -> DataFrame | None:
+        """Return lines for a local session from a temporary copy, or None if tasks must read."""
+        from connectors.files.reading.executors_source import decode_ranges
+
+        settings = self._settings
+        if not (
+            self.in_run
+            and (settings.reader, settings.format.name) == ("auto", "lines")
+            and isinstance(settings.folder, LocalFileSystem)
+            and sum(piece.length for piece in request.pieces) <= COPY_BYTES_MAX
+            and (cores := local_cores(spark))
+        ):
+            return None
+        groups = split_evenly(self._cut_for_cores(request.pieces, cores, checker), cores)
+        tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
+        batches = [decode_ranges(COPIED_LINES, local_file, task) for task in tasks]
+        try:
+            if not can_copy(spark):
+                return None
+            frame, self._driver_records = copy_lines(spark, batches)
+        except (OSError, EOFError, RuntimeError) as error:  # a full disk, or a file just rotated
+            message = "Input %s: executors read this window, because a temporary copy failed: %s"
+            logger.warning(message, request.name, error)
+            return None
+        return frame
+
+    def _cut_for_cores(
+        self, pieces: Sequence[FileRange], cores: int, checker: Checker
+    ) -> list[FileRange]:
+        """Cut ranges where a core's share ends, because a job waits for its largest task."""
+        share = max(sum(piece.length for piece in pieces) // cores + 1, SHARE_BYTES_MIN)
+        cut: list[FileRange] = []
+        passed = 0
+        for piece in pieces:
+            cut.append(piece)
+            for offset in range(piece.start + share - passed % share, piece.end, share):
+                if piece.compressed_size is None and offset > cut[-1].start:
+                    cut += self._cut_after(cut.pop(), offset, piece, checker)
+            passed += piece.length
+        return cut
+
+    def _cut_after(
+        self, rest: FileRange, offset: int, planned: FileRange, checker: Checker
+    ) -> list[FileRange]:
+        """Cut the rest of a planned range at the first record end after `offset`, if any."""
+        with checker.open(planned) as file:
+            file_format = self._settings.format.with_encoding(planned.encoding)
+            end = file_format.next_record_end(file.read, rest.start, offset, rest.end)
+            if end is None or end == rest.end:
+                return [rest]
+            digest = tail_digest(file.read, end)
+        first = replace(rest, end=end, before_end=digest)
+        return [first, replace(rest, start=end, before_start=digest)]
+
+    def _lazy_frame(self, spark: SparkSession, request: Request, checker: Checker) -> DataFrame:
+        """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
+        from connectors.files.reading.executors_source import load, source_for
+
+        groups = group_for_tasks(request.pieces, local_cores(spark))
+        tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
+        source = source_for(self._format(request), self._settings.folder.task_login())
+        frame = load(spark, source, tasks, self._counter)
+        self._lazy = self._reporter(request, checker.window), checker
+        if not self._settings.sets_aside:
+            return frame
+        self._cached = frame.persist()
+        bad = frame.select(PROBLEM).dropna()
+        try:
+            count = bad.count()
+        except Exception as error:
+            if (explained := self.explain(error)) is None:
+                raise
+            raise explained from None
+        first = bad.take(min(count, self._settings.max_rejects)) if count else []
+        self.rejects = self._rejects([row[0] for row in first], count, *self._lazy)
+        return frame.where(frame[PROBLEM].isNull()).drop(PROBLEM)
+
+    def _task_range(self, piece: FileRange, checker: Checker) -> TaskRange:
+        with checker.open(piece) as file:
+            digests = piece.before_start, piece.before_end
+            storage = self._encoding(piece, file), file.codec, file.compressed_size or piece.end
+            return (file.address, piece.path, piece.start, piece.end, *digests, *storage)
+
+    def _rejects(
+        self, first: Sequence[str], count: int, reporter: Reporter, checker: Checker
+    ) -> pyarrow.Table:
+        limit = self._settings.max_rejects
+        problems = [Problem(*json.loads(one)) for one in first]
+        if count > limit:
+            raise reporter.too_many(count, limit, problems, checker)
+        return reporter.rejects(problems, checker)

@@ -1,0 +1,150 @@
+"""Checks inferred types against the texts of the whole sample, as each file was inferred alone."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import pyarrow
+import pyarrow.compute
+
+from connectors.decoding.text.converter import Converter, Notation
+from connectors.decoding.text.numbers import CURRENCY_SIGN
+from connectors.decoding.text.parser import any_matches, matches, trimmed
+from connectors.files.filesystems.file_readers import Read
+from connectors.files.formats._columns import name_key
+from connectors.files.formats._typed import Bad, FileFault, TypedFormat
+from connectors.files.planning.index import printable
+
+# A JSON document is sampled whole, and the texts of all files are in memory at once.
+_BYTES_MAX = 4 * 2**20
+_CHARACTERS_SHOWN = 40
+_NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
+_AMOUNT = rf"[-+(]?{CURRENCY_SIGN}[^\pL]+|[^\pL]+{CURRENCY_SIGN}"
+_DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
+# A double has room for 15 digits.
+_LONG_INTEGER = r"[-+]?\d{15,}[1-9]0*"
+_PART_FILE = re.compile(r"(?:^|/)part-\d{5}[^/]*$")
+
+
+class Texts(NamedTuple):
+    """A file's head as text.
+
+    Attributes:
+        columns: The values, by the key of their column.
+        bad: The first bad record.
+        odd_rows: For each row that may not be a record, what it looks like and its values.
+    """
+
+    columns: Mapping[str, pyarrow.Array]
+    bad: Bad | None
+    odd_rows: Sequence[tuple[str, str]] = ()
+
+
+def read_texts(file_format: TypedFormat, schema: pyarrow.Schema, read: Read, end: int) -> Texts:
+    """Read the columns that are not nested from bytes [0, end)."""
+    flat = [field.name for field in schema if not pyarrow.types.is_nested(field.type)]
+    strings = pyarrow.schema([(name, pyarrow.string()) for name in flat or ["_"]])
+    # The folders' columns are not in the file, and a row of sums does not count for the types.
+    reader = file_format.replace(
+        schema=strings,
+        evolve="ignore_extra",
+        optional=frozenset(strings.names),
+        options={"sumRow": True, **file_format.options},
+    )
+    batches, bad = [], None
+    with suppress(FileFault):  # The file's window reports it.
+        for decoded in reader.records(read, 0, end):
+            batches.append(decoded.rows)
+            bad = bad or next(iter(decoded.bad), None)
+            if sum(batch.nbytes for batch in batches) > _BYTES_MAX:
+                break
+    table = pyarrow.Table.from_batches(batches, strings)
+    columns = [trimmed(column.combine_chunks()) for column in table.columns]
+    values = {name_key(name): one.drop_null() for name, one in zip(flat, columns, strict=False)}
+    return Texts(values, bad, () if file_format.sparse else list(_odd_rows(columns)))
+
+
+def _odd_rows(columns: Sequence[pyarrow.Array]) -> Iterator[tuple[str, str]]:
+    """Find last rows with only a first field of words, and a first row of words above numbers."""
+    first, end = columns[0], len(columns[0])
+    if len(columns) > 1:
+        others = pyarrow.compute.coalesce(*columns[1:])
+        full = end - others.null_count
+        only_at_end = 0 < full < end and not others[:full].null_count
+        if only_at_end and any_matches(first[full : full + 1], r".*\pL.*"):
+            yield "a footer", first[full].as_py()
+            end = full
+    figure = f"{_NUMBER_OR_DATE}|{_AMOUNT}"
+    typed = [one[:1] for one in columns if pyarrow.compute.all(matches(one[1:end], figure)).as_py()]
+    tops = [top for top in typed if not top.null_count]
+    if tops and not any(any_matches(top, figure) for top in tops):
+        yield "a row of units", ", ".join(filter(None, (one[0].as_py() for one in columns)))
+
+
+def row_warnings(files: Mapping[str, Texts]) -> tuple[str, ...]:
+    """Point out one footer and one row of units. They stay rows, as they can be real records."""
+    found: dict[str, str] = {}
+    for path, texts in files.items():
+        for kind, text in texts.odd_rows:
+            found.setdefault(kind, f"{text[:_CHARACTERS_SHOWN]!r} in {printable(path)}")
+    return tuple(
+        f"{place} looks like {kind}, but is read as a record, and any column in which it has a word"
+        " is a string. To keep such rows out, remove them from the files, or pass"
+        " on_bad_record='set_aside' and a schema= with a NOT NULL column of numbers or dates"
+        for kind, place in found.items()
+    )
+
+
+def may_lack_header(file_format: TypedFormat, path: str, texts: Texts) -> bool:
+    """Spark and FileSink write no header by default, and a record of words looks like one."""
+    if "header" not in file_format.option_parsers or "header" in file_format.options:
+        return False
+    columns = texts.columns.values()
+    has_only_words = not any(any_matches(column, _NUMBER_OR_DATE) for column in columns)
+    return bool(_PART_FILE.search(path)) and any(map(len, columns)) and has_only_words
+
+
+def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.Field, str]:
+    """Return the field with a type that holds all its texts, and a note if that is surprising."""
+    key = name_key(field.name)
+    columns = {path: one.columns[key] for path, one in files.items() if key in one.columns}
+    if not columns:
+        return field, ""
+    texts, as_string = pyarrow.concat_arrays(columns.values()), field.with_type(pyarrow.string())
+    subject = f"{field.name!r} is a string because"
+    if field.type == pyarrow.float64() and (place := _first(columns, _LONG_INTEGER, matching=True)):
+        return as_string, f"{subject} a double would round {place}"
+    if field.type == pyarrow.bool_() and Converter(Notation()).convert(texts, field.type)[1]:
+        field = as_string
+    if field.type == pyarrow.string():
+        if 2 * matches(texts, _AMOUNT).true_count > len(texts):
+            return field, (
+                f"{subject} it has amounts such as {_first(columns, _AMOUNT, matching=True)}; if"
+                " all are in one currency, name it in the option currency, and declare the column"
+                " as decimal in schema="
+            )
+        usual = matches(texts, _NUMBER_OR_DATE)
+        if usual.true_count >= usual.false_count > 0:
+            place = _first(columns, _NUMBER_OR_DATE, matching=False)
+            return field, (
+                f"{subject} of {place}, although {usual.true_count} of its {len(texts)} values look"
+                " like numbers or dates; to change that, declare its type in schema=, and name"
+                " words for a missing value in the option nullValue"
+            )
+        if len(texts) and not matches(texts, _DATE).false_count:
+            return field, (
+                f"{subject} a date in it is invalid or has a two-digit year; to change that,"
+                " declare it as date in schema="
+            )
+    return field, ""
+
+
+def _first(columns: Mapping[str, pyarrow.Array], pattern: str, *, matching: bool) -> str:
+    """Name the first text that matches, or that does not, and its file."""
+    for path, texts in columns.items():
+        if (row := pyarrow.compute.index(matches(texts, pattern), matching).as_py()) >= 0:
+            return f"{texts[row].as_py()[:_CHARACTERS_SHOWN]!r} in {printable(path)}"
+    return ""

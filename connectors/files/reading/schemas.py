@@ -1,0 +1,201 @@
+"""Decides which schema each window of a FileInput is read with, and keeps it in the log.
+
+A schema that was inferred or extended is part of the input's position. It therefore becomes durable
+in one step with the plan, is the same for every driver, and outlives purging.
+
+    schema        The columns as DDL.
+    schema_since  Set by a command: the schema also replaces that of the windows that were logged
+                  from this many bytes on. No sink held them yet.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property, lru_cache
+from typing import Any
+
+import pyarrow
+
+from connectors.decoding.schema import arrow_schema, to_ddl
+from connectors.files.filesystems.base import FileId, Seen
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.index import FileRange
+from connectors.files.reading.inference import Inferred, Sampler, with_columns
+from connectors.files.reading.zones import logged_zone, with_zone
+from windowlog.errors import BadArgument, KitError, tell
+from windowlog.values import Json, Plan, Seek
+
+logger = logging.getLogger("connectors.files.input")
+
+# Every window needs its schema, which rarely changes.
+_parsed = lru_cache(maxsize=16)(arrow_schema)
+
+
+class NoSchema(KitError):
+    """Input {input}: its schema cannot be inferred, because {reason}. Nothing was changed. Pass
+    schema= to the FileInput, or {remedy}.
+    """
+
+    code = "FI15"
+
+
+def logged_schema(position: Any) -> str | None:
+    """Return the DDL in a position, which may also be one of another kind of input."""
+    found = position.get("schema") if isinstance(position, dict) else None
+    return found if isinstance(found, str) else None
+
+
+@dataclass
+class Schemas:
+    """The schemas of one run of an input.
+
+    Attributes:
+        given: The argument `schema`, which takes precedence over the log.
+        listed: Returns the files of the folder.
+        plans_after: As in `InputContext`.
+        check: Raises an error if the input cannot have these columns.
+    """
+
+    given: pyarrow.Schema | None
+    sampler: Sampler
+    listed: Callable[[], Mapping[FileId, Seen]]
+    plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
+    check: Callable[[pyarrow.Schema], object]
+    _planned: Json = None
+    # The position and the schema of the last replay, which can differ from what the log has.
+    _replayed: tuple[Json, str] | None = None
+    _told: set[str] = field(default_factory=set)
+
+    @property
+    def _adds(self) -> bool:
+        return bool(self.sampler.format.evolve == "add_columns")
+
+    def format_at(self, position: Json) -> TypedFormat:
+        """Return the format with the columns known so far, which help it to find a header."""
+        ddl = logged_schema(position)
+        known = self.given or (_parsed(ddl) if ddl else pyarrow.schema([]))
+        return self.sampler.format.replace(schema=known)
+
+    def position(self, after: Json, end: Any, pieces: Sequence[FileRange]) -> Any:
+        """Return the `end` of a new plan with its schema, if the log needs one and it is known."""
+        if self.given is not None and not self._adds:
+            return end
+        known = logged_schema(after)
+        if self._replayed is not None and self._replayed[0] == after:
+            known = self._replayed[1]
+        ddl = self._resolve(known, pieces)
+        if ddl is None:
+            self._tell(
+                "no file has a record to infer the schema from yet. The pipeline writes nothing"
+                " until one has, unless you pass schema=."
+            )
+            return end
+        self._planned = {**end, "schema": ddl}
+        return self._planned
+
+    def of(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Schema:
+        """Return the schema to read a plan with, or raise NoSchema."""
+        if self.given is not None and not self._adds:
+            return self.given
+        ddl = logged_schema(plan.end)
+        if ddl is None or plan.end != with_zone(self._planned or {}, logged_zone(plan.end)):
+            # The arguments may have changed since the window was logged, to get it through.
+            ddl = self._resolve(self._for_replay(plan), pieces)
+            if ddl is None:
+                raise self._no_records()
+            self._replayed = plan.end, ddl
+        return _parsed(ddl)
+
+    def _for_replay(self, plan: Plan) -> str | None:
+        ddl, end = logged_schema(plan.end), _bytes_at(plan.end)
+        for position in self._kept:
+            since = position.get("schema_since")
+            replaces = since is not None and since + (plan.bytes or 0) <= end <= position["bytes"]
+            if replaces or ddl is None:
+                ddl = position["schema"]
+        return ddl
+
+    @cached_property
+    def _kept(self) -> list[Any]:
+        return [plan.end for _, plan in self.plans_after(0) if logged_schema(plan.end)]
+
+    def _resolve(self, ddl: str | None, pieces: Sequence[FileRange]) -> str | None:
+        if self.given is not None:
+            ddl = to_ddl(with_columns(self.given, _parsed(ddl) if ddl else ()))
+        elif ddl is None:
+            inferred = self.sampler.infer(self.listed(), pieces)
+            if inferred is None:
+                return None
+            ddl = self._checked(inferred.schema)
+            self._tell(f"inferred from {inferred.sample}: schema={ddl!r}")
+            for warning in inferred.warnings:
+                self._tell(warning)
+        if self._adds and pieces:
+            known = _parsed(ddl)
+            extended = self.sampler.extend(known, pieces)
+            if added := [column for column in extended if column not in known]:
+                ddl = self._checked(extended)
+                self._tell(f"added to the schema: {to_ddl(added)}")
+        return ddl
+
+    def after_reset(self, seek: Seek, after: Json, *, infer: bool) -> Seek:
+        """Put the schema into the position of a reset. With `infer`, it is inferred again."""
+        ddl = logged_schema(after)
+        if self.given is None and (infer or ddl is None):
+            inferred = self.sampler.infer(self.listed(), ())
+            if inferred is not None:
+                return self._changed(seek, inferred, since=seek.end)
+        end: Any = seek.end
+        return seek if ddl is None else replace(seek, end={**end, "schema": ddl})
+
+    def change(self, to: str | None, end: Json, held: Json) -> Seek:
+        """Implement `Input.change_schema`. `end` is the position without a schema."""
+        if self.given is not None:
+            allowed = "The program passes schema= to this input. Change it there"
+            raise BadArgument(argument="input", value=self.sampler.name, allowed=allowed)
+        if to is not None:
+            return self._changed(Seek(end, 0, 0), Inferred(arrow_schema(to), ""), since=held)
+        inferred = self.sampler.infer_newest(self.listed())
+        if inferred is None:
+            raise self._no_records()
+        return self._changed(Seek(end, 0, 0), inferred, since=held)
+
+    def _changed(self, seek: Seek, new: Inferred, since: Json) -> Seek:
+        ddl = self._checked(new.schema)
+        end: Any = seek.end
+        source = f", inferred from {new.sample}," if new.sample else ""
+        return replace(
+            seek,
+            end={**end, "schema": ddl, "schema_since": _bytes_at(since)},
+            notes=(f"the new schema{source} is: {ddl}", *new.warnings),
+        )
+
+    def _checked(self, schema: pyarrow.Schema) -> str:
+        """Return the DDL, after making sure that a window can be read with it."""
+        self.check(schema)
+        try:
+            ddl = to_ddl(schema)
+            _parsed(ddl)
+        except (BadArgument, ValueError) as error:
+            detail = error.values["allowed"] if isinstance(error, BadArgument) else error
+            reason = f"a column is not supported ({detail})"
+            raise NoSchema(
+                input=self.sampler.name, reason=reason, remedy="correct the files"
+            ) from None
+        return ddl
+
+    def _no_records(self) -> NoSchema:
+        reason = "no complete file in its folder has a readable record"
+        return NoSchema(input=self.sampler.name, reason=reason, remedy="add such a file")
+
+    def _tell(self, text: str) -> None:
+        if text not in self._told:
+            self._told.add(text)
+            logger.info("Input %s: %s", self.sampler.name, text)
+            tell(f"Input {self.sampler.name}: {text}")
+
+
+def _bytes_at(position: Any) -> int:
+    return int(position.get("bytes", 0)) if isinstance(position, dict) else 0

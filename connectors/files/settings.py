@@ -1,0 +1,301 @@
+"""Checks the arguments of FileInput, without any I/O."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from difflib import get_close_matches
+from typing import Any
+
+import pyarrow
+
+from connectors.decoding.schema import arrow_schema
+from connectors.files.filesystems.base import FileSystem, compile_pattern
+from connectors.files.filesystems.hdfs import HdfsFileSystem
+from connectors.files.filesystems.local import LocalFileSystem
+from connectors.files.filesystems.objects import ObjectFileSystem
+from connectors.files.formats import Format
+from connectors.files.formats._columns import EVOLVE
+from connectors.files.formats._encodings import check_encoding
+from connectors.files.formats._rows import METADATA
+from connectors.files.formats._typed import TypedFormat, text
+from windowlog.access.hdfs_path import (
+    WITH_STORAGE,
+    HdfsPlace,
+    hdfs_path,
+    is_hdfs,
+    name_nodes,
+    webhdfs_of,
+)
+from windowlog.access.object_store import ObjectPlace, is_object_url
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.errors import BadArgument
+
+READERS = ("auto", "driver", "executors")
+ON_BAD_RECORD = ("fail", "set_aside")
+LAST_LINES = ("take", "wait")
+
+# Some 4,000 parts: a plan of 1.5 MB, far below what the log takes.
+MAX_BYTES_PER_WINDOW_MAX = 64 * 2**30
+# A plan of 4 MB, and as many files opened to plan and to verify a window.
+MAX_FILES_PER_WINDOW_MAX = 10_000
+# More rejects than this usually mean a wrong schema.
+MAX_REJECTS = 100
+MAX_REJECTS_MAX = 2**31 - 1
+_QUIET_S_MAX = 86_400.0
+# Windows and Office leave these files in the folders that people open.
+_NO_DESKTOP_FILE = r"(?!(?:.*/)?(?i:desktop\.ini|thumbs\.db|~\$[^/]*)\Z)"
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The checked arguments. `pattern` is the expression for the files that `glob` selects."""
+
+    folder: FileSystem
+    format: Format
+    glob: str
+    pattern: re.Pattern[str]
+    max_bytes_per_window: int
+    max_files_per_window: int
+    quiet_s: float
+    last_line: str
+    reader: str
+    clock: Callable[[], datetime]
+    encoding: str | None
+    schema: pyarrow.Schema | None
+    metadata: Mapping[str, str]
+    sets_aside: bool
+    max_rejects: int
+
+    def __post_init__(self) -> None:
+        if self.folder.has_objects:  # an object is complete as soon as it is listed
+            object.__setattr__(self, "quiet_s", 0.0)
+        if isinstance(self.format, TypedFormat):
+            narrowed = re.compile(_NO_DESKTOP_FILE + self.pattern.pattern, self.pattern.flags)
+            object.__setattr__(self, "pattern", narrowed)
+
+
+def utc_now() -> datetime:
+    """The machine's clock."""
+    return datetime.now(UTC)
+
+
+def check_folder(path: Any) -> str:
+    """Return the absolute local path, which need not exist yet, or raise BadArgument."""
+    allowed = (
+        "Pass a local folder as a path or a file:// URL, a folder in a bucket (s3://, gs://,"
+        f" abfss:// or az://), or {WITH_STORAGE}"
+    )
+    try:
+        text = os.fsdecode(path)
+    except TypeError:
+        raise BadArgument(argument="path", value=path, allowed=allowed) from None
+    if text.startswith("file:"):
+        url = re.fullmatch(r"file:(?://(?:localhost)?)?(/(?!/).*)", text, re.DOTALL)
+        if url is None:  # relative, or on another host
+            raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+        text = url[1]
+    if not text or "\0" in text or re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", text):
+        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+    refuse_bare_address("path", path, "hdfs")
+    return os.path.abspath(text)
+
+
+def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
+    """Return `value` if it is one of `choices`, or raise BadArgument."""
+    if not isinstance(value, str) or value not in choices:
+        allowed = f"Supported values: {', '.join(map(repr, choices))}"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return value
+
+
+def check_count(argument: str, value: Any, highest: int) -> int:
+    """Return `value` if it is an integer from 1 to `highest`, or raise BadArgument."""
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
+        allowed = f"Pass a whole number from 1 to {highest}"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return value
+
+
+def check_seconds(argument: str, value: Any) -> float:
+    """Return `value` if it is between 0 seconds and one day, or raise BadArgument."""
+    number = isinstance(value, int | float) and not isinstance(value, bool)
+    if not number or not 0 <= value <= _QUIET_S_MAX:
+        allowed = f"Pass a number of seconds from 0 to {_QUIET_S_MAX:.0f}"
+        raise BadArgument(argument=argument, value=value, allowed=allowed)
+    return float(value)
+
+
+def filesystem_at(
+    path: Any, storage: HdfsPlace | str | None, storage_options: Mapping[str, object] | None
+) -> FileSystem:
+    """Return the file system for these arguments without any I/O, or raise BadArgument."""
+    if is_object_url(path):
+        if storage is not None:
+            allowed = "It is only for HDFS. Pass an object store's endpoint in storage_options="
+            raise BadArgument(argument="storage", value=shown_place(storage), allowed=allowed)
+        with naming_argument(url="path"):
+            place = ObjectPlace(path, storage_options)
+        if "*" in place.key:  # Spark's own readers take a glob here
+            allowed = "Pass the folder, and select its objects with pattern="
+            raise BadArgument(argument="path", value=place.url, allowed=allowed)
+        return ObjectFileSystem(place)
+    if storage_options is not None:
+        allowed = "It is only for a path with s3://, gs://, abfss:// or az://. Remove it"
+        raise BadArgument(argument="storage_options", value="…", allowed=allowed)
+    if storage is None and not is_hdfs(path):
+        return LocalFileSystem(check_folder(path))
+    location = hdfs_path(path)
+    with naming_argument(url="storage"):
+        found = name_nodes(webhdfs_of(location) if storage is None else storage, {})
+    return HdfsFileSystem(location, found)
+
+
+def checked_reader(folder: FileSystem, reader: Any) -> str:
+    """Return `reader` if it can read this folder, or raise BadArgument."""
+    checked = check_choice("reader", reader, READERS)
+    if checked == "executors" and not folder.in_tasks:
+        allowed = (
+            "Executors have no Kerberos ticket. Pass reader='driver' or 'auto', or log in with a"
+            " delegation token"
+        )
+        raise BadArgument(argument="reader", value=reader, allowed=allowed)
+    return checked
+
+
+def plan_fields(
+    pattern: Any, size: Any, files: Any, quiet_s: Any, last_line: Any
+) -> dict[str, Any]:
+    """Return the fields of Settings that decide what a window takes, or raise BadArgument."""
+    return {
+        "glob": pattern,
+        "pattern": compile_pattern(pattern),
+        "max_bytes_per_window": check_count("max_bytes_per_window", size, MAX_BYTES_PER_WINDOW_MAX),
+        "max_files_per_window": check_count(
+            "max_files_per_window", files, MAX_FILES_PER_WINDOW_MAX
+        ),
+        "quiet_s": check_seconds("quiet_s", quiet_s),
+        "last_line": check_choice("last_line", last_line, LAST_LINES),
+    }
+
+
+# ----------------------------------------------------------------------------
+# Formats with typed columns
+
+# Options of Spark's readers that are arguments here, or are not needed.
+_INSTEAD = {
+    "inferschema": "Types are inferred unless you pass schema=",
+    "mergeschema": "Pass evolve= for files with other columns",
+    "mode": "Pass on_bad_record='fail' or 'set_aside'",
+    "columnnameofcorruptrecord": "Pass on_bad_record='set_aside'",
+    "pathglobfilter": "Pass pattern=",
+    "recursivefilelookup": "Subfolders are always read",
+    "maxfilespertrigger": "Pass max_files_per_window=",
+    "cleansource": "Pass on_committed=",
+    "compression": "Compression is recognised for each file",
+}
+
+
+def _refuse_unless_typed(file_format: Format, default: Any, **arguments: Any) -> None:
+    """Raise BadArgument if a format with fixed columns is given any of these arguments."""
+    for argument, value in arguments.items():
+        if value != default and not isinstance(file_format, TypedFormat):
+            allowed = (
+                f"format={file_format.name!r} has fixed columns and does not take it. Pass a format"
+                " such as 'csv' or 'json'"
+            )
+            raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+def configured(
+    file_format: Format, options: Any, evolve: Any, encoding: Any
+) -> tuple[Format, str | None]:
+    """Return the format with its options, and the encoding, which may be one of the options."""
+    _refuse_unless_typed(file_format, None, options=options)
+    _refuse_unless_typed(file_format, "fail", evolve=evolve)
+    checked = check_encoding(encoding)
+    if not isinstance(file_format, TypedFormat):
+        return file_format, checked
+    parsed = _parsed_options(file_format, {} if options is None else options)
+    chosen = check_encoding(parsed.pop("encoding", checked))
+    if checked not in (None, chosen):
+        allowed = f"options= names the encoding {chosen!r}. Pass only one of them"
+        raise BadArgument(argument="encoding", value=encoding, allowed=allowed)
+    try:
+        found = file_format.with_options(parsed)
+    except ValueError as error:
+        argument, value = ("options", options) if options else ("format", file_format.name)
+        raise BadArgument(argument=argument, value=value, allowed=str(error).rstrip(".")) from None
+    return found.replace(evolve=check_choice("evolve", evolve, EVOLVE)), chosen
+
+
+def _parsed_options(file_format: TypedFormat, options: Any) -> dict[str, Any]:
+    if not isinstance(options, Mapping):
+        raise BadArgument(
+            argument="options", value=options, allowed="Pass a dict of options by name"
+        )
+    parsers, aliases = dict(file_format.option_parsers), dict(file_format.option_aliases)
+    if file_format.is_text:
+        parsers["encoding"], aliases["charset"] = text, "encoding"
+    names = {key.lower(): aliases.get(key, key) for key in (*parsers, *aliases)}
+    parsed: dict[str, Any] = {}
+    for key, value in options.items():
+        name = names.get(str(key).lower())
+        try:
+            if name is None:
+                raise ValueError(_unknown_option(str(key).lower(), names, file_format.name))
+            if name in parsed:
+                raise ValueError(f"The option {name!r} is given twice. Remove one")
+            parsed[name] = parsers[name](value)
+        except ValueError as error:
+            allowed = str(error).rstrip(".")
+            raise BadArgument(argument=f"options[{key!r}]", value=value, allowed=allowed) from None
+    return parsed
+
+
+def _unknown_option(key: str, names: Mapping[str, str], format_name: str) -> str:
+    if key in _INSTEAD:
+        return f"Remove this option. {_INSTEAD[key]}"
+    guess = "".join(f"Did you mean {names[one]!r}? " for one in get_close_matches(key, names, 1))
+    supported = ", ".join(map(repr, sorted(set(names.values())))) or "none"
+    return f"{guess}Supported options of format={format_name!r}: {supported}"
+
+
+def row_fields(
+    file_format: Format, schema: Any, metadata: Any, on_bad_record: Any, max_rejects: Any
+) -> dict[str, Any]:
+    """Return the fields of Settings that shape the rows and rejects, or raise BadArgument."""
+    _refuse_unless_typed(file_format, None, schema=schema, metadata=metadata)
+    _refuse_unless_typed(file_format, "fail", on_bad_record=on_bad_record)
+    columns = None if schema is None else arrow_schema(schema)
+    return {
+        "schema": columns,
+        "metadata": check_metadata(metadata, columns),
+        "sets_aside": check_choice("on_bad_record", on_bad_record, ON_BAD_RECORD) == "set_aside",
+        "max_rejects": check_count("max_rejects", max_rejects, MAX_REJECTS_MAX),
+    }
+
+
+def check_metadata(value: Any, schema: pyarrow.Schema | None) -> dict[str, str]:
+    """Return the column name for each requested kind of metadata, or raise BadArgument."""
+    asked = () if value is None else [value] if isinstance(value, str) else value
+    if isinstance(asked, list | tuple):
+        asked = {str(key): key for key in asked}
+    if not isinstance(asked, Mapping) or not all(
+        key in METADATA and isinstance(name, str) and name for key, name in asked.items()
+    ):
+        allowed = "Pass a list of 'path' and 'offset', or a dict that maps them to column names"
+        raise BadArgument(argument="metadata", value=value, allowed=allowed)
+    taken = {name.lower() for name in schema.names} if schema is not None else set()
+    for key, name in asked.items():
+        if name.lower() in taken:
+            allowed = (
+                f"The rows already have a column {name!r}. Choose another name, as in"
+                f" metadata={{{key!r}: 'source_{name}'}}"
+            )
+            raise BadArgument(argument="metadata", value=value, allowed=allowed)
+        taken.add(name.lower())
+    return dict(asked)

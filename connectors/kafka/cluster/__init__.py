@@ -1,0 +1,1 @@
+"""Talks to the brokers: settings, logins, offsets and fetching."""

@@ -1,0 +1,655 @@
+"""Read exact offset ranges with kafka-python, as Arrow rows in Spark's Kafka schema.
+
+This also runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+import gc
+import re
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from itertools import accumulate, groupby
+from typing import Any, TypeAlias, TypeVar
+
+import pyarrow
+
+from connectors.kafka.cluster.credentials import prepare_options
+
+# ----------------------------------------------------------------------------
+# Parsing a record batch into columns
+#
+# A record (https://kafka.apache.org/documentation/#record) consists of its length, an attribute
+# byte, timestamp delta, offset delta, key length, key, value length, value, header count, and each
+# header's name and value with their lengths. Numbers are zigzag varints. A batch that deviates in
+# any way is left to kafka-python.
+
+HEADERS = pyarrow.list_(pyarrow.struct([("key", pyarrow.string()), ("value", pyarrow.binary())]))
+# The limit of Arrow's 32-bit offsets.
+_BYTES_MAX = 2**31 - 1
+_LOG_APPEND_TIME = 1
+# Varints of 32 and 64 bits.
+_INT, _LONG = (rb"([\x80-\xff]{0,%d}[\x00-\x7f])" % more for more in (4, 9))
+# Matches a record up to its key length, or up to its value length if the key is null (-1). Matching
+# four numbers at once and caching their values is what makes the parser fast.
+_start_of = re.compile(
+    rb"%b[\x00-\x7f]%b%b(?:\x01%b|%b)" % (_INT, _LONG, _INT, _INT, _INT), re.DOTALL
+).match
+_number_at = re.compile(_INT, re.DOTALL).match
+
+
+class _Varints(dict[bytes, int]):
+    """A cache of decoded varints. Long ones are too numerous to keep."""
+
+    def __missing__(self, digits: bytes) -> int:
+        raw = sum((digit & 0x7F) << 7 * at for at, digit in enumerate(digits))
+        number = (raw >> 1) ^ -(raw & 1)
+        if len(digits) < 3:
+            self[digits] = number
+        return number
+
+    def __reduce__(self) -> Any:
+        return type(self), ()
+
+
+_numbers = _Varints()
+
+
+@dataclass(frozen=True, slots=True)
+class Columns:
+    """Consecutive records as columns. `times` are in milliseconds, as they were sent."""
+
+    offsets: list[int]
+    times: list[int]
+    time_types: list[int]
+    keys: pyarrow.Array
+    values: pyarrow.Array
+    headers: pyarrow.Array
+
+    def __len__(self) -> int:
+        return len(self.offsets)
+
+
+def parse_columns(batch: Any, start: int, end: int) -> Columns | None:
+    """Parse the records in [start, end) of a kafka-python batch.
+
+    Returns None if the batch is malformed or kafka-python's internals have changed.
+    """
+    try:
+        batch._maybe_uncompress()
+        data, at = bytes(batch._buffer), batch._pos
+        if len(data) > _BYTES_MAX:
+            return None
+        return _BatchParser(data).columns(batch, at, start, end)
+    except (AttributeError, LookupError, ValueError):
+        return None
+
+
+class _Slices:
+    """Byte slices that form a column. `ends` alternates between the ends of gaps and of slices."""
+
+    __slots__ = ("absent", "ends")
+
+    def __init__(self) -> None:
+        self.ends = [0]
+        self.absent: list[int] = []
+
+    def add(self, at: int, length: int) -> int:
+        """Add a slice and return its end. Length -1 means null; a lower one is a ValueError."""
+        if length < 0:
+            if length < -1:
+                raise ValueError(length)
+            self.absent.append(len(self.ends) // 2)
+            length = 0
+        over = at + length
+        self.ends += (at, over)
+        return over
+
+    def array(self, data: pyarrow.Buffer) -> pyarrow.Array:
+        """Let Arrow copy the slices. A Python object for each would dominate the parsing time."""
+        count = len(self.ends) // 2
+        if len(self.absent) == count:
+            return pyarrow.nulls(count, pyarrow.binary())
+        buffers = [None, pyarrow.array(self.ends, pyarrow.int32()).buffers()[1], data]
+        every = pyarrow.BinaryArray.from_buffers(pyarrow.binary(), 2 * count, buffers)
+        chosen: list[int | None] = list(range(1, 2 * count, 2))
+        for number in self.absent:
+            chosen[number] = None
+        return every.take(pyarrow.array(chosen, pyarrow.int64()))
+
+
+class _BatchParser:
+    """Parses the bytes of one batch. Malformed data raises ValueError or LookupError."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._offsets: list[int] = []
+        self._times: list[int] = []
+        self._keys, self._values = _Slices(), _Slices()
+        self._names, self._contents = _Slices(), _Slices()
+        self._header_counts: list[int] = []
+
+    def columns(self, batch: Any, at: int, start: int, end: int) -> Columns:
+        """Parse the records from byte `at` on."""
+        self._records(batch, at, start, end)
+        count, kind = len(self._offsets), batch.timestamp_type
+        times = self._times
+        if kind == _LOG_APPEND_TIME:
+            times = [batch.max_timestamp] * count
+        data = pyarrow.py_buffer(self._data)
+        keys, values = self._keys.array(data), self._values.array(data)
+        return Columns(self._offsets, times, [kind] * count, keys, values, self._headers(data))
+
+    def _records(self, batch: Any, at: int, start: int, end: int) -> None:
+        data, numbers, base, last = self._data, _numbers, batch.base_offset, -1
+        first_time = batch.first_timestamp
+        for _ in range(batch.records_count):
+            found = _start_of(data, at)
+            if found is None:
+                raise ValueError(at)
+            length, since, delta, value, key = found.groups()
+            over, offset = found.end(1) + numbers[length], base + numbers[delta]
+            if offset <= last or over < found.end():
+                raise ValueError(at)
+            if offset >= end:
+                return
+            if offset >= start:
+                self._offsets.append(offset)
+                self._times.append(first_time + numbers[since])
+                if self._body(found.end(), key, value) != over:
+                    raise ValueError(at)
+            at, last = over, offset
+        if at != len(data):
+            raise ValueError(at)
+
+    def _body(self, at: int, key: bytes | None, value: bytes | None) -> int:
+        """Parse key, value and headers, given the key's or the value's length. Return the end."""
+        if value is None:
+            assert key is not None, "it is one of the two"
+            at = self._keys.add(at, _numbers[key])
+            at, length = self._length(at)
+        else:
+            self._keys.add(at, -1)
+            length = _numbers[value]
+        at = self._values.add(at, length)
+        if self._data[at]:
+            return self._some_headers(at)
+        self._header_counts.append(0)
+        return at + 1
+
+    def _some_headers(self, at: int) -> int:
+        at, count = self._length(at)
+        if count < 0:
+            raise ValueError(count)
+        self._header_counts.append(count)
+        for _ in range(count):
+            at, length = self._length(at)
+            if length < 0:
+                raise ValueError(length)
+            at = self._names.add(at, length)
+            at = self._contents.add(*self._length(at))
+        return at
+
+    def _length(self, at: int) -> tuple[int, int]:
+        """Read a length. Return the position after it and its value."""
+        found = _number_at(self._data, at)
+        if found is None:
+            raise ValueError(at)
+        return found.end(), _numbers[found[1]]
+
+    def _headers(self, data: pyarrow.Buffer) -> pyarrow.Array:
+        """Build the headers column. A name that is not UTF-8 raises ArrowInvalid, a ValueError."""
+        counts = self._header_counts
+        if not any(counts):
+            return pyarrow.nulls(len(counts), HEADERS)
+        names = self._names.array(data).cast(pyarrow.string())
+        fields = list(HEADERS.value_type)
+        every = pyarrow.StructArray.from_arrays([names, self._contents.array(data)], fields=fields)
+        ends = pyarrow.array(list(accumulate(counts, initial=0)), pyarrow.int32())
+        none = pyarrow.array([count == 0 for count in counts])
+        return pyarrow.ListArray.from_arrays(ends, every, HEADERS, mask=none)
+
+
+# ----------------------------------------------------------------------------
+# Getting whole batches from the consumer
+#
+# kafka-python still handles fetching, sessions, leaders, checksums and aborted transactions. But it
+# spends 8 µs on the objects for each record of 100 bytes, where `parse_columns` needs 2 µs. So the
+# consumer is made to return whole batches. This uses internals of version 3.0.12, and only speed
+# depends on them: if they change, the same records arrive one by one.
+
+# The batch format since 2017. Older formats are left to kafka-python.
+_FORMAT = 2
+# Smaller batches are read just as fast one by one.
+_COLUMNAR_RECORDS_MIN = 16
+
+
+class Batch:
+    """A whole batch that poses as one record. kafka-python uses its size and offset to advance."""
+
+    __slots__ = ("inner",)
+
+    checksum = key = timestamp = timestamp_type = None
+    headers = ()
+
+    def __init__(self, inner: Any) -> None:
+        self.inner = inner
+
+    def __len__(self) -> int:
+        return self.size_in_bytes
+
+    @property
+    def size_in_bytes(self) -> int:
+        """The size of the whole batch."""
+        return int(self.inner.size_in_bytes)
+
+    @property
+    def offset(self) -> int:
+        """The last offset that the batch covers, even if that record was compacted away."""
+        return int(self.inner.last_offset)
+
+    @property
+    def value(self) -> Batch:
+        """The batch itself, which the consumer passes on as a record's value."""
+        return self
+
+    def validate_crc(self) -> bool:
+        """Return True, because the batch was already validated as a whole."""
+        return True
+
+
+def keep_batches(consumer: Any) -> None:
+    """Make the consumer return records whose value is a whole Batch, if its version allows it."""
+    fetcher = getattr(consumer, "_fetcher", None)
+    original = getattr(fetcher, "PartitionRecords", None)
+    if fetcher is None or not hasattr(original, "_unpack_records"):
+        return
+
+    class Unopened(original):  # type: ignore[misc, valid-type]
+        """The batches of one partition in one fetch."""
+
+        def _unpack_records(self, tp: Any, records: Any, *others: Any) -> Any:
+            return super()._unpack_records(tp, _Batches(records), *others)
+
+    fetcher.PartitionRecords = Unopened
+
+
+def open_batch(record: Any, start: int, end: int) -> Iterator[Any]:
+    """Yield the records in [start, end) of a polled item, as Columns or one by one.
+
+    Records that precede a corrupt one are yielded before kafka-python's error is raised.
+    """
+    batch = record.value.inner if isinstance(record.value, Batch) else None
+    if batch is None:
+        found = iter([record])
+    elif batch.base_offset >= end or batch.last_offset < start:
+        return
+    else:
+        whole = (
+            parse_columns(batch, start, end)
+            if batch.records_count >= _COLUMNAR_RECORDS_MIN
+            else None
+        )
+        if whole is not None:
+            if len(whole):
+                yield whole
+            return
+        found = iter(batch)
+    for one in found:
+        if one.offset >= end:
+            return
+        if one.offset >= start:
+            yield one
+
+
+def last_offset(one: Any) -> int:
+    """Return the last offset of Columns, or the offset of a single record."""
+    return int(one.offsets[-1] if isinstance(one, Columns) else one.offset)
+
+
+class _Batches:
+    """Wraps the fetched batches of one partition."""
+
+    def __init__(self, records: Any) -> None:
+        self._records = records
+
+    def next_batch(self) -> Any:
+        """Return the next batch. Control batches and old formats stay unwrapped."""
+        found = self._records.next_batch()
+        if found is None or found.magic != _FORMAT or found.is_control_batch:
+            return found
+        return _WholeBatch(found)
+
+
+class _WholeBatch:
+    """A kafka-python batch that yields one Batch instead of its records."""
+
+    def __init__(self, inner: Any) -> None:
+        self._inner = inner
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    def __iter__(self) -> Iterator[Batch]:
+        return iter([Batch(self._inner)])
+
+
+# ----------------------------------------------------------------------------
+# Converting records to Arrow rows
+
+_One = TypeVar("_One")
+_TIME = "timestamp"
+# The largest timestamp that still fits into 64 bits as microseconds.
+_MILLISECONDS_MAX = (2**63 - 1) // 1000
+# Chunks are combined up to this size. An Arrow column holds at most 2 GiB, which a highly
+# compressed fetch of 256 KiB can exceed.
+CHUNK_BYTES_MAX = 2**26
+
+SCHEMA = pyarrow.schema(
+    [
+        ("key", pyarrow.binary()),
+        ("value", pyarrow.binary()),
+        ("topic", pyarrow.string()),
+        ("partition", pyarrow.int32()),
+        ("offset", pyarrow.int64()),
+        (_TIME, pyarrow.timestamp("us", tz="UTC")),
+        ("timestampType", pyarrow.int32()),
+        ("headers", HEADERS),
+    ]
+)
+
+
+class Unreadable(Exception):
+    """A record does not fit into a row. The arguments are topic, partition, offset and reason."""
+
+    def __str__(self) -> str:
+        return "<unreadable record: {}:{}@{} {}>".format(*self.args)
+
+
+def to_chunks(records: Sequence[Any], topic: str, partition: int) -> Iterator[pyarrow.RecordBatch]:
+    """Convert one partition's Columns and single records to as few Arrow chunks as possible.
+
+    As in Spark, `headers` is null for a record without any. May raise Unreadable.
+    """
+    chunks = (_chunk(one, topic, partition) for one in _columns(records))
+    for group in _group_by_size(chunks, lambda chunk: chunk.nbytes):
+        if len(group) == 1:
+            yield group[0]
+        else:
+            yield from pyarrow.Table.from_batches(group, SCHEMA).combine_chunks().to_batches()
+
+
+def _columns(records: Sequence[Any]) -> Iterator[Columns]:
+    for in_columns, group in groupby(records, lambda one: isinstance(one, Columns)):
+        if in_columns:
+            yield from group
+        else:
+            yield from map(_to_columns, _group_by_size(group, size_of))
+
+
+def _group_by_size(items: Iterable[_One], measure: Callable[[_One], int]) -> Iterator[list[_One]]:
+    """Group consecutive items up to CHUNK_BYTES_MAX. A larger item forms its own group."""
+    group: list[_One] = []
+    total = 0
+    for one in items:
+        size = measure(one)
+        if group and total + size > CHUNK_BYTES_MAX:
+            yield group
+            group, total = [], 0
+        group.append(one)
+        total += size
+    if group:
+        yield group
+
+
+def size_of(record: Any) -> int:
+    """Return the uncompressed bytes of the keys, values and headers in Columns or a record."""
+    if isinstance(record, Columns):
+        return _size_of_columns(record.keys, record.values, record.headers)
+    headers = sum(len(name) + len(value or b"") for name, value in record.headers)
+    return len(record.key or b"") + len(record.value or b"") + headers
+
+
+def size_of_rows(rows: pyarrow.Table) -> int:
+    """Return what `size_of` counts, for records that are already rows."""
+    chunks = rows.select(["key", "value", "headers"]).to_batches()
+    return sum(_size_of_columns(*chunk.columns) for chunk in chunks)
+
+
+def _size_of_columns(keys: pyarrow.Array, values: pyarrow.Array, headers: pyarrow.Array) -> int:
+    columns = keys, values, *headers.values.flatten()
+    return sum(one.view(pyarrow.binary()).total_values_length for one in columns)
+
+
+def _to_columns(records: Sequence[Any]) -> Columns:
+    return Columns(
+        [record.offset for record in records],
+        [record.timestamp for record in records],
+        [record.timestamp_type for record in records],
+        pyarrow.array([record.key for record in records], pyarrow.binary()),
+        pyarrow.array([record.value for record in records], pyarrow.binary()),
+        _headers(records),
+    )
+
+
+def _chunk(columns: Columns, topic: str, partition: int) -> pyarrow.RecordBatch:
+    count = len(columns)
+    found = [
+        columns.keys,
+        columns.values,
+        pyarrow.repeat(pyarrow.scalar(topic, pyarrow.string()), count),
+        pyarrow.repeat(pyarrow.scalar(partition, pyarrow.int32()), count),
+        pyarrow.array(columns.offsets, pyarrow.int64()),
+        _timestamps(columns, topic, partition),
+        pyarrow.array(columns.time_types, pyarrow.int32()),
+        columns.headers,
+    ]
+    return pyarrow.RecordBatch.from_arrays(found, schema=SCHEMA)
+
+
+def _timestamps(columns: Columns, topic: str, partition: int) -> pyarrow.Array:
+    try:
+        milliseconds = pyarrow.array(columns.times, pyarrow.int64())
+        return milliseconds.cast(pyarrow.timestamp("ms", tz="UTC")).cast(SCHEMA.field(_TIME).type)
+    except (pyarrow.ArrowInvalid, OverflowError):
+        # Some producers send nanoseconds.
+        for offset, time_ in zip(columns.offsets, columns.times, strict=True):
+            if abs(time_ or 0) > _MILLISECONDS_MAX:
+                why = f"has the timestamp {time_}, which is out of range for milliseconds"
+                raise Unreadable(topic, partition, offset, why) from None
+        raise
+
+
+def _headers(records: Sequence[Any]) -> pyarrow.Array:
+    if not any(record.headers for record in records):
+        return pyarrow.nulls(len(records), HEADERS)
+    rows = [
+        [{"key": name, "value": value} for name, value in record.headers] or None
+        for record in records
+    ]
+    return pyarrow.array(rows, HEADERS)
+
+
+# ----------------------------------------------------------------------------
+# Fetching ranges
+#
+# A range is complete when the consumer's position reaches its end. Counting records would not work,
+# because transaction markers, aborted records and compaction leave offsets without a record.
+
+# Topic, partition, start, end.
+Range: TypeAlias = tuple[str, int, int, int]
+
+# Enough for several fetches, because records are converted in bulk.
+RECORDS_AT_ONCE = 10_000
+# A small fetch can decompress to gigabytes, so it is unpacked and passed on in steps of this size.
+BYTES_AT_ONCE = 2**23
+_FETCH_WAIT_MS_MAX = 10_000
+# A poll returns as soon as it has records. It waits this long when the position moves over offsets
+# without records, which only the position reveals.
+POLL_MS = 20
+# Seconds without progress before `when_quiet` looks for the cause.
+QUIET_S = 2.0
+# kafka-python's error for a bad header name. The checksum was valid, so a retry would not help.
+_NOT_UTF8 = "UnicodeDecodeError"
+
+
+class Stalled(Exception):
+    """A range made no progress. The arguments are topic, partition, position and end."""
+
+
+class Undecodable(Exception):
+    """kafka-python cannot unpack some records, and its consumer is no longer usable.
+
+    Each argument is a Range that may contain them, because a failed poll names no partition.
+    """
+
+    def __str__(self) -> str:
+        return "<undecodable records: {}:{}@{}-{}>".format(*self.args[0])
+
+
+class Damaged(Undecodable):
+    """Records have a wrong checksum or are malformed."""
+
+    def __str__(self) -> str:
+        return "<damaged records: {}:{}@{}-{}>".format(*self.args[0])
+
+
+def open_consumer(options: Mapping[str, Any]) -> Any:
+    """Create a consumer with the options that this version of kafka-python supports."""
+    from kafka import KafkaConsumer
+
+    known = KafkaConsumer.DEFAULT_CONFIG
+    given = prepare_options(options)
+    consumer = KafkaConsumer(**{name: value for name, value in given.items() if name in known})
+    keep_batches(consumer)
+    return consumer
+
+
+def fetch_ranges(
+    consumer: Any,
+    ranges: Sequence[Range],
+    stall_timeout_s: float,
+    when_quiet: Callable[[], None] = lambda: None,
+) -> Iterator[tuple[int, list[Any]]]:
+    """Yield (index of a range, its next records for `to_chunks`) until all ranges are read.
+
+    Each range must be of a different partition, and is read in order. `when_quiet` is called
+    periodically while nothing arrives, and may raise.
+
+    Raises Stalled, Undecodable, Damaged, and kafka-python's errors such as OffsetOutOfRangeError.
+    """
+    from kafka import TopicPartition
+
+    numbers = {TopicPartition(topic, n): at for at, (topic, n, _, _) in enumerate(ranges)}
+    assert len(numbers) == len(ranges), "a partition has one range at a time"
+    ends = {tp: ranges[at][3] for tp, at in numbers.items()}
+    consumer.assign(list(numbers))
+    positions = {}
+    for tp, at in numbers.items():
+        positions[tp] = ranges[at][2]
+        consumer.seek(tp, positions[tp])
+    moved_s = looked_s = time.monotonic()
+    longest_s = 0.0
+    while positions:
+        _allow_wait(consumer, longest_s)
+        for tp, wanted in _poll(consumer, positions, ends):
+            yield numbers[tp], wanted
+        now_s = time.monotonic()
+        if _advance(consumer, positions, ends):
+            moved_s = looked_s = now_s
+            continue
+        longest_s = max(longest_s, now_s - moved_s)
+        if now_s - moved_s > stall_timeout_s:
+            tp = min(positions)
+            raise Stalled(tp.topic, tp.partition, positions[tp], ends[tp])
+        elif now_s - looked_s > min(QUIET_S, stall_timeout_s / 2):
+            looked_s = now_s
+            when_quiet()
+
+
+def _allow_wait(consumer: Any, seconds: float) -> None:
+    """Let brokers take this long for a fetch, if that is longer than configured.
+
+    Kafka 3.6 and 3.7 cancel a read from tiered storage after `fetch_max_wait_ms` (KAFKA-15776).
+    Always allowing much time would delay each window behind the last one's idle prefetch.
+    """
+    given = consumer.config
+    wait_ms = int(min(seconds * 1000, given["request_timeout_ms"] / 2, _FETCH_WAIT_MS_MAX))
+    with suppress(AttributeError):
+        consumer._fetcher.config["fetch_max_wait_ms"] = max(given["fetch_max_wait_ms"], wait_ms)
+
+
+@contextmanager
+def _without_gc() -> Iterator[None]:
+    """Pause garbage collection: it took a tenth of the time, and records have no cycles."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+def _poll(
+    consumer: Any, positions: Mapping[Any, int], ends: Mapping[Any, int]
+) -> Iterator[tuple[Any, list[Any]]]:
+    """Poll once, and yield the wanted records with their partition."""
+    from kafka.errors import CorruptRecordError
+
+    # Polling unpacks single records, so ask for no more than a range still needs.
+    needed = max(ends[tp] - position for tp, position in positions.items())
+    try:
+        with _without_gc():
+            polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, RECORDS_AT_ONCE))
+    except CorruptRecordError as error:
+        left = [(one.topic, one.partition, positions[one], ends[one]) for one in sorted(positions)]
+        raise _kind(error)(*left) from None
+    for tp in list(polled):
+        records, start = deque(polled.pop(tp)), positions[tp]
+        while records and start < ends[tp]:
+            with _without_gc():
+                wanted = _wanted(tp, records, start, ends[tp])
+            if wanted:
+                start = last_offset(wanted[-1]) + 1
+                yield tp, wanted
+
+
+def _wanted(tp: Any, records: deque[Any], start: int, end: int) -> list[Any]:
+    """Unpack and remove polled items until BYTES_AT_ONCE is reached."""
+    from kafka.errors import CorruptRecordError
+
+    found: list[Any] = []
+    size = 0
+    try:
+        while records and size < BYTES_AT_ONCE:
+            # Keep the records before an error, because they show where it is.
+            for one in open_batch(records.popleft(), start, end):
+                found.append(one)
+                size += size_of(one)
+    except CorruptRecordError as error:
+        at = last_offset(found[-1]) + 1 if found else start
+        if at >= end:
+            return found  # The damage is beyond this range.
+        raise _kind(error)((tp.topic, tp.partition, at, end)) from None
+    return found
+
+
+def _kind(error: Exception) -> type[Undecodable]:
+    return Undecodable if _NOT_UTF8 in str(error) else Damaged
+
+
+def _advance(consumer: Any, positions: dict[Any, int], ends: dict[Any, int]) -> bool:
+    """Update `positions`, removing finished partitions. Return whether any position moved."""
+    now = {tp: consumer.position(tp) for tp in positions}
+    moved = now != positions
+    positions.clear()
+    positions.update((tp, at) for tp, at in now.items() if at < ends[tp])
+    # Unassign instead of pausing: kafka-python 3.0.12 buffers a paused partition's records, and may
+    # neither return nor refetch them after it is resumed.
+    if positions and len(positions) < len(now):
+        consumer.assign(list(positions))
+    return moved

@@ -1,0 +1,511 @@
+"""Validate KafkaInput's arguments. Errors never show a value that may be secret."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any, TypeAlias
+
+import pyarrow
+
+from connectors.decoding.json_values import JsonOptions
+from connectors.decoding.messages import (
+    AVRO,
+    BYTES,
+    JSON,
+    MAX_BYTES_PER_WINDOW,
+    UTF8,
+    ValueDecoding,
+    checked_value_decoding,
+    kind_of,
+)
+from connectors.decoding.schema import arrow_type, schema_of
+from connectors.kafka.cluster import security
+from connectors.kafka.cluster.fetch import SCHEMA
+from connectors.kafka.cluster.offsets import (
+    Offsets,
+    PartitionSnapshot,
+    Position,
+    Snapshot,
+    TopicPosition,
+)
+from connectors.kafka.registry.client import Address
+from connectors.kafka.registry.connection import check_registry, need_fastavro
+from windowlog.arguments import check_choice, check_number
+from windowlog.errors import BadArgument
+
+# ----------------------------------------------------------------------------
+# Single arguments
+
+_TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
+_PORT = re.compile(r"[0-9]{1,5}")
+_PORT_MAX = 65535
+# Kafka gives negative timestamps special meanings, such as -1 for the end of a partition.
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+# The input sets these options itself, because its guarantees depend on them.
+_RESERVED_OPTIONS = frozenset(
+    {
+        "allow_auto_create_topics", "auto_offset_reset", "bootstrap_servers", "consumer_timeout_ms",
+        "enable_auto_commit", "group_id", "group_instance_id", "isolation_level",
+        "key_deserializer", "max_poll_records", "value_deserializer",
+    }
+)  # fmt: skip
+# A protocol, or a listener's name from the broker's configuration.
+_SCHEME = re.compile(r"^(?!https?:)([\w+-]+)://", re.ASCII | re.IGNORECASE)
+# Options of the Java client and librdkafka that differ here by more than dots for underscores.
+_OUR_NAMES = {
+    "auto.offset.reset": "the argument start=",
+    "bootstrap.servers": "the argument bootstrap_servers=",
+    "group.id": "the argument group_id=",
+    "key.deserializer": "the argument key=",
+    "max.poll.records": "the argument max_records_per_window=",
+    "value.deserializer": "the argument value=",
+    "sasl.jaas.config": "sasl_plain_username and sasl_plain_password",
+    "sasl.mechanisms": "sasl_mechanism",
+    "sasl.password": "sasl_plain_password",
+    "sasl.username": "sasl_plain_username",
+    "ssl.ca.location": "ssl_cafile",
+    "ssl.certificate.location": "ssl_certfile",
+    "ssl.endpoint.identification.algorithm": "ssl_check_hostname",
+    "ssl.key.location": "ssl_keyfile",
+    "ssl.key.password": "ssl_password",
+    "ssl.keystore": "ssl_certfile and ssl_keyfile (PEM files)",
+    "ssl.truststore": "ssl_cafile (a PEM file)",
+}
+
+
+def check_servers(value: Any) -> tuple[tuple[str, ...], set[str]]:
+    """Return the addresses as HOST:PORT, and the security protocols that their prefixes name."""
+    texts = [value] if isinstance(value, str) else value
+    valid = isinstance(texts, Sequence) and all(isinstance(one, str) for one in texts)
+    given = re.findall(r"[^\s,;]+", ",".join(texts)) if valid else []
+    servers = tuple(_SCHEME.sub("", one).removesuffix("/") for one in given)
+    if not servers or not all(map(_is_server, servers)):
+        allowed = "Pass HOST:PORT, or a list of such addresses"
+        shown = re.sub(r"[^/,'\"]*@", "***@", value if isinstance(value, str) else repr(value))
+        raise BadArgument(argument="bootstrap_servers", value=shown, allowed=allowed)
+    schemes = {one[1].upper().removeprefix("KAFKA+") for one in map(_SCHEME.match, given) if one}
+    return servers, schemes & set(security.PROTOCOLS)
+
+
+def _is_server(text: str) -> bool:
+    host, _, port = text.rpartition(":")
+    # Refuse credentials before the host, because addresses appear in messages.
+    valid = bool(host) and "@" not in host and "/" not in host
+    return valid and _PORT.fullmatch(port) is not None and 1 <= int(port) <= _PORT_MAX
+
+
+def check_topics(topics: Any, pattern: Any) -> tuple[tuple[str, ...], re.Pattern[str] | None]:
+    """Accept either topic names or a regular expression."""
+    if (topics is None) == (pattern is None):
+        allowed = "Pass exactly one of topics=[NAME, ...] and pattern=REGEX"
+        raise BadArgument(argument="topics", value=topics, allowed=allowed)
+    if pattern is not None:
+        return (), _compiled(pattern)
+    given = [topics] if isinstance(topics, str) else topics
+    valid = isinstance(given, Sequence) and len(given) > 0
+    if not valid or not all(isinstance(one, str) and _TOPIC.fullmatch(one) for one in given):
+        allowed = (
+            "Pass one or more topic names of up to 249 letters, digits, dots, underscores and"
+            " hyphens"
+        )
+        raise BadArgument(argument="topics", value=topics, allowed=allowed)
+    return tuple(sorted(set(given))), None
+
+
+def _compiled(pattern: Any) -> re.Pattern[str]:
+    # A bytes pattern would fail only later, when it meets the first topic name.
+    if isinstance(getattr(pattern, "pattern", pattern), str):
+        with suppress(re.error):
+            return re.compile(pattern)
+    allowed = "Pass a valid regular expression as a string"
+    raise BadArgument(argument="pattern", value=pattern, allowed=allowed)
+
+
+def check_timestamp_or_offsets(argument: str, value: Any, allowed: str) -> datetime | Offsets:
+    """Accept a datetime with a time zone, or offsets by topic and partition."""
+    if isinstance(value, datetime) and value.tzinfo is not None:
+        if value < _EPOCH:
+            allowed = "Kafka cannot look up timestamps before 1970. Pass a later one"
+            raise BadArgument(argument=argument, value=value, allowed=allowed)
+        return value
+    if isinstance(value, Mapping) and value and all(map(_are_offsets, value.items())):
+        return {topic: dict(offsets) for topic, offsets in value.items()}
+    raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+def _are_offsets(item: tuple[Any, Any]) -> bool:
+    topic, offsets = item
+    if not isinstance(topic, str) or not isinstance(offsets, Mapping):
+        return False
+    numbers = [*offsets.keys(), *offsets.values()]
+    return all(isinstance(n, int) and not isinstance(n, bool) and n >= 0 for n in numbers)
+
+
+def check_client(value: Any) -> dict[str, Any]:
+    """Accept kafka-python options, except those that the input sets itself."""
+    if value is None:
+        return {}
+    if not isinstance(value, Mapping) or not all(isinstance(name, str) for name in value):
+        allowed = "Pass a dict of kafka-python options, such as {'security_protocol': 'SASL_SSL'}"
+        raise BadArgument(argument="client", value=type(value).__name__, allowed=allowed)
+    dotted = sorted(name for name in value if "." in name)
+    if dotted:
+        allowed = f"Use kafka-python's option names: {'; '.join(map(_renaming, dotted))}"
+        raise BadArgument(argument="client", value=dotted, allowed=allowed)
+    reserved = sorted(_RESERVED_OPTIONS & value.keys())
+    if reserved:
+        allowed = (
+            "Remove these options. The connector sets them itself, because its guarantees depend"
+            " on them"
+        )
+        raise BadArgument(argument="client", value=reserved, allowed=allowed)
+    return dict(value)
+
+
+def _renaming(given: str) -> str:
+    """Say what replaces an option of the Java client, librdkafka or Spark's source."""
+    name = given.removeprefix("kafka.")
+    ours = _OUR_NAMES.get(name) or _OUR_NAMES.get(name.rpartition(".")[0], name.replace(".", "_"))
+    if ours in _RESERVED_OPTIONS or name.startswith(("schema.registry.", "basic.auth.")):
+        return f"remove {given}"
+    return f"replace {given} with {ours}"
+
+
+# ----------------------------------------------------------------------------
+# Decoding options
+
+
+# A rejected record is kept unchanged, together with the reason.
+REJECTS = pyarrow.schema(
+    [
+        *(SCHEMA.field(name) for name in ("topic", "partition", "offset")),
+        *(SCHEMA.field(name) for name in ("timestamp", "timestampType")),
+        ("reason", pyarrow.string()),
+        *(SCHEMA.field(name) for name in ("key", "value", "headers")),
+    ]
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Decoding(ValueDecoding):
+    """How keys and values are decoded. For Avro, a schema of None is left to the registry."""
+
+    key: str = BYTES
+    key_schema: Any = None
+    registry: Address | None = None
+
+    def roles(self, *formats: str) -> list[str]:
+        """Return those of "key" and "value" that have one of these formats."""
+        return [role for role, how in (("key", self.key), ("value", self.value)) if how in formats]
+
+    def kind(self, role: str) -> Any:
+        """Return the type of the decoded "key" or "value", in the form of `schema_of`."""
+        return kind_of(self.key, self.key_schema) if role == "key" else self.value_kind
+
+    @property
+    def active(self) -> bool:
+        """Is there anything to decode?"""
+        return self.key != BYTES or self.value != BYTES
+
+    @property
+    def rows(self) -> pyarrow.Schema:
+        """The schema of the decoded rows."""
+        types = {role: arrow_type(self.kind(role)) for role in ("key", "value")}
+        return pyarrow.schema(
+            [field.with_type(types.get(field.name, field.type)) for field in SCHEMA]
+        )
+
+
+def checked_decoding(
+    key: Any,
+    value: Any,
+    schema: Any,
+    on_bad_record: Any,
+    max_rejects: Any,
+    json: JsonOptions,
+    registry: Any = None,
+    key_schema: Any = None,
+) -> Decoding:
+    """Validate the decoding arguments, or raise BadArgument."""
+    key = check_choice("key", key, (BYTES, UTF8, AVRO))
+    value = check_choice("value", value, (BYTES, UTF8, JSON, AVRO))
+    plain = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
+    if key_schema is not None and key != AVRO:
+        raise BadArgument(argument="key_schema", value=key_schema, allowed="Also pass key='avro'")
+    kind = plain.schema if value == JSON else _avro_kind("schema", schema)
+    found = Decoding(
+        value, kind, plain.sets_aside, plain.max_rejects, json, key,
+        _avro_kind("key_schema", key_schema), _registry(registry, AVRO in (key, value)),
+    )  # fmt: skip
+    if found.sets_aside and not found.active:
+        allowed = (
+            "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
+            " value='json' or key='utf8'"
+        )
+        raise BadArgument(argument="on_bad_record", value=on_bad_record, allowed=allowed)
+    return found
+
+
+def _avro_kind(argument: str, value: Any) -> Any:
+    """Accept columns or one type, because an Avro schema need not be a record."""
+    if isinstance(value, str):
+        with suppress(BadArgument, ValueError):
+            [only] = schema_of(f"value {value}")["fields"]
+            return only["type"]
+    try:
+        return None if value is None else schema_of(value)
+    except BadArgument as error:
+        allowed = error.values["allowed"]
+        if isinstance(value, Mapping) or str(value).lstrip().startswith("{"):
+            allowed = "Pass a StructType or DDL, or nothing. Avro schemas come from the registry"
+        raise BadArgument(argument=argument, value=value, allowed=allowed) from None
+
+
+def _registry(value: Any, reads_avro: bool) -> Address | None:
+    if reads_avro != (value is not None):
+        allowed = "Pass schema_registry= together with value='avro' or key='avro', or neither"
+        shown = None if value is None else "…"
+        raise BadArgument(argument="schema_registry", value=shown, allowed=allowed)
+    if value is None:
+        return None
+    need_fastavro()
+    return check_registry(value)
+
+
+# ----------------------------------------------------------------------------
+# All settings
+
+READERS = ("auto", "driver", "executors", "spark")
+FALLBACKS = ("earliest", "latest")
+# This gives a plan of about 700 ranges, far below the log's limit.
+_WINDOW_RECORDS_MAX = 64 * 2**20
+_WINDOW_BYTES_MAX = 2**50
+STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
+
+# "earliest", "latest", "group", a timestamp, or offsets.
+Start: TypeAlias = "str | datetime | Offsets"
+Stop: TypeAlias = "datetime | Offsets | None"
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The validated arguments. `client` holds secrets, so it is left out of the repr."""
+
+    servers: tuple[str, ...]
+    topics: tuple[str, ...]
+    pattern: re.Pattern[str] | None
+    start: Start
+    fallback: str
+    stop_at: Stop
+    max_records_per_window: int
+    max_bytes_per_window: int
+    group_id: str | None
+    reader: str
+    stall_timeout_s: float
+    client: Mapping[str, Any] = field(repr=False)
+    decoding: Decoding = field(default_factory=Decoding)
+
+    @property
+    def place(self) -> str:
+        """The input's identity. This text is stored in the log and must not change."""
+        if self.pattern is not None:
+            return f"topics like {self.pattern.pattern}"
+        return f"topic{'s' if len(self.topics) > 1 else ''} {', '.join(self.topics)}"
+
+    def reads(self, topic: str) -> bool:
+        """Whether the topic is one of those that are read."""
+        pattern = self.pattern
+        return topic in self.topics if pattern is None else pattern.fullmatch(topic) is not None
+
+    def clash(self, other: Settings) -> str | None:
+        """Say what to change if the two inputs would overwrite each other's group offsets."""
+        group, same = self.group_id, self._shared(other)
+        if group is None or group != other.group_id or same is None:
+            return None
+        if not set(self.servers) & set(other.servers):
+            return None
+        return (
+            f"Give this input its own group_id: another input also uses {group!r} and may read"
+            f" {same}, so they would overwrite each other's offsets"
+        )
+
+    def _shared(self, other: Settings) -> str | None:
+        """Name a topic that both inputs may read, if there is one."""
+        both = [name for name in self.topics if other.reads(name)]
+        both += [name for name in other.topics if self.reads(name)]
+        if not both and self.pattern is not None and other.pattern is not None:
+            return "a topic that both patterns match"
+        return f"topic {both[0]}" if both else None
+
+    @property
+    def where(self) -> str:
+        """The brokers, for messages."""
+        return ",".join(self.servers)
+
+
+def checked_settings(
+    *,
+    bootstrap_servers: Any,
+    topics: Any,
+    pattern: Any,
+    start: Any,
+    fallback: Any,
+    stop_at: Any,
+    max_records_per_window: Any,
+    group_id: Any,
+    reader: Any,
+    stall_timeout_s: Any,
+    client: Any,
+    decoding: Decoding,
+    max_bytes_per_window: Any = MAX_BYTES_PER_WINDOW,
+) -> Settings:
+    """Validate all arguments, or raise BadArgument."""
+    names, compiled = check_topics(topics, pattern)
+    _check_subjects(decoding, names)
+    group = _group(group_id)
+    reads_by = check_choice("reader", reader, READERS)
+    for argument, value in (("start", start), ("stop_at", stop_at)):
+        _check_names(argument, value, names, compiled)
+    seconds = STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX
+    servers, protocols = check_servers(bootstrap_servers)
+    return Settings(
+        servers=servers,
+        topics=names,
+        pattern=compiled,
+        start=_start(start, group),
+        fallback=check_choice("fallback", fallback, FALLBACKS),
+        stop_at=_stop(stop_at),
+        max_records_per_window=_limit("records", max_records_per_window, _WINDOW_RECORDS_MAX),
+        max_bytes_per_window=_limit("bytes", max_bytes_per_window, _WINDOW_BYTES_MAX),
+        group_id=group,
+        reader=reads_by,
+        stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *seconds),
+        client=_client(client, reads_by, protocols),
+        decoding=decoding,
+    )
+
+
+def connection_settings(bootstrap_servers: Any, client: Any, stall_timeout_s: Any) -> Settings:
+    """Validate the arguments of a connection that reads no topic of the user's, as a sink's."""
+    settings = checked_settings(
+        bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
+        topics="none", pattern=None, group_id=None, reader="driver", decoding=Decoding(),
+        start="earliest", fallback="earliest", stop_at=None, max_records_per_window=1,
+    )  # fmt: skip
+    return replace(settings, topics=())
+
+
+def _check_subjects(decoding: Decoding, topics: tuple[str, ...]) -> None:
+    """Several topics have several subjects, whose columns may differ."""
+    for role in decoding.roles(AVRO):
+        if decoding.kind(role) is None and len(topics) != 1:
+            argument = "key_schema" if role == "key" else "schema"
+            allowed = "Declare the columns. The registry gives them only for a single named topic"
+            raise BadArgument(argument=argument, value=None, allowed=allowed)
+
+
+def _limit(unit: str, value: Any, high: int) -> int:
+    return int(check_number(f"max_{unit}_per_window", value, 1, high))
+
+
+def _client(value: Any, reader: str, protocols: set[str]) -> dict[str, Any]:
+    client = check_client(value)
+    # Dropping a prefix such as SSL:// would connect without encryption.
+    for protocol in sorted(protocols):
+        if client.setdefault("security_protocol", protocol) != protocol:
+            allowed = "Use the same protocol in all addresses and in security_protocol in client="
+            raise BadArgument(argument="bootstrap_servers", value=f"{protocol}://", allowed=allowed)
+    security.check_security(client, reader)
+    return client
+
+
+def _check_names(
+    argument: str, value: Any, names: tuple[str, ...], pattern: re.Pattern[str] | None
+) -> None:
+    """Refuse offsets for a topic that the input does not read."""
+    for topic in value if isinstance(value, Mapping) else ():
+        known = topic in names if pattern is None else pattern.fullmatch(str(topic))
+        if not known:
+            allowed = "The input does not read this topic. Correct its name, or remove its offsets"
+            raise BadArgument(argument=argument, value=topic, allowed=allowed)
+
+
+def _group(value: Any) -> str | None:
+    if value is not None and (not isinstance(value, str) or not value.strip()):
+        raise BadArgument(argument="group_id", value=value, allowed="Pass a group name, or None")
+    return value
+
+
+def _start(value: Any, group_id: str | None) -> Start:
+    if isinstance(value, str) and value == "group" and group_id is None:
+        raise BadArgument(
+            argument="start", value=value, allowed="Also pass group_id=, to name the group"
+        )
+    if isinstance(value, str) and value in ("earliest", "latest", "group"):
+        return value
+    allowed = (
+        "Pass 'earliest', 'latest', 'group', a datetime with a time zone,"
+        " or {topic: {partition: offset}}"
+    )
+    return check_timestamp_or_offsets("start", value, allowed)
+
+
+def _stop(value: Any) -> Stop:
+    if value is None:
+        return None
+    allowed = "Pass a datetime with a time zone, or {topic: {partition: offset}}"
+    return check_timestamp_or_offsets("stop_at", value, allowed)
+
+
+# ----------------------------------------------------------------------------
+# The start of the first window
+
+
+def first_position(settings: Settings, snapshot: Snapshot, asked: Offsets) -> Position:
+    """Resolve `start` for every partition. `asked` holds the offsets of its timestamp or group."""
+    start = settings.start
+    if isinstance(start, str) and start != "group":
+        return _position(snapshot, {}, start)
+    if isinstance(start, datetime):
+        # A partition with only older records starts at its end.
+        return _position(snapshot, asked, "latest")
+    if start == "group":
+        return _position(snapshot, asked, settings.fallback)
+    assert not isinstance(start, str)
+    _check(settings, start, snapshot)
+    return _position(snapshot, start, settings.fallback)
+
+
+def milliseconds(timestamp: datetime) -> int:
+    """Convert to milliseconds since 1970, rounding up so that no older record matches."""
+    return -int(-timestamp.timestamp() * 1000 // 1)
+
+
+def _check(settings: Settings, offsets: Offsets, snapshot: Snapshot) -> None:
+    for topic, partitions in offsets.items():
+        if topic in settings.topics and topic not in snapshot.topics:
+            continue  # TopicMissing, if a second snapshot confirms it
+        count = len(snapshot.topics[topic].partitions) if topic in snapshot.topics else 0
+        wrong = [number for number in partitions if number >= count]
+        if wrong or not count:
+            allowed = f"Pass offsets of existing partitions only: topic {topic} has {count}"
+            raise BadArgument(argument="start", value={topic: wrong}, allowed=allowed)
+
+
+def _position(snapshot: Snapshot, given: Offsets, otherwise: str) -> Position:
+    def at(topic: str, number: int, partition: PartitionSnapshot) -> int:
+        end = partition.earliest if otherwise == "earliest" else partition.stable
+        return given.get(topic, {}).get(number, end)
+
+    topics = {
+        name: TopicPosition(
+            topic.id, tuple(at(name, n, partition) for n, partition in enumerate(topic.partitions))
+        )
+        for name, topic in snapshot.topics.items()
+    }
+    return Position(snapshot.cluster, topics)

@@ -1,0 +1,1 @@
+"""Turns a window's offset ranges into rows."""

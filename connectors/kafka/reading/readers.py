@@ -1,0 +1,622 @@
+"""The three readers of a plan: in the driver, in executors, and Spark's own Kafka source."""
+
+from __future__ import annotations
+
+import json
+import logging
+import math
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property, reduce
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from connectors.kafka.cluster import offsets, security
+from connectors.kafka.cluster.client import A_READ, Client, Connection, consumer_options
+from connectors.kafka.cluster.fetch import (
+    BYTES_AT_ONCE,
+    SCHEMA,
+    Range,
+    Stalled,
+    Undecodable,
+    Unreadable,
+    fetch_ranges,
+    size_of_rows,
+    to_chunks,
+)
+from connectors.kafka.cluster.offsets import OffsetRange
+from connectors.kafka.cluster.settings import Settings
+from connectors.kafka.errors import BrokerUnavailable, ReadStalled
+from connectors.kafka.reading.decode import explain_read_error
+from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
+from connectors.tasks import Chunks, split_evenly
+from windowlog.access.spark import is_connect, without_jvm_logs
+from windowlog.errors import BadArgument, KitError, tell
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, DataFrameReader, SparkSession
+
+    from windowlog.contracts import Frame
+
+logger = logging.getLogger(__name__)
+
+
+# ----------------------------------------------------------------------------
+# Reading in the driver, and grouping ranges
+
+# Ranges share a task up to about this size. A core reads 300,000 records a second, and a task costs
+# 0.1 s.
+TASK_RECORDS = 100_000
+TASK_BYTES = 2**26
+
+
+class TooLarge(Exception):
+    """The driver has read more than it may. The argument is the latest bytes per record."""
+
+
+def read_in_driver(
+    consumer: Any,
+    pieces: Sequence[OffsetRange],
+    stall_timeout_s: float,
+    when_quiet: Callable[[], None],
+    bytes_max: float = math.inf,
+) -> pyarrow.Table:
+    """Read all partitions at once, and return the rows in the order of the ranges."""
+    whole = join_ranges(pieces)
+    found = [Chunks(SCHEMA) for _ in whole]
+    size = 0
+    for numbers in in_rounds(whole):
+        ranges = [as_range(whole[number]) for number in numbers]
+        for at, records in fetch_ranges(consumer, ranges, stall_timeout_s, when_quiet):
+            topic, partition, _, _ = ranges[at]
+            for chunk in to_chunks(records, topic, partition):
+                found[numbers[at]].add(chunk)
+                size += chunk.nbytes
+                if size > bytes_max:
+                    raise TooLarge(chunk.nbytes / chunk.num_rows)
+    return pyarrow.Table.from_batches([chunk for one in found for chunk in one.all()], SCHEMA)
+
+
+def group_for_tasks(
+    pieces: Sequence[OffsetRange], length: int = TASK_RECORDS
+) -> list[list[OffsetRange]]:
+    """Group consecutive ranges into tasks of similar size, near `length` offsets or half of it."""
+    total = sum(piece.length for piece in pieces)
+    return split_evenly(pieces, -(-total // length))
+
+
+def join_ranges(pieces: Sequence[OffsetRange]) -> list[OffsetRange]:
+    """Merge adjacent ranges of the same partition."""
+    found: list[OffsetRange] = []
+    for piece in pieces:
+        if found and piece.start == found[-1].end and _same_partition(piece, found[-1]):
+            found[-1] = replace(found[-1], end=piece.end)
+        else:
+            found.append(piece)
+    return found
+
+
+def _same_partition(one: OffsetRange, other: OffsetRange) -> bool:
+    return (one.topic, one.partition) == (other.topic, other.partition)
+
+
+def in_rounds(pieces: Sequence[OffsetRange]) -> list[list[int]]:
+    """Group the indexes of ranges into rounds that have at most one range for each partition."""
+    found: list[list[int]] = []
+    seen: dict[tuple[str, int], int] = {}
+    for number, piece in enumerate(pieces):
+        place = piece.topic, piece.partition
+        seen[place] = seen.get(place, -1) + 1
+        if seen[place] == len(found):
+            found.append([])
+        found[seen[place]].append(number)
+    return found
+
+
+def as_range(piece: OffsetRange) -> Range:
+    """The range as `fetch_ranges` takes it."""
+    return piece.topic, piece.partition, piece.start, piece.end
+
+
+# ----------------------------------------------------------------------------
+# Security options for Spark's Java client
+#
+# Certificates and keys are passed as text, so that executors do not need the files.
+
+_LOGIN = "org.apache.kafka.common.security"
+_MODULES = {
+    "PLAIN": f"{_LOGIN}.plain.PlainLoginModule",
+    "SCRAM-SHA-256": f"{_LOGIN}.scram.ScramLoginModule",
+    "SCRAM-SHA-512": f"{_LOGIN}.scram.ScramLoginModule",
+}
+# Options that have an equivalent in the Java client.
+TRANSLATED = frozenset(
+    {
+        "security_protocol", "sasl_mechanism", "sasl_plain_password", "sasl_plain_username",
+        "ssl_cafile", "ssl_certfile", "ssl_check_hostname", "ssl_keyfile", "ssl_password",
+    }
+)  # fmt: skip
+# The Java client reads only these key formats, and on Java 17 no key encrypted with PBES2.
+_FORMS = ("PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
+_PBES2 = bytes.fromhex("06092a864886f70d01050d")
+# Spark's source logs its options at DEBUG, but redacts those whose name or value contains this word
+# (spark.redaction.regex). It is put in front of the private key, where PEM ignores it.
+_REDACTION_TRIGGER = "password"
+_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r"})
+
+
+def untranslatable(client: Mapping[str, Any]) -> list[str]:
+    """List the option values that the Java client does not support. Reads no files."""
+    found = []
+    if security.is_sasl(client) and client["sasl_mechanism"] not in _MODULES:
+        found.append(f"sasl_mechanism {client['sasl_mechanism']}")
+    password = client.get("ssl_password")
+    # The Java client would strip the whitespace.
+    if password is not None and password != password.strip():
+        found.append("ssl_password with leading or trailing whitespace")
+    return found
+
+
+def unusable_key(client: Mapping[str, Any]) -> str | None:
+    """Describe the private key's format if Java cannot read it. Otherwise return None."""
+    if not security.is_tls(client):
+        return None
+    key = security.texts_of_files(client)["key"]
+    if key is None:
+        return None
+    form = key.splitlines()[0].strip("-").removeprefix("BEGIN ")
+    if form in _FORMS:
+        if not security.is_encrypted(key) or _PBES2 not in security.decode_block(key):
+            return None
+        form += " by PBES2"
+    return f"{form} in ssl_keyfile or ssl_certfile"
+
+
+def is_secret(client: Mapping[str, Any]) -> bool:
+    """Tell whether the Java options would contain a password or a key."""
+    return security.is_sasl(client) or client.get("ssl_certfile") is not None
+
+
+def java_options(client: Mapping[str, Any]) -> dict[str, str]:
+    """Translate the security options. The result contains secrets."""
+    options = {"security.protocol": security.security_protocol(client)}
+    if security.is_sasl(client):
+        options |= _sasl(client)
+    if security.is_tls(client):
+        options |= _tls(security.texts_of_files(client))
+    return {f"kafka.{name}": value for name, value in options.items()}
+
+
+def _sasl(client: Mapping[str, Any]) -> dict[str, str]:
+    mechanism = client["sasl_mechanism"]
+    user = quote_for_jaas(client["sasl_plain_username"])
+    password = quote_for_jaas(client["sasl_plain_password"])
+    module = f"{_MODULES[mechanism]} required username={user} password={password};"
+    return {"sasl.mechanism": mechanism, "sasl.jaas.config": module}
+
+
+def quote_for_jaas(text: str) -> str:
+    """Quote any string for a JAAS configuration."""
+    return f'"{text.translate(_ESCAPES)}"'
+
+
+def _tls(texts: Mapping[str, Any]) -> dict[str, str]:
+    options = {}
+    if not texts["check_hostname"]:
+        options["ssl.endpoint.identification.algorithm"] = ""
+    if texts["ca"] is not None:
+        options |= {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": texts["ca"]}
+    if texts["chain"] is not None:
+        options |= {
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.certificate.chain": texts["chain"],
+            "ssl.keystore.key": f"{_REDACTION_TRIGGER}\n{texts['key']}",
+        }
+        # Given a password, the Java client accepts only an encrypted key.
+        if security.is_encrypted(texts["key"]):
+            options["ssl.key.password"] = str(texts["password"])
+    return options
+
+
+# ----------------------------------------------------------------------------
+# Reading with Spark's Kafka source
+
+_FORMAT = "kafka"
+_NOT_FOUND = re.compile("Failed to find (?:the )?data source")
+_PACKAGE = "org.apache.spark:spark-sql-kafka-0-10_2.13"
+
+# The Java client's max.poll.records. With the default of 500, Spark's source read a million records
+# of 100 bytes in 2.53 s (1.62 s of CPU), with 5,000 in 1.92 s (1.40), and with 50,000 in 1.81 s
+# (1.28). Measured on two cores, median of five.
+_POLL_RECORDS = 10_000
+
+# Options that the Java client has under the same name, with dots for underscores.
+_SHARED = (
+    "check_crcs",
+    "client_id",
+    "client_rack",
+    "fetch_max_bytes",
+    "fetch_max_wait_ms",
+    "fetch_min_bytes",
+    "max_partition_fetch_bytes",
+    "metadata_max_age_ms",
+    "receive_buffer_bytes",
+    "reconnect_backoff_max_ms",
+    "reconnect_backoff_ms",
+    "request_timeout_ms",
+    "retry_backoff_ms",
+    "send_buffer_bytes",
+)
+
+
+def has_kafka_source(spark: SparkSession) -> bool:
+    """Tell whether the session has Spark's Kafka source, from how a load without options fails."""
+    try:
+        spark.read.format(_FORMAT).load()
+    except Exception as error:  # noqa: BLE001 (classic and Connect raise different classes)
+        return _NOT_FOUND.search(str(error)) is None
+    return True
+
+
+def unsupported_options(settings: Settings) -> list[str]:
+    """List the client options that Spark's source does not support. Reads no files."""
+    known = {*_SHARED, *TRANSLATED}
+    given = {name for name, value in settings.client.items() if value is not None}
+    return [*sorted(given - known), *untranslatable(settings.client)]
+
+
+def can_use_spark(spark: SparkSession, settings: Settings) -> bool:
+    """Tell whether Spark's source works with this session and these options."""
+    return not unsupported_options(settings) and _refusal(spark, settings) is None
+
+
+def check_can_use_spark(spark: SparkSession, settings: Settings) -> None:
+    """Raise BadArgument if Spark's source is missing or cannot be given the credentials."""
+    refusal = _refusal(spark, settings)
+    if refusal is not None:
+        raise refusal
+
+
+def _refusal(spark: SparkSession, settings: Settings) -> BadArgument | None:
+    """Return the reason why the session or the key rules out Spark's source, if any."""
+    if not has_kafka_source(spark):
+        package = f"spark.jars.packages={_PACKAGE}:{spark.version}"
+        allowed = (
+            f"Spark's Kafka source is not on the class path. Create the session with {package}"
+        )
+        return BadArgument(argument="reader", value="spark", allowed=allowed)
+    client = settings.client
+    key = unusable_key(client)
+    if key is not None:
+        allowed = (
+            "With reader='spark', Kafka's Java client must be able to read the key. Pass"
+            " reader='executors', or convert the key with openssl pkcs8 -topk8 -in OLD -out"
+            " NEW and either -nocrypt or -v1 PBE-SHA1-3DES"
+        )
+        return BadArgument(argument="client", value=key, allowed=allowed)
+    if is_secret(client) and is_connect(spark):
+        allowed = (
+            "A Spark Connect server would write the password or key to its event log. Pass"
+            " reader='driver' or reader='executors'"
+        )
+        return BadArgument(argument="reader", value="spark", allowed=allowed)
+    return None
+
+
+def check_options(settings: Settings) -> None:
+    """Raise BadArgument if reader="spark" is combined with options that it does not support."""
+    left = unsupported_options(settings) if settings.reader == "spark" else []
+    if left:
+        allowed = (
+            "These options are not supported with reader='spark'. Remove them, or pass"
+            " reader='executors'"
+        )
+        raise BadArgument(argument="client", value=left, allowed=allowed)
+
+
+def read_in_spark(
+    spark: SparkSession, settings: Settings, pieces: Sequence[OffsetRange], record_bytes: float = 1
+) -> DataFrame:
+    """Return a lazy frame of the ranges, with a task for each. Requires `can_use_spark`."""
+    whole = join_ranges(pieces)
+    with without_jvm_logs():
+        # The Java client decompresses all records of a poll into the heap.
+        at_once = min(_POLL_RECORDS, math.ceil(BYTES_AT_ONCE / record_bytes))
+        reader = _reader(spark, settings).option("kafka.max.poll.records", str(at_once))
+        frames = [
+            _between(reader, [whole[number] for number in numbers])
+            .option("minPartitions", str(len(pieces)))
+            .load()
+            for numbers in in_rounds(whole)
+        ]
+    return reduce(lambda one, other: one.unionAll(other), frames)
+
+
+def _reader(spark: SparkSession, settings: Settings) -> DataFrameReader:
+    timeout_ms = str(int(settings.stall_timeout_s * 1000))
+    options = {
+        "kafka.bootstrap.servers": settings.where,
+        "kafka.isolation.level": "read_committed",
+        "kafka.allow.auto.create.topics": "false",
+        "kafkaConsumer.pollTimeoutMs": timeout_ms,
+        "includeHeaders": "true",
+        "failOnDataLoss": "true",
+    }
+    client = settings.client
+    given = {name: client[name] for name in _SHARED if client.get(name) is not None}
+    options |= {f"kafka.{name.replace('_', '.')}": str(value) for name, value in given.items()}
+    options |= java_options(client)
+    return spark.read.format(_FORMAT).options(**options)
+
+
+def _between(reader: DataFrameReader, pieces: Sequence[OffsetRange]) -> DataFrameReader:
+    """Restrict the reader to exactly these partitions and offsets."""
+    assigned: dict[str, list[int]] = {}
+    starts: dict[str, dict[str, int]] = {}
+    ends: dict[str, dict[str, int]] = {}
+    for piece in pieces:
+        assigned.setdefault(piece.topic, []).append(piece.partition)
+        starts.setdefault(piece.topic, {})[str(piece.partition)] = piece.start
+        ends.setdefault(piece.topic, {})[str(piece.partition)] = piece.end
+    return (
+        reader.option("assign", json.dumps(assigned))
+        .option("startingOffsets", json.dumps(starts))
+        .option("endingOffsets", json.dumps(ends))
+    )
+
+
+# ----------------------------------------------------------------------------
+# Choosing a reader and explaining its failures
+
+# Up to this size the driver is as fast as tasks. A word count of 100-byte records on two cores
+# took, in ms with driver, executors and Spark's source: 273, 424, 415 for 1,000 records; 481, 496,
+# 575 for 10,000; 695, 713, 679 for 20,000; 1334, 1169, 1115 for 50,000. A million took 5.4, 4.8 and
+# 2.9 CPU seconds.
+DRIVER_RECORDS_MAX = 20_000
+# Rows from the driver are copied several times in the JVM, whose default heap is 1 GiB.
+DRIVER_BYTES_MAX = 2**25
+# Up to this size, planning fetches a window whole. Above it, samples add little to its time.
+WHOLE_RECORDS_MAX, WHOLE_BYTES_MAX = 5_000, 2**23
+# The assumed size of a record that could not be sampled. It gives the Java client's default poll.
+_UNKNOWN_RECORD_BYTES = 2**14
+
+_STALLED_TASK = re.compile(r"Stalled: \('([\w.-]+)', (\d+), (\d+), (\d+)\)", re.ASCII)
+_SPARK_TIMEOUT = re.compile(
+    r"Cannot fetch record for offset \d+ in \d+ milliseconds"
+    r"|org\.apache\.kafka\.common\.errors\.TimeoutException: [^\n]*"
+)
+
+
+def explain_stall(error: Exception, connection: Connection) -> KitError | None:
+    """Return a transient error if a task gave up waiting for the brokers."""
+    settings = connection.settings
+    if (match := _STALLED_TASK.search(str(error))) and settings.reads(match[1]):
+        return _stalled(connection, match[1], *map(int, match.groups()[1:]))
+    if match := _SPARK_TIMEOUT.search(str(error)):
+        return BrokerUnavailable(
+            input=connection.name,
+            what=A_READ,
+            servers=settings.where,
+            tried="in Spark's Kafka source",
+            reason=match[0],
+        )
+    return None
+
+
+def _stalled(
+    connection: Connection, topic: str, partition: int, position: int, end: int
+) -> ReadStalled:
+    return ReadStalled(
+        input=connection.name,
+        topic=topic,
+        partition=partition,
+        position=position,
+        end=end,
+        timeout_s=f"{connection.settings.stall_timeout_s:g}",
+    )
+
+
+class Measurer:
+    """Finds the bytes of ranges that are being planned.
+
+    Small ranges are fetched whole, which takes fewer requests than sampling, and their rows are
+    kept for the read. A replay gets the same rows, because committed records never change.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._kept: dict[tuple[OffsetRange, ...], pyarrow.Table] = {}
+        self._record_bytes = 0.0
+
+    def measure(self, pieces: Sequence[OffsetRange]) -> int | None:
+        """Return the exact or estimated bytes, or None if the records are unreadable."""
+        self._kept.clear()
+        count = sum(piece.length for piece in pieces)
+        size = self._measure(pieces, count)
+        self._record_bytes = (size or 0) / count
+        return size
+
+    def _measure(self, pieces: Sequence[OffsetRange], count: int) -> int | None:
+        connection, settings = self._connection, self._connection.settings
+        bytes_max = min(WHOLE_BYTES_MAX, settings.max_bytes_per_window)
+
+        def fetch() -> pyarrow.Table:
+            timeout_s = settings.stall_timeout_s
+            return read_in_driver(connection.consumer, pieces, timeout_s, lambda: None, bytes_max)
+
+        # The last window's record size keeps a topic of large records from being fetched twice.
+        small = count <= WHOLE_RECORDS_MAX and count * self._record_bytes <= bytes_max / 2
+        if small and settings.reader in ("auto", "driver"):
+            with suppress(TooLarge):
+                rows = if_readable(connection, fetch)
+                if rows is None:
+                    return None
+                self._kept[tuple(pieces)] = rows
+                return size_of_rows(rows)
+        return estimate_bytes(pieces, take_samples(connection, pieces))
+
+    def take(self, pieces: Sequence[OffsetRange]) -> pyarrow.Table | None:
+        """Hand over the kept rows, if they are those of exactly these ranges."""
+        kept, self._kept = self._kept, {}
+        return kept.get(tuple(pieces))
+
+
+class Reading:
+    """Reads and verifies the unskipped ranges of one plan.
+
+    `size` is the plan's estimate in bytes, if it has one. `window_id` is only for messages.
+    `fetched` has the rows if planning has already fetched them.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        pieces: Sequence[OffsetRange],
+        window_id: str,
+        size: int | None,
+        fetched: pyarrow.Table | None,
+    ) -> None:
+        self._connection = connection
+        self._pieces = pieces
+        self._window_id = window_id
+        self._size = size
+        self._fetched = fetched
+        self._count = sum(piece.length for piece in pieces)
+
+    @cached_property
+    def samples(self) -> list[Sample]:
+        """A few records of the ranges, read in the driver."""
+        return take_samples(self._connection, self._pieces)
+
+    def table(self, bytes_max: float = math.inf) -> pyarrow.Table:
+        """Read all rows in the driver, and translate failures into the kit's errors."""
+        if not self._pieces:
+            return SCHEMA.empty_table()
+        self._log("driver")
+        if self._fetched is not None and self._fetched.nbytes <= bytes_max:
+            return self._fetched
+        try:
+            return self._connection.call(A_READ, lambda: self._read(bytes_max))
+        except (Unreadable, Undecodable) as error:
+            raise self._explained(error) from None
+        except Stalled as error:
+            raise _stalled(self._connection, *error.args) from None
+
+    def _explained(self, error: Exception) -> Exception:
+        place = self._connection.name, self._window_id
+        return explain_read_error(error, *place, lambda _: True, self._pieces) or error
+
+    def rows(self, spark: SparkSession | None) -> Frame:
+        """Return all rows. Tasks read lazily, but records already deleted are reported here."""
+        reader = self._connection.settings.reader
+        if spark is None or not self._pieces:
+            return self.table()
+        if reader == "driver":
+            table = self.table()
+            self._warn_if_oversized(table.nbytes)
+            return table
+        seen = 0.0
+        small = self._count <= DRIVER_RECORDS_MAX and (self._size or 0) <= DRIVER_BYTES_MAX
+        if reader == "auto" and small:
+            # The estimate may be missing or too low, so the bytes that arrive decide.
+            try:
+                return self.table(DRIVER_BYTES_MAX)
+            except TooLarge as error:
+                [seen] = error.args
+        self._check_losses(self._connection)
+        return self._in_tasks(spark, max(seen, self._record_bytes(), 1))
+
+    def _record_bytes(self) -> float:
+        size = self._size if self._size is not None else estimate_bytes(self._pieces, self.samples)
+        return _UNKNOWN_RECORD_BYTES if size is None else size / self._count
+
+    def _in_tasks(self, spark: SparkSession, record_bytes: float) -> DataFrame:
+        settings = self._connection.settings
+        length = min(TASK_RECORDS, math.ceil(TASK_BYTES / record_bytes))
+        pieces = [one for piece in self._pieces for one in offsets.cut_range(piece, length)]
+        if settings.reader == "spark":
+            check_can_use_spark(spark, settings)
+        if settings.reader == "spark" or (
+            settings.reader == "auto" and can_use_spark(spark, settings)
+        ):
+            self._log("spark")
+            return read_in_spark(spark, settings, pieces, record_bytes)
+        from connectors.kafka.reading import executors_source
+
+        self._log("executors")
+        source = executors_source.source_with(consumer_options(settings), settings.stall_timeout_s)
+        tasks = [[as_range(one) for one in group] for group in group_for_tasks(pieces, length)]
+        return executors_source.load(spark, tasks, source)
+
+    def _log(self, reader: str) -> None:
+        count = offsets.records_text(self._count)
+        logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
+
+    def _warn_if_oversized(self, size: int) -> None:
+        """Name the remedy in advance, because a JVM without memory may not report anything."""
+        if size > max(DRIVER_BYTES_MAX, 2 * self._connection.settings.max_bytes_per_window):
+            line = (
+                f"input {self._connection.name}: window {self._window_id} has {size >> 20:,} MiB."
+                " If Spark runs out of memory, pass reader='auto' or raise spark.driver.memory."
+            )
+            tell(line)
+            logger.warning(line)
+
+    def verify(self) -> None:
+        """Raise SourceChanged if a planned topic was deleted or recreated."""
+        if self._pieces:
+            ids = Client(self._connection).topic_ids(piece.topic for piece in self._pieces)
+            error = offsets.other_topic(self._pieces, ids, self._connection.name, self._window_id)
+            if error is not None:
+                raise error
+
+    def _read(self, bytes_max: float) -> pyarrow.Table:
+        from kafka.errors import LogTruncationError, OffsetOutOfRangeError, UnsupportedCodecError
+
+        stall_timeout_s = self._connection.settings.stall_timeout_s
+        consumer = self._connection.consumer
+        try:
+            return read_in_driver(
+                consumer, self._pieces, stall_timeout_s, self._check_losses_separately, bytes_max
+            )
+        except (OffsetOutOfRangeError, LogTruncationError):
+            self._check_losses_separately()
+            raise
+        except Undecodable as error:
+            raise self._locate(type(error), error.args) from None
+        except UnsupportedCodecError as error:
+            raise self._explained(error) from None
+
+    def _locate(self, kind: type[Undecodable], places: Sequence[Range]) -> Undecodable:
+        """Find the range with the bad records, by reading each candidate with a new consumer."""
+        for place in places[:-1]:
+            separate = Connection(self._connection.settings, self._connection.name)
+            try:
+                for _ in fetch_ranges(
+                    separate.consumer, [place], separate.settings.stall_timeout_s
+                ):
+                    pass
+            except Undecodable as found:
+                return found
+            finally:
+                separate.drop()
+        return kind(places[-1])
+
+    def _check_losses_separately(self) -> None:
+        """Check for losses on a second connection, so that the read in progress is undisturbed."""
+        separate = Connection(self._connection.settings, self._connection.name)
+        try:
+            self._check_losses(separate)
+        finally:
+            separate.drop()
+
+    def _check_losses(self, connection: Connection) -> None:
+        """Raise SourceChanged if the brokers no longer have what was planned."""
+        snapshot = Client(connection).look_at(piece.topic for piece in self._pieces)
+        name = self._connection.name
+        error = offsets.lost_before_reading(self._pieces, snapshot, name, self._window_id)
+        if error is not None:
+            raise error

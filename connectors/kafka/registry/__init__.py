@@ -1,0 +1,1 @@
+"""Talks to a schema registry, for reading and writing Avro."""

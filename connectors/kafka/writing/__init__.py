@@ -1,0 +1,1 @@
+"""Turns a window's rows into records, and commits them with the ledger."""

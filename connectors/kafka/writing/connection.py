@@ -1,0 +1,101 @@
+"""What KafkaSink asks the brokers, over the same connection and retries as KafkaInput."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from connectors.kafka.cluster.client import Client, Connection
+from connectors.kafka.cluster.settings import Settings
+from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing
+from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
+from windowlog.errors import KitError
+
+GRANT = "Correct the credentials in client=, or grant the ACLs that docs/kafka_sink.md lists."
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """An existing topic."""
+
+    id: str
+    partitions: int
+    replicas: int
+
+
+class SinkConnection(Connection):
+    """A connection whose messages and errors speak of a sink."""
+
+    role = "sink"
+
+    def __init__(self, settings: Settings, name: str) -> None:
+        super().__init__(settings, name)
+        self.client = Client(self)
+        self._configs: dict[str, dict[str, str]] = {}
+
+    def refusal(self, reason: str, remedy: str) -> SinkRefused:
+        """Build the error for something that a retry cannot fix."""
+        return SinkRefused(
+            sink=self.name, servers=self.settings.where, reason=reason, remedy=remedy
+        )
+
+    def reworded(self, error: Exception) -> Exception:
+        """Return the sink's counterpart of an input's error."""
+        values = error.values if isinstance(error, KitError) else {}
+        if isinstance(error, BrokerUnavailable):
+            shared = {name: values[name] for name in ("what", "servers", "tried", "reason")}
+            return SinkUnavailable(choices=(), sink=self.name, **shared)
+        if isinstance(error, AccessDenied):
+            return self.refusal(f"{values['what']} was refused ({values['reason']})", GRANT)
+        if isinstance(error, BrokerNotTrusted):
+            reason = f"the certificate of {values['server']} is not trusted ({values['reason']})"
+            return self.refusal(reason, f"{values['remedy']}.")
+        if isinstance(error, ClientMissing):
+            remedy = "Install it: pip install 'windowed-connectors[kafka]'."
+            return self.refusal("the package kafka-python is not installed", remedy)
+        return error
+
+    def topics(self, names: Iterable[str]) -> dict[str, Topic]:
+        """Return those of the topics that exist."""
+        wanted = sorted(set(names))
+        found = self.call("a topic lookup", lambda: self.client.describe(wanted)) if wanted else {}
+        return {name: _topic(about) for name, about in found.items()}
+
+    def config(self, topic: str) -> dict[str, str]:
+        """Return a topic's settings, or none if this user may not see them."""
+
+        def request() -> dict[str, str]:
+            from kafka.admin import ConfigResource
+            from kafka.errors import AuthorizationError
+
+            try:
+                resource = ConfigResource("TOPIC", topic)
+                found = self.admin.describe_configs([resource], config_filter="all")
+            except AuthorizationError:
+                return {}
+            return {k: v["value"] for k, v in found.get("topic", {}).get(topic, {}).items()}
+
+        if topic not in self._configs:
+            self._configs[topic] = self.call(f"a lookup of the settings of {topic}", request)
+        return self._configs[topic]
+
+    def batch_bytes_max(self, topic: str, *, fresh: bool = False) -> int | None:
+        """Return the size of the largest batch that a topic takes, or None if that is unknown."""
+        if fresh:
+            self._configs.pop(topic, None)
+        limit = self.config(topic).get("max.message.bytes")
+        return None if limit is None else int(limit)
+
+    def has_members(self, group: str) -> bool:
+        """Tell whether consumers are using a group."""
+
+        def request() -> bool:
+            return bool(self.admin.describe_groups([group])[group]["members"])
+
+        return self.call(f"a lookup of group {group}", request)
+
+
+def _topic(about: Any) -> Topic:
+    replicas = max((len(one["replica_nodes"]) for one in about["partitions"]), default=1)
+    return Topic(str(about["topic_id"]), len(about["partitions"]), replicas)

@@ -1,0 +1,234 @@
+"""Turns a frame's rows into Kafka records, and checks them before anything is sent."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import repeat
+from typing import Any
+
+import pyarrow
+import pyarrow.compute as compute
+from pyarrow import types
+
+from connectors.kafka.writing.producers import Record
+
+# Columns that describe a record. With an encoded value, all others go into that.
+ENVELOPE = ("key", "headers", "topic", "partition", "timestamp")
+# Records become Python objects in pieces of at most this size. Each is acknowledged before the
+# next is sent, which bounds the clients' memory. librdkafka's queue holds 100,000.
+PIECE_RECORDS, PIECE_BYTES = 50_000, 16 * 2**20
+# What a batch of one record takes besides key, value and headers, and what each header adds.
+_FRAMING_BYTES, _HEADER_BYTES = 82, 10
+
+_STRINGS = ("string", "large_string", "string_view")
+_BYTES = (*_STRINGS, "binary", "large_binary", "binary_view")
+_HEADERS = pyarrow.list_(pyarrow.struct({"key": "string", "value": "binary"}))
+_TYPES = {"key": "binary", "value": "binary", "topic": "string", "partition": "int64"}
+
+
+class BadRecordError(ValueError):
+    """A row cannot become a record. The message says which and why."""
+
+
+@dataclass
+class Records:
+    """A window's records, in pieces with some of the columns of ENVELOPE and `value`.
+
+    Attributes:
+        partitions: For each topic that gets records, the highest partition that one names, or -1.
+        largest: For each such topic, the bytes of its largest record and that record's key.
+    """
+
+    pieces: list[pyarrow.Table] = field(default_factory=list)
+    partitions: dict[str, int] = field(default_factory=dict)
+    largest: dict[str, tuple[int, bytes | None]] = field(default_factory=dict)
+
+    @property
+    def count(self) -> int:
+        """The number of records."""
+        return sum(map(len, self.pieces))
+
+    @property
+    def size_bytes(self) -> int:
+        """Their size in memory."""
+        return sum(piece.nbytes for piece in self.pieces)
+
+
+class Encoder:
+    """Makes records of rows with one schema.
+
+    Args:
+        topic: The topic of all records, or None to take it from the column `topic`.
+        encoded: Whether the value is made of the other columns. Otherwise it is `value`.
+    """
+
+    def __init__(self, schema: pyarrow.Schema, topic: str | None, *, encoded: bool) -> None:
+        self._schema, self._topic, self._encoded = schema, topic, encoded
+        # If the sink has a topic, a column of that name is ordinary data.
+        roles = {*ENVELOPE} - ({"topic"} if topic else set())
+        envelope = [name for name in schema.names if name.lower() in roles]
+        rest = [name for name in schema.names if name not in envelope]
+        self._envelope = {name.lower(): name for name in envelope}
+        self._rest = rest if encoded else [name for name in rest if name.lower() == "value"]
+
+    def findings(self) -> Iterator[str]:
+        """Yield the reasons why these columns cannot become records."""
+        counts = Counter(name.lower() for name in self._schema.names)
+        if repeated := [name for name, count in counts.items() if count > 1]:
+            yield f"several columns are named {repeated[0]!r}"
+            return
+        if not self._rest:
+            lacking = "there is no column 'value' (pass value=\"json\" to encode the other columns)"
+            yield (
+                "all columns describe the record, so add one to encode"
+                if self._encoded
+                else lacking
+            )
+        if self._topic is None and "topic" not in self._envelope:
+            yield "there is no column 'topic', and the sink has no topic="
+        plain = {"value": self._rest[0]} if self._rest and not self._encoded else {}
+        for role, name in (self._envelope | plain).items():
+            kind = self._schema.field(name).type
+            if wanted := _misfit(role, kind):
+                yield f"column {name!r} is {kind}, but must be {wanted}"
+
+    @property
+    def value_type(self) -> pyarrow.DataType:
+        """The type of what is encoded. A struct `value` stands for itself, so it can be NULL."""
+        fields = [self._schema.field(name) for name in self._rest]
+        return fields[0].type if self._is_whole() else pyarrow.struct(fields)
+
+    def _is_whole(self) -> bool:
+        first = self._schema.field(self._rest[0])
+        is_value = len(self._rest) == 1 and first.name.lower() == "value"
+        return is_value and (not self._encoded or types.is_struct(first.type))
+
+    def encode(
+        self, batches: list[pyarrow.RecordBatch], encode: Callable[[Any], Any] | None
+    ) -> Records:
+        """Return the records of these rows, emptying the list so that their memory is freed."""
+        records, waiting = Records(), list[pyarrow.RecordBatch]()
+        batches.reverse()
+        while batches:
+            for rows in _sliced(batches.pop()):
+                piece = self._piece(rows, encode)
+                self._measure(piece, records)
+                both = [*waiting, piece]
+                if sum(map(len, both)) > PIECE_RECORDS or sum(b.nbytes for b in both) > PIECE_BYTES:
+                    records.pieces += _merged(waiting)
+                    waiting = []
+                waiting.append(piece)
+        records.pieces += _merged(waiting)
+        return records
+
+    def _piece(
+        self, rows: pyarrow.RecordBatch, encode: Callable[[Any], Any] | None
+    ) -> pyarrow.RecordBatch:
+        values = (
+            rows[self._rest[0]] if self._is_whole() else rows.select(self._rest).to_struct_array()
+        )
+        columns = {role: rows[name] for role, name in self._envelope.items()}
+        columns["value"] = values if encode is None else encode(values)
+        piece = pyarrow.record_batch({role: _cast(role, each) for role, each in columns.items()})
+        _check(piece)
+        return piece
+
+    def _measure(self, piece: pyarrow.RecordBatch, records: Records) -> None:
+        topics = [self._topic] if self._topic else piece["topic"].unique().to_pylist()
+        for topic in topics:
+            part = piece if len(topics) == 1 else piece.filter(compute.equal(piece["topic"], topic))
+            names = part.schema.names
+            highest = compute.max(part["partition"]).as_py() if "partition" in names else None
+            before = records.partitions.get(topic, -1)
+            records.partitions[topic] = before if highest is None else max(before, highest)
+            sizes = _sizes(part)
+            size = compute.max(sizes)
+            if size.as_py() > records.largest.get(topic, (0,))[0]:
+                at = compute.index(sizes, size).as_py()
+                key = part["key"][at].as_py() if "key" in names else None
+                records.largest[topic] = size.as_py(), key
+
+    def records(self, piece: pyarrow.Table) -> Iterator[Record]:
+        """Return a piece's records for a producer."""
+        columns: Mapping[str, Any] = piece.to_pydict()
+        topics = repeat(self._topic) if self._topic else columns["topic"]
+        headers: Any = repeat(None)
+        if "headers" in columns:
+            headers = (
+                each and [(h["key"], h["value"]) for h in each] for each in columns["headers"]
+            )
+        more = (columns.get(name, repeat(None)) for name in ("key", "partition", "timestamp"))
+        return zip(topics, columns["value"], *more, headers, strict=False)
+
+
+def _misfit(role: str, kind: pyarrow.DataType) -> str | None:
+    """Return the types that a column may have, unless it has one of them."""
+    if role == "headers":
+        item = kind.value_type if types.is_list(kind) or types.is_large_list(kind) else kind
+        fits = item is not kind and types.is_struct(item) and item.names == ["key", "value"]
+        fits = fits and item[0].type in _STRINGS and item[1].type in _BYTES
+        wanted = "array<struct<key: string, value: binary>>"
+    elif role == "timestamp":
+        fits, wanted = types.is_timestamp(kind) and kind.tz, "a timestamp with a time zone"
+    elif role == "partition":
+        fits, wanted = types.is_integer(kind), "an integer"
+    elif role == "topic":
+        fits, wanted = kind in _STRINGS, "a string"
+    else:
+        fits, wanted = kind in _BYTES, "a string or binary"
+    return None if fits or types.is_null(kind) else wanted
+
+
+def _sliced(rows: pyarrow.RecordBatch) -> Iterator[pyarrow.RecordBatch]:
+    count = max(1, min(PIECE_RECORDS, len(rows) * PIECE_BYTES // (rows.nbytes or 1)))
+    for start in range(0, len(rows), count):
+        # A slice of a nested column still has all the items of the others, and a copy has not.
+        positions = range(start, min(start + count, len(rows)))
+        yield rows if len(positions) == len(rows) else rows.take(pyarrow.array(positions))
+
+
+def _merged(pieces: list[pyarrow.RecordBatch]) -> list[pyarrow.Table]:
+    """Join them without a copy, which would double the driver's memory."""
+    return [pyarrow.Table.from_batches(pieces)] if pieces else []
+
+
+def _cast(role: str, values: pyarrow.Array) -> pyarrow.Array:
+    if role == "timestamp":
+        return values.cast(pyarrow.timestamp("ms", "UTC"), safe=False).cast("int64")
+    return values.cast(_HEADERS if role == "headers" else _TYPES[role])
+
+
+def _check(piece: pyarrow.RecordBatch) -> None:
+    """Refuse what the two clients would treat differently, or not at all."""
+    names = piece.schema.names
+    tombstones = piece.filter(piece["value"].is_null())
+    headers = piece["headers"].flatten().flatten() if "headers" in names else []
+    if len(tombstones) and ("key" not in names or tombstones["key"].null_count):
+        raise BadRecordError("a row has neither a key nor a value, and a tombstone needs a key")
+    if "topic" in names and piece["topic"].null_count:
+        raise BadRecordError("a row's topic is NULL")
+    if any(part.null_count for part in headers):
+        raise BadRecordError("a header or its key or value is NULL")
+    if headers and compute.any(compute.match_substring(headers[0], "\0")).as_py():
+        raise BadRecordError("a header's key has a NUL character")
+    for name, least, what in (("partition", 0, "negative"), ("timestamp", 1, "not after 1970")):
+        found = compute.min(piece[name]).as_py() if name in names else None
+        if found is not None and found < least:
+            raise BadRecordError(f"a row's {name} is {what} ({found})")
+
+
+def _sizes(piece: pyarrow.RecordBatch) -> pyarrow.Array:
+    """Return an upper bound of the size of a batch that has only this record."""
+    names = piece.schema.names
+    sizes = compute.add(compute.binary_length(piece["value"]).fill_null(0), _FRAMING_BYTES)
+    if "key" in names:
+        sizes = compute.add(sizes, compute.binary_length(piece["key"]).fill_null(0))
+    if "headers" in names:
+        headers = piece["headers"]
+        keys, values = (part.cast("binary") for part in headers.values.flatten())
+        each = compute.binary_join_element_wise(keys, values, b" " * _HEADER_BYTES)
+        joined = compute.binary_join(pyarrow.ListArray.from_arrays(headers.offsets, each), b"")
+        sizes = compute.add(sizes, compute.binary_length(joined).fill_null(0))
+    return sizes

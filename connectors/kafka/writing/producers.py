@@ -1,0 +1,364 @@
+"""A transactional producer on kafka-python or confluent-kafka, behind the same few calls.
+
+kafka-python's commit reports success after it has lost records: when a batch has expired, when
+the transaction has timed out, and when `send` has raised. So `send` returns only once every record
+was acknowledged, nothing is sent past the transaction's deadline, and after any error the producer
+must be closed.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from importlib.util import find_spec
+from typing import Any, Literal, TypeAlias
+
+from connectors.kafka.cluster import security
+from connectors.kafka.cluster.client import common_options
+from connectors.kafka.cluster.offsets import Offsets
+from connectors.kafka.writing.connection import SinkConnection
+
+logger = logging.getLogger(__name__)
+
+PLAIN, FAST = "kafka-python", "confluent-kafka"
+# Topic, value, key, partition, timestamp in milliseconds, headers.
+Record: TypeAlias = tuple[
+    str, bytes | None, bytes | None, int | None, int | None, list[tuple[str, bytes]] | None
+]
+Kind: TypeAlias = Literal["transient", "denied", "too large", "bad record", "bad timeout"]
+
+# The brokers and the topic set the real limit. Their default for a whole request is 100 MiB.
+_REQUEST_BYTES_MAX = 96 * 2**20
+# A transaction that follows another at once is told to wait until that one's markers are written.
+_RETRY_MS = 10
+_ABORT_S = 5.0
+_FLUSH_S = 0.2
+# Kafka's error codes, and librdkafka's negative ones. All others may go away on a new producer.
+_KINDS: dict[int, Kind] = {
+    **dict.fromkeys((29, 30, 31, 53, 58, -169), "denied"),
+    **dict.fromkeys((10, 18), "too large"),
+    **dict.fromkeys((32, 87), "bad record"),
+    50: "bad timeout",
+}
+# librdkafka's names for the options that it shares with kafka-python.
+_FAST_OPTIONS = {
+    "client_id": "client.id",
+    "security_protocol": "security.protocol",
+    "sasl_mechanism": "sasl.mechanisms",
+    "sasl_plain_username": "sasl.username",
+    "sasl_plain_password": "sasl.password",
+    "ssl_crlfile": "ssl.crl.location",
+    "tls_ca": "ssl.ca.pem",
+    "tls_chain": "ssl.certificate.pem",
+    "tls_key": "ssl.key.pem",
+    "tls_password": "ssl.key.password",
+    "tls_ciphers": "ssl.cipher.suites",
+}
+_ONLY_PLAIN = ("ssl_context", "proxy_url", "socks5_proxy")
+
+
+class ProducerError(Exception):
+    """A producer has failed. `kind` says what the user can do."""
+
+    def __init__(self, reason: str, kind: Kind = "transient") -> None:
+        super().__init__(reason)
+        self.kind = kind
+
+
+@dataclass(frozen=True, slots=True)
+class Tuning:
+    """The settings of a producer. One with other settings must be created anew.
+
+    `resizes` counts changes of a topic's partitions, which the clients notice only minutes later.
+    """
+
+    transactional_id: str
+    transaction_timeout_s: float
+    batch_bytes: int
+    compression: str | None
+    resizes: int
+
+
+def why_not_fast(client: Mapping[str, Any]) -> str | None:
+    """Say why confluent-kafka cannot be used with these client options, if so."""
+    if find_spec("confluent_kafka") is None:
+        return "It is not installed. Run pip install 'windowed-connectors[kafka-fast]'"
+    options = [name for name in _ONLY_PLAIN if client.get(name) is not None]
+    if security.is_sasl(client) and client["sasl_mechanism"] not in security.WITH_PASSWORD:
+        options.append(f"sasl_mechanism={client['sasl_mechanism']}")
+    return f"Only kafka-python supports {', '.join(options)}. Remove producer=" if options else None
+
+
+class Producer(ABC):
+    """One producer. Each call is limited in time, and raises ProducerError if it fails."""
+
+    def __init__(self, connection: SinkConnection, tuning: Tuning) -> None:
+        self.tuning = tuning
+        self._connection = connection
+        self._stall_s = min(connection.settings.stall_timeout_s, tuning.transaction_timeout_s)
+        self._deadline_s = 0.0
+        self._can_abort = False
+        self._client: Any = None
+
+    def fence(self) -> None:
+        """Connect, end any transaction with this id, and shut out the producer that began it."""
+        with self._failing():
+            self._fence()
+
+    def begin(self) -> None:
+        """Begin a transaction."""
+        self._deadline_s = time.monotonic() + self.tuning.transaction_timeout_s
+        self._can_abort = True
+        with self._failing():
+            self._client.begin_transaction()
+
+    def send(self, records: Iterable[Record]) -> None:
+        """Send records in order, and wait until the brokers have acknowledged each."""
+        self._check_deadline()
+        with self._failing():
+            self._send(records)
+        self._check_deadline()
+
+    def send_offsets(self, group: str, offsets: Offsets) -> None:
+        """Add a consumer group's offsets to the transaction."""
+        places = [(t, n, offset) for t, each in offsets.items() for n, offset in each.items()]
+        with self._failing():
+            self._send_offsets(group, places)
+        self._check_deadline()
+
+    def commit(self) -> None:
+        """Commit. After an error, the transaction may or may not have been committed."""
+        self._can_abort = False
+        with self._failing():
+            self._commit()
+
+    def close(self) -> None:
+        """Abort an open transaction if possible, so that consumers need not wait for its end."""
+        if self._client is not None:
+            with suppress(Exception):
+                if self._can_abort:
+                    self._abort()
+            with suppress(Exception):
+                self._close()
+            self._client = None
+
+    def _check_deadline(self) -> None:
+        if time.monotonic() >= self._deadline_s:
+            seconds = self.tuning.transaction_timeout_s
+            reason = f"the transaction took more than {seconds:g} s"
+            raise ProducerError(f"{reason} (make windows smaller, or raise transaction_timeout_s)")
+
+    @contextmanager
+    def _failing(self) -> Iterator[None]:
+        try:
+            yield
+        except ProducerError:
+            raise
+        except Exception as error:  # noqa: BLE001 (whatever it was, only the ledger decides)
+            raise self._explain(error) from None
+
+    @abstractmethod
+    def _fence(self) -> None: ...
+
+    @abstractmethod
+    def _send(self, records: Iterable[Record]) -> None: ...
+
+    @abstractmethod
+    def _send_offsets(self, group: str, places: list[tuple[str, int, int]]) -> None: ...
+
+    @abstractmethod
+    def _commit(self) -> None: ...
+
+    @abstractmethod
+    def _abort(self) -> None: ...
+
+    @abstractmethod
+    def _close(self) -> None: ...
+
+    @abstractmethod
+    def _explain(self, error: Exception) -> ProducerError: ...
+
+
+class PlainProducer(Producer):
+    """kafka-python's producer."""
+
+    def _fence(self) -> None:
+        from kafka import KafkaProducer
+
+        connection, tuning, stall_ms = self._connection, self.tuning, int(self._stall_s * 1000)
+        options = common_options(connection.settings) | {
+            "transactional_id": tuning.transactional_id,
+            "transaction_timeout_ms": int(tuning.transaction_timeout_s * 1000),
+            "batch_size": tuning.batch_bytes,
+            "compression_type": tuning.compression,
+            "max_request_size": _REQUEST_BYTES_MAX,
+            # `flush` ends the wait. Without one, the sender takes turns with each single record.
+            "linger_ms": 100,
+            "request_timeout_ms": stall_ms // 2,
+            "delivery_timeout_ms": stall_ms,
+            "max_block_ms": stall_ms,
+            "retry_backoff_ms": _RETRY_MS,
+            "allow_auto_create_topics": False,
+            "metrics_enabled": False,
+        }
+        self._client = connection.connect(KafkaProducer, options, recheck=True)
+        self._client.init_transactions()
+
+    def _send(self, records: Iterable[Record]) -> None:
+        from kafka.errors import UnknownError
+
+        send = self._client.send
+        futures = [send(t, value, key, headers, n, ms) for t, value, key, n, ms, headers in records]
+        with suppress(UnknownError):  # a batch was split, and the futures follow its parts
+            self._client.flush(self._stall_s)
+        unsettled = [future for future in futures if not future.succeeded()]
+        # One bad record fails the others of its batch, whose errors say less.
+        for future in sorted(unsettled, key=lambda one: not hasattr(one.exception, "errno")):
+            future.get(self._stall_s)
+
+    def _send_offsets(self, group: str, places: list[tuple[str, int, int]]) -> None:
+        from kafka.structs import ConsumerGroupMetadata, OffsetAndMetadata, TopicPartition
+
+        offsets = {TopicPartition(t, n): OffsetAndMetadata(at, "", -1) for t, n, at in places}
+        send = self._client.send_offsets_to_transaction
+        _within(self._stall_s, send, offsets, ConsumerGroupMetadata(group))
+
+    def _commit(self) -> None:
+        _within(self._stall_s, self._client.commit_transaction)
+
+    def _abort(self) -> None:
+        _within(_ABORT_S, self._client.abort_transaction)
+
+    def _close(self) -> None:
+        from kafka.errors import KafkaError
+
+        try:
+            self._client.close(timeout=1)
+        except KafkaError:  # its flush has timed out before it stopped the thread
+            self._client._sender.force_close()
+            self._client._closed = True
+
+    def _explain(self, error: Exception) -> ProducerError:
+        from kafka.errors import BrokerResponseError
+
+        reason = f"{type(error).__name__}: {error}"
+        # Errors of the transaction manager name their cause only as text.
+        kinds = (e for e in BrokerResponseError.__subclasses__() if e.__name__ in reason)
+        codes = [getattr(error, "errno", None), *(kind.errno for kind in kinds)]
+        kind: Kind = next((_KINDS[code] for code in codes if code in _KINDS), "transient")
+        return ProducerError(reason, "denied" if "AuthorizationFailed" in reason else kind)
+
+
+def _within(timeout_s: float, call: Callable[..., object], *arguments: object) -> None:
+    """Limit a call that has no timeout. If it hangs, its thread is left behind."""
+    result: Future[object] = Future()
+
+    def work() -> None:
+        try:
+            result.set_result(call(*arguments))
+        except Exception as error:  # noqa: BLE001 (raised in the caller's thread)
+            result.set_exception(error)
+
+    thread = threading.Thread(target=work, name="windowed-kafka-call", daemon=True)
+    thread.start()
+    thread.join(timeout_s)
+    if not result.done():
+        raise ProducerError(f"the brokers did not answer within {timeout_s:g} s")
+    result.result()
+
+
+class FastProducer(Producer):
+    """confluent-kafka's producer."""
+
+    def _fence(self) -> None:
+        import confluent_kafka
+
+        self._failures: list[Any] = []
+        self._groups: dict[str, bytes] = {}
+        self._client = confluent_kafka.Producer(self._options())
+        self._client.init_transactions(self._stall_s)
+
+    def _options(self) -> dict[str, Any]:
+        settings, tuning, failures = self._connection.settings, self.tuning, self._failures
+        given = {**settings.client, **common_options(settings)}
+        shared = {fast: given.get(name) for name, fast in _FAST_OPTIONS.items()}
+        checks_name = given.get("tls_check_hostname", True)
+        return {name: f"{value}" for name, value in shared.items() if value is not None} | {
+            "bootstrap.servers": settings.where,
+            "ssl.endpoint.identification.algorithm": "https" if checks_name else "none",
+            "transactional.id": tuning.transactional_id,
+            "transaction.timeout.ms": int(tuning.transaction_timeout_s * 1000),
+            "message.timeout.ms": int(self._stall_s * 1000),
+            "batch.size": tuning.batch_bytes,
+            "compression.type": tuning.compression or "none",
+            "message.max.bytes": _REQUEST_BYTES_MAX,
+            "partitioner": "murmur2_random",
+            "retry.backoff.ms": _RETRY_MS,
+            "reconnect.backoff.max.ms": given["reconnect_backoff_max_ms"],
+            "allow.auto.create.topics": False,
+            "enable.metrics.push": False,
+            "delivery.report.only.error": True,
+            "on_delivery": lambda error, _: failures.append(error),
+            "logger": logger,
+        }
+
+    def _send(self, records: Iterable[Record]) -> None:
+        # The client stays out of local variables, where a traceback would keep its threads alive.
+        for topic, value, key, partition, timestamp_ms, headers in records:
+            if partition is None and timestamp_ms is None and not headers:
+                self._client.produce(topic, value, key)
+            else:
+                more = {"timestamp": timestamp_ms or 0, "headers": headers}
+                self._client.produce(
+                    topic, value, key, -1 if partition is None else partition, **more
+                )
+        # After a failure, the other records would wait until they expire.
+        until_s = time.monotonic() + self._stall_s + 1
+        while (unsent := self._client.flush(_FLUSH_S)) and not self._failures:
+            if time.monotonic() > until_s:
+                break
+        if self._failures:
+            # Inside a transaction this always raises, and tells why the records were purged.
+            self._client.begin_transaction()
+            raise ProducerError(str(self._failures[0]))
+        if unsent:
+            raise ProducerError(f"{unsent:,} records were not acknowledged in time")
+
+    def _send_offsets(self, group: str, places: list[tuple[str, int, int]]) -> None:
+        from confluent_kafka import Consumer, TopicPartition
+
+        if group not in self._groups:
+            # Only a consumer can describe a group. This one has no brokers, and joins nothing.
+            consumer = Consumer({"group.id": group, "log_level": 0})
+            self._groups[group] = consumer.consumer_group_metadata()
+            consumer.close()
+        offsets = [TopicPartition(*place) for place in places]
+        self._client.send_offsets_to_transaction(offsets, self._groups[group], self._stall_s)
+
+    def _commit(self) -> None:
+        self._client.commit_transaction(self._stall_s)
+
+    def _abort(self) -> None:
+        self._client.abort_transaction(_ABORT_S)
+
+    def _close(self) -> None:
+        self._client.purge(blocking=False)
+        self._client.poll(0)
+
+    def _explain(self, error: Exception) -> ProducerError:
+        # A failed delivery makes later calls fail too, and says more than they do.
+        with suppress(Exception):
+            self._client.poll(0)
+        causes = [each for each in (*self._failures, *error.args) if hasattr(each, "code")]
+        if not causes:
+            return ProducerError(f"{type(error).__name__}: {error}")
+        cause = next((each for each in causes if each.code() in _KINDS), causes[0])
+        return ProducerError(
+            f"{cause.name()}: {cause.str()}", _KINDS.get(cause.code(), "transient")
+        )

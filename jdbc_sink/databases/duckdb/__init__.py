@@ -1,0 +1,5 @@
+"""DuckDB."""
+
+from jdbc_sink.databases.duckdb.database import DuckDb
+
+__all__ = ["DuckDb"]

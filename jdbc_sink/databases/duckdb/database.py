@@ -1,0 +1,561 @@
+"""DuckDB, which reads Arrow directly and lets one process at a time open a file."""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from string import ascii_lowercase, ascii_uppercase
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+from sqlalchemy import event
+from sqlalchemy.exc import DBAPIError
+
+from jdbc_sink.databases.base import (
+    RELATION,
+    Column,
+    Database,
+    TableName,
+    fold,
+    process_name,
+    quote,
+)
+from jdbc_sink.databases.duckdb import types as duckdb_types
+from jdbc_sink.databases.guard import Guard
+from jdbc_sink.errors import TransactionOpen
+from jdbc_sink.rows import Spool
+from jdbc_sink.values import (
+    findings_by_column,
+)
+from windowlog.access.embedded.duckdb_engines import NEEDS_DEFAULT, doublewrite_of, duckdb_engine
+from windowlog.access.embedded.duckdb_recovery import sync_folder
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, Engine
+
+    from jdbc_sink.rows import Rows
+
+logger = logging.getLogger(__name__)
+
+_REMEDIES = (
+    ("deleted or replaced", "Close all of its duckdb connections to that file, or restart it."),
+    ("already attached", "DETACH it, or USE it and pass that connection to the sink."),
+    ("is a SQLite database", "Use the URL sqlite:///FILE for it, or choose another file."),
+    ("Is a directory", "Add a file name to the path."),
+    ("No such file or directory", "Create the folder, or correct the path."),
+    ("Permission denied", "Give this user permission to read and write the file and its folder."),
+    ("Read-only file system", "Choose a file on a writable file system."),
+    ("No space left", "Free some space and run again."),
+    ("File too large", "Raise the file size limit (ulimit -f) and run again."),
+    ("not a valid DuckDB", "It is not a DuckDB database. Move it, or choose another file."),
+    (
+        "Could not read enough bytes",
+        "The file is truncated. Restore it from a backup, or move it away.",
+    ),
+    (
+        NEEDS_DEFAULT,
+        "Keep FILE.wal. Start duckdb without a file, and run: ATTACH 'FILE' AS d; CHECKPOINT d.",
+    ),
+    (
+        "replaying WAL",
+        "Its FILE.wal is damaged: restore both files from one backup.",
+    ),
+    ("version number", "Another version of duckdb wrote it. Install that version or a newer one."),
+)
+
+
+class DuckDb(Database):
+    """A DuckDB database in a file, in memory, or behind the user's own connection."""
+
+    in_file = True
+    concurrent_ddl = False
+    remedies = _REMEDIES
+
+    # Connections and errors
+
+    def engine(self, given: Any, password: Any = None) -> tuple[Engine, bool]:
+        """Accept a URL, an engine or the user's own duckdb connection."""
+        return duckdb_engine(given)
+
+    def is_own_connection(self, given: Any) -> bool:
+        """Return whether this is a duckdb connection."""
+        # Nobody can hold one without having imported it.
+        duckdb = sys.modules.get("duckdb")
+        return duckdb is not None and isinstance(given, duckdb.DuckDBPyConnection)
+
+    def refuse_open_transaction(self, own: Any, sink: str) -> None:
+        """Refuse an open transaction, which would block the sink or not see its rows."""
+        if not self.is_own_connection(own):
+            return
+        import duckdb
+
+        # Trying BEGIN would abort the user's transaction. Outside a transaction, each statement
+        # gets a new id.
+        ids = set()
+        for _ in range(2):
+            try:
+                ids.add(own.execute("SELECT txid_current()").fetchall()[0][0])
+            except duckdb.TransactionException as error:
+                raise TransactionOpen(sink=sink) from error
+            except duckdb.ConnectionException:
+                return  # closed: the first use says so
+        if len(ids) == 1:
+            raise TransactionOpen(sink=sink)
+
+    def is_missing(self, engine: Engine) -> bool:
+        """Return False for a remote database, and check the file otherwise."""
+        name = engine.url.database or ":memory:"
+        return not name.startswith(_REMOTE) and super().is_missing(engine)
+
+    def create_file(self, path: Path) -> None:
+        """Create the database under a temporary name and link it into place.
+
+        DuckDB creates a file before it fills it, so a kill in between would leave an unreadable
+        one.
+        """
+        import duckdb
+
+        whole = path.with_name(f"{path.name}.{uuid4().hex[:8]}.new")
+        try:
+            duckdb.connect(str(whole)).close()
+            with _creating_in(path.parent), suppress(FileExistsError):
+                if not path.exists():
+                    _set_leftovers_aside(path)
+                    _link(whole, path)
+            sync_folder(path.parent)
+        finally:
+            whole.unlink(missing_ok=True)
+
+    def lock_holder(self, engine: Engine, reason: str) -> str | None:
+        """Take the process from DuckDB's message."""
+        if _OTHER_SETTINGS in reason:
+            return "this process itself, opened with other settings,"
+        match = _HOLDER.search(reason)
+        if match is not None and int(match[2]):
+            return process_name(int(match[2]), match[1] or "")
+        # The system reports PID 0 for a process that is not visible from here.
+        if match is not None:
+            return "a process in another container or on another machine"
+        return "another process" if _LOCKED.search(reason) else None
+
+    def check_settings(
+        self, connection: Connection, schemas: frozenset[str | None]
+    ) -> tuple[str, str] | None:
+        """Refuse a read-only database and an inexact default collation."""
+        collation, readonly = connection.execute(_FACTS).one()
+        connection.rollback()
+        if readonly:
+            return "it is opened read-only", "Remove access_mode from its settings."
+        if collation and collation.lower() != "binary":
+            # This also affects the ledger's key, so two pipelines could be confused.
+            reason = f"its setting default_collation={collation} makes distinct keys equal"
+            return (
+                reason,
+                "Remove that setting, and set a collation only on the columns that need one.",
+            )
+        return None
+
+    @contextmanager
+    def guard_transaction(self, connection: Connection) -> Iterator[None]:
+        """Also compare transaction ids, which reveals a direct use of the driver afterwards."""
+        driver: Any = connection.connection.driver_connection
+        before = _transaction_id(driver)
+        guard = Guard(
+            connection,
+            ends=lambda text: _ends_transaction(driver, text),
+            lasts=lambda: _transaction_id(driver) in (before, _ABORTED),
+            aborted=lambda: _transaction_id(driver) == _ABORTED,
+        )
+        with guard.around():
+            yield
+
+    def after_large_window(self, connection: Connection) -> None:
+        """Checkpoint now under a low memory limit. Closing would need much more memory."""
+        driver: Any = connection.connection.driver_connection
+        with suppress(Exception):  # closing does it, in more memory
+            limit = driver.execute("SELECT current_setting('memory_limit')").fetchall()[0][0]
+            if _mib(limit) > _CHECKPOINT_MIB:
+                copy = doublewrite_of(connection.engine)
+                if copy is not None:
+                    copy.keep(driver)
+                try:
+                    driver.execute(f"SET memory_limit = '{_CHECKPOINT_MIB}MiB'")
+                    driver.execute("CHECKPOINT")
+                finally:
+                    driver.execute(f"SET memory_limit = '{limit}'")
+
+    def after_close(self, engine: Engine) -> None:
+        """Delete the doublewrite file if it is no longer needed."""
+        copy = doublewrite_of(engine)
+        if copy is not None:
+            copy.forget()
+
+    def is_write_conflict(self, error: Exception) -> bool:
+        """Recognize DuckDB's conflict messages."""
+        return "onflict" in str(error)
+
+    # Catalog
+
+    def default_schema(self, connection: Connection) -> str:
+        """Return the connection's current schema."""
+        return str(connection.exec_driver_sql("SELECT current_schema()").scalar())
+
+    def has_schema(self, connection: Connection, table: TableName) -> bool:
+        """Look for the schema in the current database, ignoring case."""
+        return bool(connection.execute(_SCHEMA, {"schema": table.schema}).scalar())
+
+    def is_table(self, connection: Connection, table: TableName) -> bool:
+        """Look for the table in the current database, ignoring case."""
+        return bool(connection.execute(_TABLE, _parameters(table)).scalar())
+
+    def is_view(self, connection: Connection, table: TableName) -> bool:
+        """Look for the view in the current database, ignoring case."""
+        return bool(connection.execute(_VIEW, _parameters(table)).scalar())
+
+    def definition(self, connection: Connection, table: TableName) -> str:
+        """Return the DDL of the table and its indexes."""
+        return "; ".join(sorted(connection.execute(_DEFINITION, _parameters(table)).scalars()))
+
+    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
+        """Return the columns with DuckDB's own type names."""
+        rows = connection.execute(_COLUMNS, _parameters(table)).all()
+        return {
+            fold(name): Column(
+                name=name,
+                type=kind,
+                optional=nullable or default is not None,
+                generated=default is not None and not _is_writable(connection, table, name),
+            )
+            for name, kind, nullable, default in rows
+        }
+
+    def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
+        """Return primary keys, unique constraints and unique indexes on plain columns."""
+        keys = [*connection.execute(_KEYS, _parameters(table)).scalars()]
+        # DuckDB reports an index only as text. ON CONFLICT would mistake an index on lower(word)
+        # for one on word, so only plain column names count.
+        for text in connection.execute(_INDEXES, _parameters(table)).scalars():
+            names = text[1:-1].split(", ")
+            keys += [names] if all(map(_PLAIN.fullmatch, names)) else []
+        return keys
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Probe the collation of each string column."""
+        there = self.columns(connection, table)
+        texts = [name for name in columns if there[fold(name)].type == "VARCHAR"]
+        return [column for column in texts if _is_inexact(connection, table, column)]
+
+    # Types
+
+    placeholder_type = duckdb_types.PLACEHOLDER
+    column_types = staticmethod(duckdb_types.column_types)
+    arrow_type = staticmethod(duckdb_types.arrow_type)
+    fits = staticmethod(duckdb_types.fits)
+    sum_type = staticmethod(duckdb_types.sum_type)
+    sum_sql = staticmethod(duckdb_types.sum_sql)
+    bad_value = staticmethod(duckdb_types.bad_value)
+
+    def has_order(self, kind: str) -> bool:
+        """Exclude maps, which have no order in Spark either."""
+        return "MAP(" not in kind
+
+    def cast_sql(self, value: str, kind: str, column: Column) -> str:
+        """Parse UUIDs before rows are grouped, so that two spellings are one key."""
+        return f"CAST({value} AS UUID)" if (kind, column.type) == ("VARCHAR", "UUID") else value
+
+    def order_sql(self, column: str, kind: str) -> str:
+        """Compare strings by their bytes."""
+        # Otherwise the column's collation would apply across windows, but not within one.
+        return f'CAST({column} AS VARCHAR) COLLATE "binary"' if kind == "VARCHAR" else column
+
+    # Loading rows
+
+    def bad_values(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
+        """Avoid reading a spool where possible. DuckDB validates its strings while loading."""
+        every = thorough or not isinstance(rows, Spool)
+        columns = [
+            field.name for field in rows.schema if every or duckdb_types.is_bounded(field.type)
+        ]
+        if isinstance(rows, Spool):
+            columns = [name for name in columns if not self._is_in_range(rows, name)]
+        return findings_by_column(rows, columns, self.bad_value)
+
+    def _is_in_range(self, spool: Spool, column: str) -> bool:
+        """Check a column by its Parquet statistics. Reading 10 million values takes 0.4 s."""
+        ends = spool.ends(column)
+        return ends is not None and self.bad_value(pyarrow.chunked_array([ends])) is None
+
+    @contextmanager
+    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+        """Register the Arrow table, or create a view of the spool's files."""
+        if isinstance(rows, Spool) and _reads_itself(connection, rows):
+            names = ", ".join(map(_literal, rows.paths))
+            connection.info.pop(_IN_PLACE, None)
+            connection.exec_driver_sql(
+                f"CREATE OR REPLACE TEMP VIEW {RELATION} AS"
+                f" SELECT * FROM read_parquet([{names}], {_PARQUET})"
+            )
+            try:
+                yield RELATION
+            finally:
+                # Gone anyway if the transaction failed.
+                with suppress(DBAPIError):
+                    connection.exec_driver_sql(f"DROP VIEW {RELATION}")
+            return
+        if not isinstance(rows, Spool) and rows.num_rows <= _ROWS_IN_PLACE_MAX:
+            with _in_place(connection, rows.schema).filled(rows):
+                yield RELATION
+            return
+        driver: Any = connection.connection.driver_connection
+        connection.info.pop(_IN_PLACE, None)
+        driver.register(RELATION, _dataset(rows) if isinstance(rows, Spool) else rows)
+        try:
+            yield RELATION
+        finally:
+            driver.unregister(RELATION)
+
+    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+        """Insert all rows with one INSERT … SELECT."""
+        names = ", ".join(quote(connection, name) for name in rows.schema.names)
+        with self.relation(connection, rows) as source:
+            connection.exec_driver_sql(
+                f"INSERT INTO {table} ({names}) SELECT {names} FROM {source}"
+            )
+
+
+# ----------------------------------------------------------------------------
+# Files, settings and transactions
+
+_HOLDER = re.compile(r"[Cc]onflicting lock is held in (?:(.*?) \()?PID (\d+)")
+_LOCKED = re.compile(r"Could not set lock.*(is held|is already held|temporarily unavailable)")
+# DuckDB's names for a database that is a service.
+_REMOTE = ("md:", "motherduck:")
+_FACTS = sql.text(
+    "SELECT current_setting('default_collation'), readonly FROM duckdb_databases()"
+    " WHERE database_name = current_database()"
+)
+_OTHER_SETTINGS = "with a different configuration"
+# Stands for the id of an aborted transaction, which answers no query.
+_ABORTED = -1
+
+# DuckDB keeps what a checkpoint has read, up to its own limit: 580 MB for 10 million rows. With
+# this limit it took 280 MB and the same time.
+_CHECKPOINT_MIB = 192
+_MIB = {"bytes": 2**-20, "KiB": 2**-10, "MiB": 1.0, "GiB": 2.0**10, "TiB": 2.0**20}
+
+
+def _mib(size: str) -> float:
+    """A size as DuckDB shows it, "1.5 GiB"."""
+    number, unit = size.split()
+    return float(number) * _MIB[unit]
+
+
+def _transaction_id(driver: Any) -> int | None:
+    """Return the current transaction id, _ABORTED, or None if the connection is closed."""
+    import duckdb
+
+    try:
+        return int(driver.execute("SELECT txid_current()").fetchall()[0][0])
+    except duckdb.TransactionException:
+        return _ABORTED
+    except duckdb.Error:
+        return None
+
+
+def _ends_transaction(driver: Any, text: str) -> bool:
+    import duckdb
+
+    try:
+        statements = driver.extract_statements(text)
+    except duckdb.Error:
+        return False  # the database says what is wrong with it
+    return any(each.type == duckdb.StatementType.TRANSACTION for each in statements)
+
+
+@contextmanager
+def _creating_in(folder: Path) -> Iterator[None]:
+    """Exclude other sinks, so that none mistakes the WAL of a new database for a leftover."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        with suppress(OSError):  # Some network file systems cannot lock a folder.
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _set_leftovers_aside(database: Path) -> None:
+    """Keep DuckDB from replaying the WAL of a missing database into a new one.
+
+    The files are not deleted, because a database that was only moved still needs them.
+    """
+    mark = f"orphaned-{uuid4().hex[:8]}"
+    for suffix in ("wal", "wal.checkpoint", "wal.recovery", "doublewrite"):
+        leftover = Path(f"{database}.{suffix}")
+        if leftover.is_file():
+            aside = leftover.rename(f"{leftover}.{mark}")
+            sync_folder(database.parent)
+            logger.warning("Renamed %s to %s, because its database is gone.", leftover, aside.name)
+
+
+def _link(source: Path, target: Path) -> None:
+    try:
+        os.link(source, target)
+    except FileExistsError:
+        raise
+    except OSError:
+        # A file system without hard links. Two drivers that begin at once may both be here: the
+        # file that loses is empty.
+        if not target.exists():
+            source.rename(target)
+
+
+# ----------------------------------------------------------------------------
+# Catalog queries
+#
+# SQLAlchemy's Inspector does not fit DuckDB. It matches schema names case-sensitively and across
+# attached databases, hides schemas named pg_*, renames types and misses generated columns.
+
+
+def _same_name(one: str, other: str) -> str:
+    """Return SQL that compares names as `fold` does. lower() would also equate É and é."""
+    letters = f"'{ascii_uppercase}', '{ascii_lowercase}'"
+    return f"translate({one}, {letters}) = translate({other}, {letters})"
+
+
+_IN_SCHEMA = " WHERE database_name = current_database() AND " + _same_name(
+    "schema_name", "coalesce(:schema, current_schema())"
+)
+_HERE = f"{_IN_SCHEMA} AND {_same_name('table_name', ':name')}"
+_SCHEMA = sql.text(f"SELECT count(*) FROM duckdb_schemas(){_IN_SCHEMA}")
+_TABLE = sql.text(f"SELECT count(*) FROM duckdb_tables(){_HERE}")
+_VIEW = sql.text(f"SELECT count(*) FROM duckdb_views(){_HERE.replace('table_name', 'view_name')}")
+_COLUMNS = sql.text(
+    f"SELECT column_name, data_type, is_nullable, column_default FROM duckdb_columns(){_HERE}"
+)
+_KEYS = sql.text(
+    f"SELECT constraint_column_names FROM duckdb_constraints(){_HERE}"
+    " AND constraint_type IN ('PRIMARY KEY', 'UNIQUE')"
+)
+_INDEXES = sql.text(f"SELECT expressions FROM duckdb_indexes(){_HERE} AND is_unique")
+_DEFINITION = sql.text(
+    f"SELECT sql FROM duckdb_tables(){_HERE} UNION ALL SELECT sql FROM duckdb_indexes(){_HERE}"
+)
+_PLAIN = re.compile(r"\w+")
+# Pairs of different strings. Comparing them reveals an inexact collation, whatever its name.
+_PAIRS = (("a", "A"), ("a", "á"), ("é", "e\u0301"), ("a", "a "))
+
+
+def _is_inexact(connection: Connection, table: TableName, column: str) -> bool:
+    # A NULL that carries the column's collation.
+    nothing = f"(SELECT {quote(connection, column)} FROM {table.quoted(connection)} WHERE false)"
+    equal = " OR ".join(f"coalesce({nothing}, '{one}') = '{other}'" for one, other in _PAIRS)
+    answer: Any = connection.exec_driver_sql(f"SELECT {equal}").scalar()
+    return bool(answer)
+
+
+def _is_writable(connection: Connection, table: TableName, column: str) -> bool:
+    """Return whether the column accepts an INSERT. A failed EXPLAIN aborts no transaction."""
+    name = quote(connection, column)
+    insert = f"INSERT INTO {table.quoted(connection)} ({name}) SELECT NULL WHERE false"
+    try:
+        connection.exec_driver_sql(f"EXPLAIN {insert}")
+    except sql.exc.ProgrammingError:
+        return False
+    return True
+
+
+def _parameters(table: TableName) -> dict[str, str | None]:
+    return {"name": table.name, "schema": table.schema}
+
+
+# ----------------------------------------------------------------------------
+# Loading rows
+#
+# DuckDB reads Arrow at 6.7 million rows/s, compared with 58,000 through executemany. It also reads
+# a spool's Parquet files itself.
+
+# Options that a path could otherwise set: `a=1/` in it would add a column.
+_PARQUET = "hive_partitioning = false, union_by_name = false, filename = false"
+_PATTERN_CHARACTERS = frozenset("*?[")
+# Registering and unregistering rows takes 0.9 ms, a fifth of a small window's statement, so small
+# windows reuse one registration. Large tables are faster when registered directly.
+_ROWS_IN_PLACE_MAX = 10_000
+_IN_PLACE = "windowed_rows_in_place"
+
+
+class _InPlace:
+    """An Arrow stream that stays registered with DuckDB while its rows are replaced."""
+
+    def __init__(self, schema: pyarrow.Schema) -> None:
+        self.schema = schema
+        self._rows: pyarrow.Table | None = None
+
+    @contextmanager
+    def filled(self, rows: pyarrow.Table) -> Iterator[None]:
+        """Serve these rows inside the block."""
+        self._rows = rows
+        try:
+            yield
+        finally:
+            self._rows = None
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        # Asked outside of `filled` it is empty.
+        rows = self.schema.empty_table() if self._rows is None else self._rows
+        return rows.__arrow_c_stream__(requested_schema)
+
+
+def _in_place(connection: Connection, schema: pyarrow.Schema) -> _InPlace:
+    """Return the connection's registered stream. A rollback undoes the registration."""
+    known: _InPlace | None = connection.info.get(_IN_PLACE)
+    if known is None or not known.schema.equals(schema, check_metadata=True):
+        driver: Any = connection.connection.driver_connection
+        known = _InPlace(schema)
+        driver.register(RELATION, known)
+        if not event.contains(connection, "rollback", _forget):
+            event.listen(connection, "rollback", _forget)
+        connection.info[_IN_PLACE] = known
+    return known
+
+
+def _forget(connection: Connection) -> None:
+    connection.info.pop(_IN_PLACE, None)
+
+
+def _reads_itself(connection: Connection, spool: Spool) -> bool:
+    """Return whether DuckDB can read the spool's files directly and get the same values."""
+    if any(_PATTERN_CHARACTERS.intersection(path) for path in spool.paths):
+        return False  # it would take the name for a pattern
+    if not all(map(_is_same_in_parquet, spool.schema.types)):
+        return False
+    access = connection.exec_driver_sql("SELECT current_setting('enable_external_access')")
+    return bool(access.scalar())
+
+
+def _is_same_in_parquet(kind: pyarrow.DataType) -> bool:
+    """Exclude durations, which are plain integers in Parquet without Arrow's metadata."""
+    if arrow.is_nested(kind):
+        return all(_is_same_in_parquet(kind.field(at).type) for at in range(kind.num_fields))
+    return not arrow.is_duration(kind)
+
+
+def _dataset(spool: Spool) -> Any:
+    from pyarrow import dataset
+
+    return dataset.dataset(spool.paths, schema=spool.schema, format="parquet")
+
+
+def _literal(text: str) -> str:
+    return "'" + text.replace("'", "''") + "'"

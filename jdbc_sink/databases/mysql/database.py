@@ -1,0 +1,455 @@
+"""MySQL 8.4 and MariaDB 10.11, and their later versions. See docs/mysql.md."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, ClassVar
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.databases.base import (
+    RELATION,
+    ROWS_PER_BATCH,
+    Column,
+    Database,
+    execute,
+    fold,
+    quote,
+)
+from jdbc_sink.databases.guard import Guard
+from jdbc_sink.databases.mysql import load as mysql_load
+from jdbc_sink.databases.mysql import types as mysql_types
+from jdbc_sink.databases.mysql.types import BYTES, INTEGERS, TEXT, UNTYPED, family, sizes
+from jdbc_sink.values import opaque_type
+from windowlog.access.server_errors import diagnose
+
+if TYPE_CHECKING:
+    from types import ModuleType
+
+    from sqlalchemy import Connection, Engine
+    from sqlalchemy.types import TypeEngine
+
+    from jdbc_sink.databases.base import Deletion, Merge, TableName, ValueCheck
+    from jdbc_sink.rows import Rows
+    from windowlog.access.servers import Password
+
+# The collation that compares bytes and does not ignore trailing spaces. Each server has its own
+# name for it, and executes only the comment that is meant for it.
+_EXACT = "/*M! COLLATE utf8mb4_nopad_bin */ /*!80017 COLLATE utf8mb4_0900_bin */"
+_OPTIONS = {"engine": "InnoDB", "row_format": "DYNAMIC", "charset": f"utf8mb4 {_EXACT}"}
+_OPTIONS_SQL = " ".join(map("=".join, _OPTIONS.items()))
+# Hosted servers and clusters often demand a primary key, even of a temporary table.
+_ROW_KEY = "windowed_row BIGINT AUTO_INCREMENT INVISIBLE PRIMARY KEY"
+# InnoDB's longest key, and the most that a number or a time takes of it.
+_KEY_BYTES = 3072
+_NUMBER_BYTES = 32
+
+_MODES_ON = {"STRICT_ALL_TABLES", "NO_AUTO_VALUE_ON_ZERO", "NO_ENGINE_SUBSTITUTION"}
+_MODES_OFF = {"", "EMPTY_STRING_IS_NULL", "PAD_CHAR_TO_FULL_LENGTH", "ORACLE", "MAXDB"}
+_LONGEST_WAIT_S = 365 * 86_400
+
+# Error numbers. The drivers report most of these as OperationalError.
+_NO_TABLE = (1049, 1146, 1059, 1102, 1103)  # The last three say that no table can have the name.
+_NO_SAVEPOINT = 1305
+_BAD_DATA = {
+    *(1292, 1300, 1366, 1367, 3854, 3988),  # not a value of the type or character set
+    *(1264, 1690, 1916),  # out of range
+    *(1526, 1591),  # no partition for the row
+    *(1644, 3819, 4025),  # a trigger's SIGNAL, or a CHECK constraint
+    *(3140, 3157),  # invalid JSON
+}
+# Names that are invalid, repeated or too long; too many columns; keys that are not possible.
+_BAD_DEFINITION = {1059, 1060, 1070, 1071, 1117, 1118, 1166, 1167, 1170, 1173, 1300, 3152, 3750}
+
+
+class MySql(Database):
+    """InnoDB tables of MySQL and MariaDB. The same SQL serves both."""
+
+    transactional_ddl = False
+    placeholder_type = UNTYPED
+    table_options: ClassVar[Mapping[str, Any]] = {
+        f"{dialect}_{name}": value
+        for dialect in ("mysql", "mariadb")
+        for name, value in _OPTIONS.items()
+    }
+
+    # Connections
+
+    def engine(self, given: Any, password: Password = None) -> tuple[Engine, bool]:
+        """Return an engine that explains the error for colliding keys."""
+        engine, keep = super().engine(given, password)
+        sql.event.listen(engine, "handle_error", _explain_collision)
+        return engine, keep
+
+    def check_settings(
+        self, connection: Connection, schemas: frozenset[str | None]
+    ) -> tuple[str, str] | None:
+        """Set up the session. The sink never returns a connection to the user's pool."""
+        query = "SELECT @@sql_mode, database(), @@character_set_client"
+        with connection.begin():
+            settings: Sequence[Any] = execute(connection, query).one()
+            mode, database, charset = settings
+            modes = ",".join(sorted({*mode.split(","), *_MODES_ON} - _MODES_OFF))
+            # Sorting and grouping look only at the first max_sort_length bytes of a text.
+            execute(
+                connection,
+                f"SET sql_mode = '{modes}', time_zone = '+00:00', autocommit = 0, sql_notes = 1,"
+                f" sql_safe_updates = 0, unique_checks = 1, max_sort_length = {_KEY_BYTES + 8},"
+                f" sql_big_selects = 1, sql_select_limit = {2**64 - 1}",
+            )
+        if database is None:
+            return "the URL names no database", "Add it, as in mysql://user@host/shop."
+        if charset != "utf8mb4":
+            return f"its character set {charset} lacks characters", "Connect with charset=utf8mb4."
+        return None
+
+    def begin(self, connection: Connection, lock_wait_s: float) -> None:
+        """Limit the waits for row and table locks. The server counts whole seconds."""
+        seconds = max(1, math.ceil(min(lock_wait_s, _LONGEST_WAIT_S)))
+        if connection.info.get("windowed_lock_wait_s") != seconds:
+            limits = f"innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
+            execute(connection, f"SET {limits}")
+            connection.info["windowed_lock_wait_s"] = seconds
+
+    @contextmanager
+    def guard_transaction(self, connection: Connection) -> Iterator[None]:
+        """Block statements that commit. A savepoint reveals a commit inside a procedure."""
+        execute(connection, f"SAVEPOINT {_GUARD}")
+        driver: Any = connection.connection.driver_connection
+        seen: list[str] = []
+        rolled_back = False
+
+        def ends(statement: str) -> bool:
+            seen.append(statement)
+            return ends_transaction(statement)
+
+        def lasts() -> bool:
+            # Releasing our savepoint would also release one that sql(…) needs for later.
+            only_savepoint = len(seen) == 1 and bool(_SAVEPOINT.match(seen[0]))
+            return rolled_back or only_savepoint or _has_savepoint(driver)
+
+        with Guard(connection, ends=ends, lasts=lasts).around():
+            try:
+                yield
+            except Exception as error:
+                # A deadlock removes the savepoint too, but the window can simply be retried.
+                trouble = diagnose(error)
+                rolled_back = trouble is not None and trouble.transient
+                raise
+
+    # Errors
+
+    def is_data_error(self, error: sql.exc.DBAPIError) -> bool:
+        """Add the errors that the drivers do not classify."""
+        return super().is_data_error(error) or _number(error) in _BAD_DATA
+
+    def is_bad_definition(self, error: sql.exc.DBAPIError) -> bool:
+        """Add the errors that the drivers do not classify."""
+        return super().is_bad_definition(error) or _number(error) in _BAD_DEFINITION
+
+    # Catalog. The server compares the names, since lower_case_table_names decides how.
+
+    def has_schema(self, connection: Connection, table: TableName) -> bool:
+        """Return whether the table's database exists."""
+        query = "SELECT 1 FROM information_schema.schemata WHERE schema_name = %s"
+        return not table.schema or bool(connection.exec_driver_sql(query, (table.schema,)).all())
+
+    def is_table(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a table of this name exists."""
+        found = _about(connection, table, "table_type")
+        if not found:
+            # The catalog hides a table on which the user has no rights. This raises that error.
+            _unless_missing(connection, f"SELECT 1 FROM {table.quoted(connection)} LIMIT 0")
+        return any(kind != "VIEW" for (kind,) in found)
+
+    def is_view(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a view of this name exists."""
+        return any(kind == "VIEW" for (kind,) in _about(connection, table, "table_type"))
+
+    def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
+        """Return the columns of an existing table by lower-case name."""
+        found = {}
+        for row in _show(connection, "FULL COLUMNS", table):
+            name, declared, collation, nullable, _, default, extra = row[:7]
+            generated = bool(re.search("(VIRTUAL|STORED) GENERATED", extra))
+            filled = generated or default is not None or "auto_increment" in extra
+            kind = mysql_types.normalized(declared, nullable=nullable == "YES")
+            found[fold(name)] = Column(
+                name, kind, filled or nullable == "YES", generated, collation
+            )
+        return found
+
+    def numbered_column(self, connection: Connection, table: TableName) -> str | None:
+        """Return the AUTO_INCREMENT column."""
+        columns = _show(connection, "COLUMNS", table)
+        return next((each.Field for each in columns if "auto_increment" in each.Extra), None)
+
+    def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
+        """Return all unique indexes. An expression is a column without a name."""
+        keys: dict[str, list[str]] = {}
+        for part in _show(connection, "INDEX", table):
+            if not part.Non_unique:
+                keys.setdefault(part.Key_name, []).append(part.Column_name or "")
+        return list(keys.values())
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Accept every collation, since `merge_statements` fails if two keys do collide."""
+        return []
+
+    def table_findings(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Refuse storage engines without transactions, such as MyISAM, Aria and MEMORY."""
+        query = "SELECT engine FROM information_schema.engines WHERE transactions = 'YES'"
+        return [
+            f"its storage engine {engine} cannot roll back:"
+            f" run ALTER TABLE {table.quoted(connection)} ENGINE=InnoDB"
+            for (engine,) in _about(connection, table, "engine")
+            if engine != "InnoDB" and engine not in execute(connection, query).scalars().all()
+        ]
+
+    def definition(self, connection: Connection, table: TableName) -> str:
+        """Return the CREATE TABLE statement, without the counter that each insert moves."""
+        found = _unless_missing(connection, f"SHOW CREATE TABLE {table.quoted(connection)}")
+        return re.sub(r" AUTO_INCREMENT=\d+", "", found[0][1]) if found else ""
+
+    # Types
+
+    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+        """Map the Arrow types, and report those that cannot be stored."""
+        kinds = {field.name: mysql_types.declared_type(field.type) for field in schema}
+        findings = [
+            f"column {field.name} is {opaque_type(field.type) or field.type}:"
+            " MySQL and MariaDB cannot store this type, so cast it"
+            for field in schema
+            if not kinds[field.name]
+        ]
+        return {name: kind for name, kind in kinds.items() if kind}, findings
+
+    def fits(self, source: str, target: str) -> bool:
+        """Also accept narrower texts and times, whose values `value_check` examines."""
+        return mysql_types.fits(source, target)
+
+    def arrow_type(self, kind: str) -> pyarrow.DataType:
+        """Convert numbers only. Other values either fit by their type or not at all."""
+        return mysql_types.arrow_type(kind)
+
+    def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
+        """Share the longest possible key among its texts and bytes."""
+        long = sum(kind in (TEXT, BYTES) for kind in kinds.values())
+        each = (_KEY_BYTES - _NUMBER_BYTES * (len(kinds) - long)) // max(1, long)
+        bounded = {TEXT: f"VARCHAR({each // 4})", BYTES: f"VARBINARY({each})"}
+        return {name: bounded.get(kind, kind) for name, kind in kinds.items()}
+
+    def exact_text(self, length: int | None) -> TypeEngine[str]:
+        """Avoid TEXT, which ends at 64 KB. The collation comes from `table_options`."""
+        from sqlalchemy.dialects.mysql import LONGTEXT
+
+        return LONGTEXT() if length is None else sql.String(length)
+
+    def has_order(self, kind: str) -> bool:
+        """Exclude JSON."""
+        return kind != "JSON"
+
+    def sum_type(self, summand: str) -> str | None:
+        """Widen integers to 64 bits, and decimals to Spark's 38 digits."""
+        if family(summand) == "DECIMAL":
+            digits, places = sizes(summand)
+            return f"DECIMAL({max(38, digits)},{places})"
+        if summand in ("BIGINT UNSIGNED", "DOUBLE", UNTYPED):
+            return summand
+        return "BIGINT" if summand in INTEGERS else "DOUBLE" if summand == "FLOAT" else None
+
+    # SQL
+
+    def merge_statements(self, merge: Merge) -> list[str]:
+        """Use ON DUPLICATE KEY UPDATE, and fail if the row that it finds has another key."""
+        # No name can contain NUL, so it marks the new row until VALUES() takes its place. Unlike
+        # an alias, VALUES() has the stored column's type and collation.
+        old, new = merge.table, "\0"
+        condition = merge.condition(old, new)
+        values = {merge.key[0]: _same_key_sql(merge.key, old, new)}
+        for column, value in merge.updates(old, new).items():
+            values[column] = f"IF({condition}, {value}, {old}.{column})" if condition else value
+        updates = ", ".join(f"{old}.{column} = {value}" for column, value in values.items())
+        for column in sorted(merge.columns, key=len, reverse=True):
+            updates = updates.replace(f"{new}.{column}", f"VALUES({old}.{column})")
+        insert = f"INSERT INTO {old} ({', '.join(merge.columns)}) {merge.rows}"
+        return [f"{insert} ON DUPLICATE KEY UPDATE {updates}"]
+
+    def delete_sql(self, deletion: Deletion) -> str:
+        """Start from the window's rows. Scanning the table instead would lock all of its rows."""
+        return (
+            f"DELETE target FROM ({deletion.rows}) gone STRAIGHT_JOIN {deletion.table} AS target"
+            f" ON {deletion.condition}"
+        )
+
+    def lookup_sql(self, value: str, column: Column) -> str:
+        """Give a text the column's collation. With another, the index cannot be used."""
+        if column.collation in (None, "binary"):
+            return value
+        charset = str(column.collation).partition("_")[0]
+        return f"CONVERT({value} USING {charset}) COLLATE {column.collation}"
+
+    def staging_table_sql(self, table: str, columns: str) -> str:
+        """Return the statement that creates a staging table."""
+        # On MariaDB, the key's counter would let only one task load at a time.
+        return f"CREATE TABLE {table} ({columns} /*!80023 , {_ROW_KEY} */) {_OPTIONS_SQL}"
+
+    def window_column_statements(self, table: str, column: str) -> list[str]:
+        """Add an index, without which the DELETE would read and lock all rows."""
+        return [f"ALTER TABLE {table} ADD INDEX ({column})"]
+
+    def retype_sql(self, column: str, kind: str) -> str:
+        """Return the clause that replaces the placeholder type."""
+        return f"MODIFY COLUMN {column} {kind}"
+
+    def descending_sql(self, value: str) -> str:
+        """Leave out NULLS LAST, since NULL is the smallest value anyway."""
+        return f"{value} DESC"
+
+    def sum_sql(self, column: str, kind: str) -> str:
+        """Add zero, since MySQL notices that a double overflowed only in an addition."""
+        return f"sum({column}) + 0"
+
+    def order_sql(self, column: str, kind: str) -> str:
+        """Compare texts by their UTF-8 bytes, whatever the column's collation."""
+        return f"CONVERT({column} USING utf8mb4) {_EXACT}" if kind == TEXT else column
+
+    # Loading rows
+
+    bad_value = staticmethod(mysql_types.bad_value)
+
+    def value_check(self, kind: str, column: Column) -> ValueCheck | None:
+        """Return a check for what this column would change even in strict mode."""
+        return mysql_types.value_check(column.type)
+
+    @contextmanager
+    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+        """Fill a temporary table. A rollback does not remove it, so one may be left over."""
+        kinds, _ = self.column_types(rows.schema)
+        columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
+        execute(connection, f"DROP TEMPORARY TABLE IF EXISTS {RELATION}")
+        definition = f"({columns} /*!80023 , {_ROW_KEY} */ /*M! , {_ROW_KEY} */) {_OPTIONS_SQL}"
+        execute(connection, f"CREATE TEMPORARY TABLE {RELATION} {definition}")
+        self.append(connection, rows, RELATION)
+        yield RELATION
+
+    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+        """Load the rows through the driver's own connection."""
+        schema, batches = rows.schema, rows.to_batches(max_chunksize=ROWS_PER_BATCH)
+        failure = connection.dialect.loaded_dbapi.Error
+        try:
+            mysql_load.load_rows(connection.connection.driver_connection, table, schema, batches)
+        except failure as error:
+            raise sql.exc.DBAPIError.instance(None, None, error, failure) from None
+
+    def task_loader(self) -> ModuleType | None:
+        """Return the module that loads rows."""
+        return mysql_load
+
+
+def _number(error: Exception) -> int | None:
+    """Return the server's or the driver's number for an error."""
+    cause = error.orig if isinstance(error, sql.exc.DBAPIError) else error
+    return cause.args[0] if cause and cause.args and isinstance(cause.args[0], int) else None
+
+
+def _about(connection: Connection, table: TableName, what: str) -> Sequence[Any]:
+    query = f"SELECT {what} FROM information_schema.tables WHERE table_schema=%s AND table_name=%s"
+    schema = table.schema or connection.dialect.default_schema_name
+    return connection.exec_driver_sql(query, (schema, table.name)).all()
+
+
+def _unless_missing(connection: Connection, query: str) -> Sequence[Any]:
+    try:
+        return execute(connection, query).all()
+    except sql.exc.DBAPIError as error:
+        if _number(error) in _NO_TABLE:
+            return []
+        raise
+
+
+def _show(connection: Connection, what: str, table: TableName) -> Sequence[Any]:
+    return execute(connection, f"SHOW {what} FROM {table.quoted(connection)}").all()
+
+
+# ----------------------------------------------------------------------------
+# Keys that collide
+#
+# ON DUPLICATE KEY UPDATE changes whichever row any unique index finds. That can be the row of 'a'
+# for the key 'A', or a row that only has the same email address.
+
+_COLLISION = re.compile(r"(?s)value: '(key .* collides with the stored key .*)'$")
+# The server quotes at most 128 characters of a value.
+_SHOWN_KEY = 44
+
+
+def _same_key_sql(key: Sequence[str], old: str, new: str) -> str:
+    """Return SQL for the first key column, which fails unless both rows have the very same key."""
+
+    def shown(row: str) -> str:
+        parts = ", ".join(f"CONVERT({row}.{column} USING utf8mb4)" for column in key)
+        return f"QUOTE(LEFT(CONCAT_WS(', ', {parts}), {_SHOWN_KEY}))"
+
+    same = " AND ".join(
+        f"CAST({old}.{each} AS BINARY) <=> CAST({new}.{each} AS BINARY)" for each in key
+    )
+    # An expression cannot SIGNAL. In strict mode, a failed cast is an error that quotes its text.
+    text = f"CONCAT('key ', {shown(new)}, ' collides with the stored key ', {shown(old)})"
+    return f"IF(IF({same}, 1, CAST({text} AS SIGNED)), {old}.{key[0]}, NULL)"
+
+
+def _explain_collision(context: sql.ExceptionContext) -> None:
+    """Replace the message of the failed cast with one that says what happened."""
+    cause = context.original_exception
+    found = _COLLISION.search(str(cause.args[-1])) if cause.args else None
+    if found:
+        reason = (
+            "Either the key's collation ignores case, accents or trailing spaces (use"
+            " utf8mb4_0900_bin on MySQL, utf8mb4_nopad_bin on MariaDB), or the two rows share a"
+            " value that another index allows only once"
+        )
+        cause.args = (cause.args[0], f"The {found[1]}. {reason}")
+
+
+# ----------------------------------------------------------------------------
+# Statements that end a transaction
+
+_GUARD = "windowed_guard"
+_SAVEPOINT = re.compile(r"(?i)\s*(savepoint|release|rollback)\b")
+# Strings, quoted names and comments. The server executes the text of /*! … */.
+_NOT_SQL = re.compile(
+    r"""(?sx) '(?:\\.|[^'\\])*' | "(?:\\.|[^"\\])*" | `[^`]*`
+    | /\*M?!\d* | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*"""
+)
+_ENDS = re.compile(
+    r"""(?isx) (?:^|;) \s* (?:
+        commit | start | xa | begin (?!\s+not\s+atomic) | rollback (?!\s+(?:work\s+)?to\b)
+      | (?:create|drop) (?!\s+(?:or\s+replace\s+)?temporary\b|\s+prepare\b)
+      | alter | rename | truncate | grant | revoke | lock | flush | reset | install | uninstall
+      | analyze | check | optimize | repair | cache | load\s+index | change | stop
+      | set \s+ password | set\b [^;]* \bautocommit
+    ) \b"""
+)
+
+
+def ends_transaction(text: str) -> bool:
+    """Return whether this SQL commits or rolls back, explicitly or not."""
+    return bool(_ENDS.search(_NOT_SQL.sub(" ", text)))
+
+
+def _has_savepoint(driver: Any) -> bool:
+    try:
+        with driver.cursor() as cursor:
+            cursor.execute(f"RELEASE SAVEPOINT {_GUARD}")
+    except driver.Error as error:
+        # If the connection is gone, COMMIT will fail and the ledger decides.
+        return _number(error) != _NO_SAVEPOINT
+    return True

@@ -1,0 +1,5 @@
+"""PostgreSQL."""
+
+from jdbc_sink.databases.postgresql.database import PostgreSql
+
+__all__ = ["PostgreSql"]

@@ -1,0 +1,1 @@
+"""Writes to any other database through SQLAlchemy alone."""

@@ -1,0 +1,235 @@
+"""The write modes as plain SELECT, UPDATE, INSERT and DELETE with bound parameters.
+
+For a mode with a key, the driver first combines the window's rows of each key. Then, batch by
+batch, it looks up which keys are stored, updates those rows and inserts the others. The UPDATE
+computes from the stored values, so a change by another transaction is not lost. An upsert's deletes
+take a pass of their own before that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from decimal import MAX_PREC, localcontext
+from itertools import groupby, islice
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import pyarrow.compute as compute
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from jdbc_sink.databases.base import ROWS_PER_BATCH, TableName, fold
+from jdbc_sink.generic.types import plain_type
+from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
+from jdbc_sink.values import is_delete
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+    from sqlalchemy.types import TypeEngine
+
+    from jdbc_sink.rows import Rows
+
+Row = dict[str, Any]
+Key = tuple[Any, ...]
+# Oracle allows 1,000 values in a list, and SQL Server 2,100 parameters in a statement.
+_PARAMETERS_PER_LOOKUP = 500
+_AGGREGATES: Mapping[str, Callable[[list[Any]], Any]] = {"sum": sum, "min": min, "max": max}
+
+
+class Target:
+    """An existing table. Its methods take column names as the frame spells them."""
+
+    def __init__(self, name: TableName, types: Mapping[str, TypeEngine[Any]]) -> None:
+        # Parameters are named after a column's key, which unlike its name is safe in any driver.
+        self._columns = {
+            fold(column): sql.Column(column, kind, key=f"c{number}")
+            for number, (column, kind) in enumerate(types.items())
+        }
+        columns = self._columns.values()
+        self._table = sql.Table(name.name, sql.MetaData(), *columns, schema=name.schema)
+
+    def write(
+        self, connection: Connection, mode: Mode, rows: Rows, window_id: int
+    ) -> tuple[Any, ...] | None:
+        """Apply the rows. If this returns an ambiguous key, the caller must roll back."""
+        if isinstance(mode, Upsert | Accumulate):
+            return self._merge(connection, mode, rows) if rows.num_rows else None
+        added = {}
+        if isinstance(mode, ReplaceWindow):
+            connection.execute(self._table.delete().where(self._old(mode.column) == window_id))
+            added = {mode.column: window_id}
+        for batch in _batches(self._python_rows(rows), ROWS_PER_BATCH):
+            self._insert(connection, [row | added for row in batch])
+        return None
+
+    def _merge(
+        self, connection: Connection, mode: Upsert | Accumulate, rows: Rows
+    ) -> tuple[Any, ...] | None:
+        if isinstance(mode, Accumulate):
+            combine = dict(mode.combine)
+        else:
+            others = (name for name in rows.schema.names if name not in (*mode.key, mode.flag))
+            combine = dict.fromkeys(others, "last")
+        update, ordered = self._update(mode, combine), _sorted(rows, mode.key)
+        size = _PARAMETERS_PER_LOOKUP // len(mode.key)
+        if mode.flag is not None and compute.any(is_delete(ordered, mode.flag)).as_py():
+            changes = self._changes(ordered, mode, combine)
+            for deletes in _batches(((key, row) for key, row, gone in changes if gone), size):
+                self._delete(connection, mode, deletes)
+        changes = self._changes(ordered, mode, combine)
+        for batch in _batches(((key, row) for key, row, gone in changes if not gone), size):
+            for key, row in batch:
+                if row is None:
+                    return tuple(key)
+            stored = self._stored_keys(connection, mode.key, [key for key, _ in batch])
+            if stored and combine:
+                known = [row for key, row in batch if key in stored]
+                connection.execute(update, self._parameters(known, "new_"))
+            self._insert(connection, [row for key, row in batch if key not in stored])
+        return None
+
+    def _changes(
+        self, ordered: pyarrow.Table, mode: Upsert | Accumulate, combine: Mapping[str, str]
+    ) -> Iterator[tuple[Key, Row | None, bool]]:
+        """Yield each key, its combined row or None if it is ambiguous, and whether that deletes."""
+        rows = self._python_rows(ordered, mode.flag)
+        for key, group in groupby(rows, lambda row: tuple(row[name] for name in mode.key)):
+            same, flags = list(group), {False}
+            if mode.flag is not None:
+                same = _newest(same, mode.order_by)
+                flags = {bool(row.pop(mode.flag)) for row in same}
+            if flags == {False}:
+                yield key, _combined(same, combine, mode.order_by), False
+            else:
+                yield (key, same[0], True) if flags == {True} else (key, None, False)
+
+    def _delete(
+        self, connection: Connection, mode: Upsert | Accumulate, deletes: list[tuple[Key, Row]]
+    ) -> None:
+        stored = self._stored_keys(connection, mode.key, [key for key, _ in deletes])
+        conditions = [self._old(key) == self._new(key) for key in mode.key]
+        names = list(mode.key)
+        if mode.order_by is not None:
+            conditions.append(self._not_older(mode.order_by))
+            names.append(mode.order_by)
+        known = [{name: row[name] for name in names} for key, row in deletes if key in stored]
+        if known:
+            delete = self._table.delete().where(*conditions)
+            connection.execute(delete, self._parameters(known, "new_"))
+
+    def _not_older(self, order_by: str) -> sql.ColumnElement[bool]:
+        old = self._old(order_by)
+        return old.is_(None) | (self._new(order_by) >= old)
+
+    def _stored_keys(
+        self, connection: Connection, names: Sequence[str], keys: list[tuple[Any, ...]]
+    ) -> set[tuple[Any, ...]]:
+        columns = [self._old(name) for name in names]
+        wanted: sql.ColumnElement[bool]
+        if len(columns) == 1:
+            wanted = columns[0].in_([value for (value,) in keys])
+        else:
+            # SQL Server has no IN for tuples.
+            pairs = (zip(columns, key, strict=True) for key in keys)
+            wanted = sql.or_(*(sql.and_(*(old == new for old, new in each)) for each in pairs))
+        stored = {tuple(row) for row in connection.execute(sql.select(*columns).where(wanted))}
+        for other in stored.difference(keys):
+            reason = (
+                f"the database takes a key of this window for the stored key {other!r}, although"
+                " they differ: normalise the keys, or give the column a binary collation"
+            )
+            raise sql.exc.IntegrityError(None, None, ValueError(reason))
+        return stored
+
+    def _update(self, mode: Upsert | Accumulate, combine: Mapping[str, str]) -> sql.Update:
+        update = self._table.update().where(*(self._old(key) == self._new(key) for key in mode.key))
+        newer = None
+        if mode.order_by is not None:
+            newer = self._not_older(mode.order_by)
+            if isinstance(mode, Upsert):
+                update, newer = update.where(newer), None
+        values = {self._old(name): self._merged(name, how, newer) for name, how in combine.items()}
+        return update.values(values)
+
+    def _merged(
+        self, name: str, how: str, newer: sql.ColumnElement[bool] | None
+    ) -> sql.ColumnElement[Any]:
+        old, new = self._old(name), self._new(name)
+        if how == "sum":
+            return sql.func.coalesce(old + new, old, new)
+        if how == "last":
+            return new if newer is None else sql.case((newer, new), else_=old)
+        wins = new < old if how == "min" else new > old
+        return sql.case((old.is_(None) | wins, new), else_=old)
+
+    def _old(self, name: str) -> sql.Column[Any]:
+        return self._columns[fold(name)]
+
+    def _new(self, name: str) -> sql.BindParameter[Any]:
+        column = self._old(name)
+        return sql.bindparam(f"new_{column.key}", type_=column.type)
+
+    def _insert(self, connection: Connection, rows: list[Row]) -> None:
+        if rows:
+            connection.execute(self._table.insert(), self._parameters(rows, ""))
+
+    def _parameters(self, rows: list[Row], prefix: str) -> list[Row]:
+        keys = {name: prefix + self._old(name).key for name in rows[0]}
+        return [{key: row[name] for name, key in keys.items()} for row in rows]
+
+    def _python_rows(self, rows: Rows, flag: str | None = None) -> Iterator[Row]:
+        schema = pyarrow.schema(
+            (field.name, field.type if field.name == flag else self._bound_type(field))
+            for field in rows.schema
+        )
+        for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
+            yield from batch.cast(schema).to_pylist()
+
+    def _bound_type(self, field: pyarrow.Field) -> pyarrow.DataType:
+        stored = self._old(field.name).type
+        if isinstance(stored, sql.DateTime):
+            # A column without a zone gets an instant's time in UTC.
+            return pyarrow.timestamp("us", "UTC" if stored.timezone else None)
+        if arrow.is_boolean(field.type) and not isinstance(stored, sql.Boolean):
+            return pyarrow.int8()
+        return field.type
+
+
+def _sorted(rows: Rows, key: Sequence[str]) -> pyarrow.Table:
+    schema = pyarrow.schema((field.name, plain_type(field.type)) for field in rows.schema)
+    table = pyarrow.Table.from_batches([batch.cast(schema) for batch in rows.to_batches()])
+    return table.sort_by([(name, "ascending") for name in key])
+
+
+def _combined(rows: list[Row], combine: Mapping[str, str], order_by: str | None) -> Row | None:
+    """Combine the rows of one key. Return None if the newest ones differ in a `last` column."""
+    if len(rows) == 1:
+        return rows[0]
+    newest = _newest(rows, order_by)
+    result = dict(newest[0])
+    for name, how in combine.items():
+        if how != "last":
+            result[name] = _aggregate(rows, name, how)
+        elif any(row[name] != result[name] for row in newest):
+            return None
+    return result
+
+
+def _newest(rows: list[Row], order_by: str | None) -> list[Row]:
+    if order_by is None or len(rows) == 1:
+        return rows
+    greatest = _aggregate(rows, order_by, "max")
+    return [row for row in rows if row[order_by] == greatest]
+
+
+def _aggregate(rows: list[Row], name: str, how: str) -> Any:
+    values = [row[name] for row in rows if row[name] is not None]
+    # By default, Python rounds sums of decimals to 28 digits.
+    with localcontext(prec=MAX_PREC):
+        return _AGGREGATES[how](values) if values else None
+
+
+def _batches(items: Iterable[Any], size: int) -> Iterator[list[Any]]:
+    rest = iter(items)
+    while batch := list(islice(rest, size)):
+        yield batch

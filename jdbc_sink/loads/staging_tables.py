@@ -1,0 +1,232 @@
+"""Staging tables on a server, which Spark's tasks fill and the window's transaction reads.
+
+Each task attempt marks its rows with a UUID and returns it with their number. Spark hands the
+driver one receipt for each partition, and only rows with those UUIDs count.
+
+`windowed_stage_SINK_LOG_WINDOW_TOKEN` belongs to one attempt at one window. Another driver's table
+is dropped only after its window is committed, because until then that driver may commit it.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+import sqlalchemy as sql
+
+from jdbc_sink.connections import Connections, one_line
+from jdbc_sink.databases.base import TableName, execute
+from jdbc_sink.errors import DatabaseFailed, DatabaseUnavailable, DatabaseUnusable, StagingFailed
+from jdbc_sink.loads.spools import folder_name
+from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, staging_schema, task_function
+from jdbc_sink.target.server_rows import ServerRows, unpacked
+from jdbc_sink.target.table import converted_schema
+from windowlog.access.servers import task_login
+from windowlog.access.spark import without_jvm_logs
+from windowlog.access.urls import redacted
+from windowlog.errors import KitError, NotHeld
+
+if TYPE_CHECKING:
+    import pyarrow
+    from pyspark.sql import DataFrame
+    from sqlalchemy import Connection, Engine
+
+    from jdbc_sink.databases.base import Database
+    from jdbc_sink.target.writer import Writer
+    from windowlog.access.login import Login
+    from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
+
+_OTHERWISE = 'Or pass load="driver", or a folder that the driver and the executors share as spool=.'
+_PACKAGES = {"psycopg": '"psycopg[binary]" pgpq', "psycopg2": "psycopg2-binary pgpq"}
+_PACKAGES |= {"pymysql": '"PyMySQL[rsa]"', "MySQLdb": "mysqlclient"}
+_TASK_ERROR = re.compile(rf"{FAILED} (import|connect|load): (.*)")
+# Spark needs these itself, before any code of ours runs.
+_NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
+
+
+class StagingTables:
+    """The staging tables of one sink, in `schema`. Call `open` first."""
+
+    def __init__(
+        self, engine: Engine, database: Database, connections: Connections, schema: str | None
+    ) -> None:
+        self._engine = engine
+        self._database = database
+        self._connections = connections
+        self._schema = schema
+        self._own: list[str] = []
+        self._prefix = self._sink = ""
+
+    def open(self, owner: Sequence[str], sink: str) -> None:
+        """Begin a run. `owner` identifies the sink within its database."""
+        self._prefix = f"windowed_stage_{folder_name(owner)[:12]}_"
+        self._sink = sink
+
+    def fill(
+        self,
+        frame: DataFrame,
+        schema: pyarrow.Schema,
+        writer: Writer,
+        window: Window,
+        max_rejects: int,
+    ) -> ServerRows:
+        """Compute the frame into a new staging table. Errors of the frame itself propagate.
+
+        Raises:
+            StagingFailed: A package, a right or a route to the server is missing.
+            NotHeld: The load broke off and can be repeated.
+        """
+        stored = converted_schema(schema, writer.conversions)
+        try:
+            table = self._create(stored, window)
+            login, loader = self._login(window), self._database.task_loader()
+            assert loader is not None
+            job = Job(login, loader.load_rows, table, schema, writer.rules(), max_rejects)
+            receipts = self._run(frame, job, window)
+        except DatabaseUnavailable as error:
+            reason = f"{self._connections.name} is unavailable: {error.values['reason']}"
+            raise NotHeld(sink=self._sink, window_id=window.id, reason=reason) from error
+        refused = unpacked((each.refused for each in receipts if each.refused), schema)
+        # These rows are not in the table. They would be lost if the driver found no fault in them.
+        for number in range(min(len(refused), max_rejects + 1)):
+            if writer.refusal(refused.slice(number, 1)) is None:
+                reason = "a task refused a value that the driver accepts"
+                raise self._failed(window, reason, "Install the same pyarrow on all machines.")
+        return ServerRows(
+            connections=self._connections,
+            sink=self._sink,
+            window_id=window.id,
+            table=table,
+            schema=stored,
+            attempts=[each.attempt for each in receipts if each.stored],
+            num_rows=sum(each.stored for each in receipts),
+            size_bytes=sum(each.size_bytes for each in receipts),
+            refused=refused,
+        )
+
+    def _login(self, window: Window) -> Login:
+        try:
+            login = task_login(self._engine)
+        except sql.exc.DBAPIError as error:
+            raise self._no_connection(window, one_line(redacted(error.orig))) from None
+        except Exception as error:
+            self._connections.raise_if_known(error)  # such as a failed password function
+            raise
+        if login is None:
+            reason = "the way this engine connects cannot be sent to a task"
+            raise self._failed(window, reason, "Pass a URL instead of the engine.")
+        return login
+
+    def _create(self, schema: pyarrow.Schema, window: Window) -> str:
+        """Create a table and return its quoted name."""
+        kinds, _ = self._database.column_types(staging_schema(schema))
+        columns = ", ".join(f"{name} {kind}" for name, kind in kinds.items())
+
+        def create(connection: Connection) -> str:
+            name = f"{self._prefix}{_log_mark(window.log_id)}_{window.id}_{uuid4().hex[:8]}"
+            table = self._quoted(connection, name)
+            execute(connection, self._database.staging_table_sql(table, columns))
+            self._own.append(name)
+            return table
+
+        try:
+            return self._connections.run(create)
+        except (DatabaseUnusable, DatabaseFailed) as error:
+            reason = f"a staging table cannot be created: {error.values['reason']}"
+            remedy = "Allow this user to CREATE and DROP tables in the schema of the ledger table."
+            raise self._failed(window, reason, remedy) from None
+
+    def _quoted(self, connection: Connection, name: str) -> str:
+        # A task's connection may have another search path.
+        schema = self._schema or self._database.default_schema(connection)
+        return TableName(name, schema).quoted(connection)
+
+    def _run(self, frame: DataFrame, job: Job, window: Window) -> list[Any]:
+        function = task_function(job)
+        # mapInArrow takes a dot in a column's name for a path.
+        numbered = frame.toDF(*(f"c{number}" for number in range(len(job.schema))))
+        try:
+            with without_jvm_logs():
+                receipts = numbered.mapInArrow(function, RECEIPT)
+            return receipts.collect()
+        except Exception as error:
+            if found := _TASK_ERROR.search(str(error)):
+                raise self._task_failure(found[1], redacted(found[2]), job, window) from None
+            if found := _NO_ARROW.search(str(error)):
+                package = (found[1] or found[2]).lower()
+                remedy = f"Run this for the driver and every executor: pip install {package}."
+                raise self._failed(window, found[0], remedy) from error
+            raise
+
+    def _task_failure(self, step: str, reason: str, job: Job, window: Window) -> KitError:
+        if step == "load":
+            reason = f"a task could not fill the staging table: {reason}"
+            return NotHeld(sink=self._sink, window_id=window.id, reason=reason)
+        if step == "import":
+            packages = _PACKAGES.get(job.login.driver, job.login.driver)
+            return self._failed(window, reason, f"On every executor, run: pip install {packages}.")
+        return self._no_connection(window, reason)
+
+    def _no_connection(self, window: Window, reason: str) -> StagingFailed:
+        # If the driver has lost its connection too, this reports an outage instead.
+        with self._connections.transaction(reads=True) as connection:
+            execute(connection, "SELECT 1")
+        remedy = (
+            "Check that every executor can reach the server under this URL and has the files that"
+            " it names, and that the server allows one connection for each running task."
+        )
+        return self._failed(window, f"tasks cannot connect: {reason}", remedy)
+
+    def _failed(self, window: Window, reason: str, remedy: str) -> StagingFailed:
+        return StagingFailed(
+            sink=self._sink,
+            window_id=window.id,
+            database=self._connections.name,
+            reason=reason,
+            remedy=f"{remedy} {_OTHERWISE}",
+        )
+
+    def drop(self) -> None:
+        """Drop the tables of this run. After an outage, the next call tries again."""
+        self._own = self._drop(self._own)
+
+    def sweep(self, log_id: str, held: int) -> None:
+        """Drop the tables of windows up to `held` and of other logs. None can be committed."""
+        try:
+            with self._connections.transaction(reads=True) as connection:
+                names = sql.inspect(connection).get_table_names(self._schema)
+        except KitError as error:
+            logger.warning("Sink %s could not look for old staging tables: %s", self._sink, error)
+            return
+        ours = re.compile(self._prefix + r"([0-9a-f]{8})_(\d+)_[0-9a-f]{8}")
+        found = filter(None, map(ours.fullmatch, names))
+        self._drop(
+            each[0] for each in found if each[1] != _log_mark(log_id) or int(each[2]) <= held
+        )
+
+    def _drop(self, names: Iterable[str]) -> list[str]:
+        """Return the tables that are left because the server was unavailable."""
+        left = []
+        for name in names:
+            try:
+                with self._connections.transaction() as connection:
+                    execute(connection, f"DROP TABLE IF EXISTS {self._quoted(connection, name)}")
+            except DatabaseUnavailable:
+                left.append(name)
+            except KitError as error:
+                message = (
+                    "Sink %s could not drop the staging table %s. The next run tries again: %s"
+                )
+                logger.warning(
+                    message, self._sink, name, error.values.get("reason", "it is in use")
+                )
+        return left
+
+
+def _log_mark(log_id: str) -> str:
+    return folder_name([log_id])[:8]

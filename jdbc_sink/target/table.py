@@ -1,0 +1,360 @@
+"""Creates a target table, or checks that it suits a frame."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from dataclasses import field as dataclass_field
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.conversion import are_related, coarser, completed, shape_of
+from jdbc_sink.databases.base import TableName, execute, fold, quote
+from jdbc_sink.errors import TargetUnsuitable
+from jdbc_sink.generic.database import Generic
+from jdbc_sink.modes import Mode, OwnStatements
+from jdbc_sink.statements import RANK, Terms
+from windowlog.access.urls import redacted
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases.base import Column, Database, ValueCheck
+
+logger = logging.getLogger(__name__)
+
+
+# The values of `evolve`.
+FAIL = "fail"
+ADD_COLUMNS = "add_columns"
+_NUMBERED = "the database would replace it with a generated row id"
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion:
+    """The type that a frame's column is converted to, and the finding if a value would change."""
+
+    type: pyarrow.DataType
+    finding: str
+
+    def remark(self, source: pyarrow.DataType) -> str:
+        """Return the finding for a table that is refused before any value has been tried."""
+        harmless = are_related(source, self.type)
+        return self.finding + (", which is accepted if the values fit" if harmless else "")
+
+
+def converted_schema(
+    schema: pyarrow.Schema, conversions: Mapping[str, Conversion]
+) -> pyarrow.Schema:
+    """Return the schema that a frame has after the conversions."""
+    return pyarrow.schema(
+        pyarrow.field(field.name, conversions[field.name].type)
+        if field.name in conversions
+        else field
+        for field in schema
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class TargetTable:
+    """One target table with its mode.
+
+    Attributes:
+        in_window: The ledger has moved in the current transaction, so nothing may commit it.
+        stored: The table's columns by lower-case name, as `prepare` last found them.
+    """
+
+    name: TableName
+    mode: Mode
+    sink: str
+    database: Database
+    evolve: str = FAIL
+    in_window: bool = False
+    stored: dict[str, Column] = dataclass_field(default_factory=dict)
+
+    def exists(self, connection: Connection) -> bool:
+        """Return whether a table or view of this name exists."""
+        database = self.database
+        return database.is_table(connection, self.name) or database.is_view(connection, self.name)
+
+    def terms(
+        self, connection: Connection, kinds: Mapping[str, str], source: str, window_id: int
+    ) -> Terms:
+        """Collect what the mode needs to build its statements."""
+
+        def spelled(column: str) -> str:
+            there = self.stored.get(fold(column))
+            return quote(connection, column if there is None else there.name)
+
+        casts = self.casts(connection, kinds)
+        values = {spelled(column): casts.get(column, quote(connection, column)) for column in kinds}
+        if any(name != value for name, value in values.items()):
+            selected = ", ".join(f"{value} AS {name}" for name, value in values.items())
+            source = f"(SELECT {selected} FROM {source}) typed"
+        return Terms(
+            table=self.name.quoted(connection),
+            source=source,
+            columns=tuple(kinds),
+            kinds={**kinds, **{column: self.stored[fold(column)].type for column in casts}},
+            stored=self.stored,
+            quote=spelled,
+            database=self.database,
+            window_id=window_id,
+        )
+
+    def casts(self, connection: Connection, kinds: Mapping[str, str]) -> dict[str, str]:
+        """Return SQL for those columns of the frame that need a cast to the table's type."""
+        values = {
+            column: self.database.cast_sql(quote(connection, column), kinds[column], there)
+            for column, there in self._stored_for(kinds).items()
+        }
+        return {name: value for name, value in values.items() if value != quote(connection, name)}
+
+    def value_checks(self, kinds: Mapping[str, str]) -> dict[str, ValueCheck]:
+        """Return the checks that the table's columns need, by column of the frame."""
+        return {
+            column: check
+            for column, there in self._stored_for(kinds).items()
+            if (check := self.database.value_check(kinds[column], there)) is not None
+        }
+
+    def _stored_for(self, kinds: Mapping[str, str]) -> dict[str, Column]:
+        names = self._without_flag(kinds)
+        return {name: self.stored[fold(name)] for name in names if fold(name) in self.stored}
+
+    def _without_flag(self, kinds: Mapping[str, str]) -> dict[str, str]:
+        return {name: kind for name, kind in kinds.items() if name != self.mode.flag}
+
+    def _flag_conversions(self, schema: pyarrow.Schema) -> dict[str, Conversion]:
+        """Refuse a delete flag that is not boolean. One that has only NULLs is converted."""
+        flag = self.mode.flag
+        if flag is None or flag not in schema.names or schema.field(flag).type == pyarrow.bool_():
+            return {}
+        finding = f"column {flag} is {schema.field(flag).type}, but delete= needs a boolean"
+        if schema.field(flag).type != pyarrow.null():
+            self.refuse([f"{finding}: compute one in the transform, such as op = 'd'"])
+        return {flag: Conversion(pyarrow.bool_(), finding)}
+
+    def _check_names(self, names: Sequence[str]) -> None:
+        """Refuse the reserved column name, and names that differ only in letter case."""
+        folded = [fold(name) for name in names]
+        twice = sorted({name for name in folded if folded.count(name) > 1})
+        findings = [f"the frame has column {name} twice" for name in twice]
+        if RANK in folded:
+            findings.append(f"the frame has a column {RANK}, a name that the sink reserves")
+        self.refuse(findings)
+
+    def prepare(
+        self, connection: Connection, schema: pyarrow.Schema
+    ) -> tuple[dict[str, str], dict[str, Conversion]]:
+        """Create or check the table, or raise TargetUnsuitable with all findings.
+
+        Return the SQL types of the converted frame, and the conversions that it needs.
+        """
+        if not schema.names and self.database.is_table(connection, self.name):
+            return {}, {}  # Arrow infers no columns from an empty list of rows.
+        self._check_names(schema.names)
+        kinds, findings = self.database.column_types(schema)
+        conversions = {
+            field.name: Conversion(
+                coarser(field.type),
+                f"column {field.name} is {field.type}, which is stored as {coarser(field.type)}",
+            )
+            for field in schema
+            if not kinds.get(field.name) and coarser(field.type) != field.type
+        } | self._flag_conversions(schema)
+        if conversions:
+            schema = converted_schema(schema, conversions)
+            kinds, findings = self.database.column_types(schema)
+        if self.mode.makes_table and self.database.is_table(connection, self.name):
+            if not findings:
+                self._replace_placeholders(connection, schema)
+            conversions |= self._conversions(connection, self._without_flag(kinds))
+            if conversions:
+                kinds, findings = self.database.column_types(converted_schema(schema, conversions))
+        remarks = [each.remark(schema.field(name).type) for name, each in conversions.items()]
+        self._create_or_check(connection, kinds, findings, remarks)
+        if self.mode.makes_table:
+            self.stored.update(self.database.columns(connection, self.name))
+        return kinds, conversions
+
+    def _conversions(
+        self, connection: Connection, kinds: Mapping[str, str]
+    ) -> dict[str, Conversion]:
+        found, conversions = self.database.columns(connection, self.name), {}
+        for column, kind in kinds.items():
+            there = found.get(fold(column))
+            if kind and there is not None and not self.database.fits(kind, there.type):
+                wanted = self.database.arrow_type(there.type)
+                if column in self.mode.sums() and wanted == pyarrow.float32():
+                    wanted = pyarrow.null()  # A sum would be rounded even if each value fits.
+                finding = f"column {column} is {there.type} and the frame's is {kind}"
+                conversions[column] = Conversion(wanted, finding)
+        return conversions
+
+    def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
+        """Give the frame's types to columns that were created without one."""
+        database, placeholder = self.database, self.database.placeholder_type
+        found, typed = database.columns(connection, self.name), []
+        for field in schema:
+            there = None if field.name == self.mode.flag else found.get(fold(field.name))
+            if there is not None and placeholder is not None and placeholder in there.type:
+                old = database.arrow_type(there.type)
+                if there.type == placeholder or shape_of(old):
+                    new = completed(old, field.type)
+                    typed += [field.with_type(new)] if new != old else []
+        if not typed:
+            return
+        kinds, _ = database.column_types(pyarrow.schema(typed))
+        any_row = database.first_row_sql(f"SELECT 1 FROM {self.name.quoted(connection)}")
+        if kinds.keys() & set(self.mode.key) and not execute(connection, any_row).first():
+            # A key column cannot be altered. It has no type only if all windows were empty.
+            self._define(connection, "DROP", "")
+            self._create(connection, {each.name: each.type for each in found.values()} | kinds)
+            return
+        for column, kind in kinds.items():
+            change = database.retype_sql(quote(connection, column), self._stored_type(column, kind))
+            self._define(connection, "ALTER", change)
+
+    def _create_or_check(
+        self,
+        connection: Connection,
+        kinds: Mapping[str, str],
+        findings: Sequence[str],
+        remarks: Sequence[str],
+    ) -> None:
+        database = self.database
+        if not self.mode.makes_table:
+            self.refuse([*findings, *self._custom_findings(connection)])
+            return
+        if not kinds:
+            findings = [*findings, "the frame has no columns"]
+        findings = [*findings, *self.mode.findings(kinds, self.database)]
+        if database.is_view(connection, self.name):
+            self.refuse([*findings, "it is a view, not a table"])
+        added = dict.fromkeys(self.mode.added(), database.window_id_type)
+        kinds = self._without_flag(kinds) | added
+        if database.is_table(connection, self.name):
+            new = self._new_columns(connection, kinds)
+            there = {column: kind for column, kind in kinds.items() if column not in new}
+            findings += [
+                *self._column_findings(connection, there),
+                *self._key_findings(connection),
+                *database.table_findings(connection, self.name, self.mode.key),
+            ]
+            if findings:
+                self.refuse([*findings, *remarks])
+            for column in new:
+                definition = self._definition(connection, column, kinds[column])
+                logger.info("Sink %s: adding column %s to %s.", self.sink, column, self.name)
+                self._define(connection, "ALTER", f"{database.add_column} {definition}")
+            return
+        if not database.has_schema(connection, self.name):
+            findings.append(f"there is no schema {self.name.schema}: create it first")
+        self.refuse([*findings, *database.name_findings(connection, self.name)])
+        self._create(connection, kinds)
+
+    def _custom_findings(self, connection: Connection) -> Iterator[str]:
+        if isinstance(self.mode, OwnStatements) and isinstance(self.database, Generic):
+            yield (
+                "the mode sql(…) needs a temporary table, which the sink cannot create in this"
+                " database: use call(…)"
+            )
+        if self.database.is_table(connection, self.name):
+            yield from self.database.table_findings(connection, self.name, ())
+        elif not self.database.is_view(connection, self.name):
+            yield "it does not exist: create it first"
+
+    def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
+        logger.info("Sink %s: creating table %s.", self.sink, self.name)
+        kinds = {**kinds, **self.database.key_types({key: kinds[key] for key in self.mode.key})}
+        definitions = [self._definition(connection, *column) for column in kinds.items()]
+        if self.mode.key:
+            keys = ", ".join(quote(connection, column) for column in self.mode.key)
+            definitions.append(f"PRIMARY KEY ({keys})")
+        self._define(connection, "CREATE", f"({', '.join(definitions)}){self._options(connection)}")
+        for column in self.mode.added():
+            names = self.name.quoted(connection), quote(connection, column)
+            for statement in self.database.window_column_statements(*names):
+                execute(connection, statement)
+
+    def _options(self, connection: Connection) -> str:
+        """Return `Database.table_options` as the end of a CREATE TABLE statement."""
+        table = sql.Table(self.name.name, sql.MetaData(), **self.database.table_options)
+        compiler: Any = sql.schema.CreateTable(table).compile(connection)
+        return str(compiler.post_create_table(table))
+
+    def _new_columns(self, connection: Connection, kinds: Mapping[str, str]) -> list[str]:
+        """Return the columns to add to the existing table."""
+        if self.evolve != ADD_COLUMNS:
+            return []
+        found = self.database.columns(connection, self.name)
+        return [
+            column for column in kinds if fold(column) not in found and column not in self.mode.key
+        ]
+
+    def _definition(self, connection: Connection, column: str, kind: str) -> str:
+        return f"{quote(connection, column)} {self._stored_type(column, kind)}"
+
+    def _stored_type(self, column: str, kind: str) -> str:
+        return (self.database.sum_type(kind) or kind) if column in self.mode.sums() else kind
+
+    def _define(self, connection: Connection, verb: str, what: str) -> None:
+        if self.in_window and not self.database.transactional_ddl:
+            self.refuse(["it was altered while the window was computed: start again"])
+        try:
+            execute(connection, f"{verb} TABLE {self.name.quoted(connection)} {what}")
+        except sql.exc.DBAPIError as error:
+            if self.database.is_bad_definition(error):
+                self.refuse([redacted(error.orig)])
+            # SQLite reports a type that a STRICT table rejects as an OperationalError.
+            if "unknown datatype" not in str(error.orig):
+                raise
+            self.refuse([f"{redacted(error.orig)}: add the column yourself"])
+
+    def never_null(self, connection: Connection) -> dict[str, str]:
+        """Return the lower-case names of the columns that must not get NULL, with the reason."""
+        refused = dict.fromkeys(self.mode.key, "a key may not be NULL")
+        if not self.mode.makes_table:
+            return refused
+        column = self.database.numbered_column(connection, self.name)
+        numbered = {} if column is None else {column: _NUMBERED}
+        return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
+
+    def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
+        found = self.database.columns(connection, self.name)
+        for column, kind in kinds.items():
+            there = found.get(fold(column))
+            if there is None:
+                yield f"column {column} ({kind}) is missing"
+            elif there.generated:
+                yield f"column {column} is generated by the database and cannot be written"
+            elif column in self.mode.added() and not self.database.fits(kind, there.type):
+                yield f"column {column} is {there.type} and the frame's is {kind}"
+        given = {fold(column) for column in kinds}
+        for folded, there in found.items():
+            if folded not in given and not there.optional:
+                yield f"column {there.name} is NOT NULL and not in the frame"
+
+    def _key_findings(self, connection: Connection) -> Iterator[str]:
+        if not self.mode.key:
+            return
+        database = self.database
+        unique = [set(map(fold, key)) for key in database.unique_keys(connection, self.name)]
+        if set(map(fold, self.mode.key)) not in unique:
+            keys = ", ".join(self.mode.key)
+            yield f"it has no primary key or unique constraint on exactly ({keys})"
+        there = database.columns(connection, self.name)
+        keys_there = [column for column in self.mode.key if fold(column) in there]
+        for column in database.inexact_keys(connection, self.name, keys_there):
+            yield f"the collation of column {column} makes distinct keys equal: use a binary one"
+
+    def refuse(self, findings: Sequence[str]) -> None:
+        """Raise TargetUnsuitable if there are findings."""
+        if findings:
+            raise TargetUnsuitable(
+                table=str(self.name), sink=self.sink, findings="; ".join(findings)
+            )

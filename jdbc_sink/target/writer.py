@@ -1,0 +1,306 @@
+"""Converts and checks a window's rows, and writes them to one table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+import pyarrow
+import pyarrow.types as arrow
+
+from jdbc_sink.conversion import Changed, Unrelated, advice, convert
+from jdbc_sink.databases.base import execute, fold
+from jdbc_sink.databases.guard import Aborted, Ended
+from jdbc_sink.errors import AmbiguousKey, BadValue, TransactionEnded
+from jdbc_sink.generic.database import Generic
+from jdbc_sink.modes import OwnFunction, OwnStatements, check_done
+from jdbc_sink.rows import Spool, as_table, count_nulls, parts_of, pieces_of
+from jdbc_sink.statements import Terms, repeated_key_sql
+from jdbc_sink.target.server_rows import RowRules, ServerRows
+from jdbc_sink.target.table import Conversion, TargetTable, converted_schema
+from jdbc_sink.values import findings_by_column, has_null
+from windowlog.errors import Choice, pipeline_command
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases.base import Column, ValueCheck
+    from jdbc_sink.rows import Rows
+    from windowlog.window import Window
+
+_REMEDY = "Remove COMMIT, ROLLBACK, close() and anything that implies them from your code."
+_BLOCKED = (
+    f"tried to end the sink's transaction. That was blocked, and nothing was written. {_REMEDY}"
+)
+_ENDED = (
+    "ended the sink's transaction, so the window may be partly written. Check table"
+    f" {{table}} before you run again. {_REMEDY}"
+)
+_SUPPRESSED = (
+    "suppressed a database error that aborted the transaction, so nothing was written. Let"
+    " the error propagate, or avoid it by querying the table first."
+)
+
+
+def change_of_mode(advice: str, sink: str, failed: Window) -> Choice:
+    """Add the command that a changed mode needs. `--from now` would skip the failed window."""
+    adopt = pipeline_command("adopt", sink, "--from", str(failed.id))
+    return f"{advice}, and confirm the changed mode before you run again", adopt
+
+
+@dataclass(frozen=True, slots=True)
+class Writer:
+    """Writes rows to one table.
+
+    Attributes:
+        kinds: The SQL type of each column.
+        checks: The value checks that the table's columns need, by column of the frame.
+        checked: The table's columns that `checks` were made for.
+        direct: Rows are appended as they are, without a relation in between.
+    """
+
+    target: TargetTable
+    kinds: Mapping[str, str]
+    rows_per_statement: int
+    never_null: Mapping[str, str]
+    conversions: Mapping[str, Conversion]
+    checks: Mapping[str, ValueCheck]
+    checked: Sequence[Column]
+    direct: bool
+
+    def accepts_rows_of(self, earlier: Writer) -> bool:
+        """Return whether rows that the earlier writer converted and checked still suit."""
+        same = (self.never_null, self.conversions) == (earlier.never_null, earlier.conversions)
+        return same and all(column in earlier.checked for column in self.checked)
+
+    def converted(self, rows: Rows) -> Rows:
+        """Return the rows in the table's types. Raise TargetUnsuitable if a value would change."""
+        if rows.num_rows and not self.kinds and self.target.mode.makes_table:
+            self.target.refuse(["the frame has no columns"])
+        if not self.conversions:
+            return rows
+        if isinstance(rows, Spool):
+            return rows.rewritten(converted_schema(rows.schema, self.conversions), self.converted)
+        rows, findings = self._convert(rows)
+        self.target.refuse(findings)
+        return rows
+
+    def _convert(self, rows: pyarrow.Table) -> tuple[pyarrow.Table, list[str]]:
+        """Convert and report changed values. Unrelated types raise, as they are no dead letters."""
+        findings, unrelated = [], False
+        for name, conversion in self.conversions.items():
+            try:
+                column = convert(rows[name], conversion.type)
+                rows = rows.set_column(rows.schema.get_field_index(name), name, column)
+            except Changed as value:
+                finding = f"{conversion.finding}, so {value} cannot be stored unchanged"
+                findings.append(finding + advice(rows[name].type, conversion.type))
+                unrelated |= isinstance(value, Unrelated)
+        if unrelated:
+            self.target.refuse(findings)
+        return rows, findings
+
+    def check(self, rows: Rows, window: Window, *, thorough: bool = False) -> None:
+        """Raise BadValue for NULL in a key, or for what `Database.bad_values` finds."""
+        for column, value, reason in self._findings(rows, thorough=thorough)[:1]:
+            raise BadValue(
+                sink=self.target.sink,
+                column=column,
+                value=value,
+                window_id=window.id,
+                reason=reason,
+            )
+
+    def refusal(self, rows: Rows) -> str | None:
+        """Return why these rows would be rejected, or None."""
+        for piece in pieces_of(rows, rows.schema.names) if self.conversions else [rows]:
+            converted, changed = self._convert(piece)
+            if changed:
+                return changed[0]
+            for column, value, reason in self._findings(converted, thorough=True):
+                return f"column {column} holds {value}: {reason}"
+        return None
+
+    def _findings(self, rows: Rows, *, thorough: bool) -> list[tuple[str, str, str]]:
+        empty = [
+            (column, "NULL", self.never_null[fold(column)])
+            for column, flag in self._required(rows.schema.names).items()
+            if count_nulls(rows, column)
+            and (
+                flag is None
+                or any(has_null(piece, column, flag) for piece in pieces_of(rows, [column, flag]))
+            )
+        ]
+        # The checks of single columns may rely on valid values.
+        return empty + self.target.database.bad_values(rows, thorough=thorough) or [
+            finding
+            for column, check in self.checks.items()
+            for finding in findings_by_column(rows, [column], check)
+        ]
+
+    def _required(self, columns: Iterable[str]) -> dict[str, str | None]:
+        """Return the columns that must not be NULL, each with the flag that exempts a row."""
+        mode = self.target.mode
+        return {
+            column: None if column in mode.key else mode.flag
+            for column in columns
+            if fold(column) in self.never_null and column != mode.flag
+        }
+
+    def rules(self) -> RowRules:
+        """Return the same conversions and checks for Spark's tasks."""
+        general = [(column, self.target.database.bad_value) for column in self.kinds]
+        return RowRules(
+            types={column: each.type for column, each in self.conversions.items()},
+            never_null=self._required(self.kinds),
+            checks=[*general, *self.checks.items()],
+        )
+
+    def write(self, connection: Connection, rows: Rows | ServerRows, window: Window) -> None:
+        """Apply the rows to the table. Raise AmbiguousKey if rows of one key conflict."""
+        database, mode = self.target.database, self.target.mode
+        if isinstance(mode, OwnFunction):
+            self._call(connection, mode, as_table(rows), window)
+        elif isinstance(mode, OwnStatements):
+            with self._named_relation(connection, rows) as source:
+                for statement in mode.statements(self._terms(connection, source, window)):
+                    with self._guarded(connection, f"the statement {statement[:80]!r}", window):
+                        execute(connection, statement)
+        elif not isinstance(database, Generic):
+            self._by_parts(connection, rows, window)
+        elif key := database.write_rows(connection, self.target.name, mode, rows, window.id):
+            raise self._ambiguous(key, window)
+
+    @contextmanager
+    def _named_relation(self, connection: Connection, rows: Rows | ServerRows) -> Iterator[str]:
+        """Yield a table with the rows. Unlike our subquery, the user can give it an alias."""
+        local = (
+            pyarrow.Table.from_batches([], rows.schema) if isinstance(rows, ServerRows) else rows
+        )
+        with self.target.database.relation(connection, local) as name:
+            if isinstance(rows, ServerRows):
+                execute(connection, f"INSERT INTO {name} SELECT * FROM {rows.source(connection)}")
+            yield name
+
+    def _by_parts(self, connection: Connection, rows: Rows | ServerRows, window: Window) -> None:
+        database, mode = self.target.database, self.target.mode
+        for statement in mode.setup_statements(self._terms(connection, "", window)):
+            execute(connection, statement)
+        if not rows.num_rows:
+            return
+        if isinstance(rows, ServerRows):
+            source = rows.source(connection)
+            repeats = self._repeats(connection, source, window)
+            self._apply(connection, source, window, repeats=repeats)
+            return
+        # A server limits its own memory, and would have to receive the parts a second time.
+        split = parts_of(rows, self.rows_per_statement) if database.in_file else [rows]
+        if self.direct:
+            # Appending needs no memory for grouping. For 10 million spooled rows, one statement is
+            # a sixth faster than ten.
+            database.append(connection, rows, self.target.name.quoted(connection))
+        elif len(split) == 1:
+            # The check and the statements share one relation, since creating it may copy the rows.
+            with database.source(connection, rows) as source:
+                distinct = self._has_distinct_keys(connection, rows, window)
+                repeats = not distinct and self._repeats(connection, source, window)
+                self._apply(connection, source, window, repeats=repeats)
+        else:
+            self._apply_split(connection, rows, split, window)
+
+    def _apply_split(
+        self, connection: Connection, rows: Rows, parts: Sequence[Rows], window: Window
+    ) -> None:
+        database, mode = self.target.database, self.target.mode
+        repeats = True
+        if mode.ambiguity_queries(self._terms(connection, "", window)):
+            with database.relation(connection, rows) as source:
+                repeats = self._repeats(connection, source, window)
+                if repeats and mode.flag is not None:
+                    # A deleted row leaves no order_by behind, so another part could restore it.
+                    self._apply(connection, source, window, repeats=True)
+                    return
+                terms = self._terms(connection, source, window, repeats=repeats)
+                for statement in mode.delete_statements(terms):
+                    execute(connection, statement)
+        for part in parts:
+            with database.relation(connection, part) as source:
+                terms = self._terms(connection, source, window, repeats=repeats)
+                for statement in mode.statements(terms):
+                    execute(connection, statement)
+
+    def _apply(self, connection: Connection, source: str, window: Window, *, repeats: bool) -> None:
+        mode, terms = self.target.mode, self._terms(connection, source, window, repeats=repeats)
+        for statement in (*mode.delete_statements(terms), *mode.statements(terms)):
+            execute(connection, statement)
+
+    def _has_distinct_keys(self, connection: Connection, rows: Rows, window: Window) -> bool:
+        """Return True if Arrow can tell that no key repeats, which saves a server a query."""
+        mode = self.target.mode
+        if self.target.database.in_file or not isinstance(rows, pyarrow.Table):
+            return False
+        if not mode.ambiguity_queries(self._terms(connection, "", window)):
+            return False
+        casts = self.target.casts(connection, self.kinds)
+        exact = (arrow.is_integer, arrow.is_string, arrow.is_date32, arrow.is_timestamp)
+        if any(key in casts or not any(test(rows[key].type) for test in exact) for key in mode.key):
+            return False
+        # Arrow would read a name that starts with a dot as a path.
+        names = [str(number) for number in range(len(mode.key))]
+        keys = rows.select(mode.key).rename_columns(names)
+        return len(keys.group_by(names, use_threads=False).aggregate([])) == len(rows)
+
+    def _repeats(self, connection: Connection, source: str, window: Window) -> bool:
+        """Return False if all keys are known to be distinct. Raise AmbiguousKey on a conflict."""
+        mode = self.target.mode
+        terms = self._terms(connection, source, window)
+        ambiguity_queries = mode.ambiguity_queries(terms)
+        if not ambiguity_queries:
+            return True
+        if execute(connection, repeated_key_sql(terms, mode.key)).first() is None:
+            return False
+        for query in ambiguity_queries:
+            found = execute(connection, query).first()
+            if found is not None:
+                raise self._ambiguous(found, window)
+        return True
+
+    def _ambiguous(self, values: Sequence[object], window: Window) -> AmbiguousKey:
+        pairs = zip(self.target.mode.key, values, strict=True)
+        key = ", ".join(f"{name}={value!r}" for name, value in pairs)
+        sink = self.target.sink
+        advice = "Or pass the mode an order_by= column that tells them apart"
+        choices = [
+            ("Combine these rows in the transform, and run again", ""),
+            change_of_mode(advice, sink, window),
+        ]
+        return AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
+
+    def _terms(
+        self, connection: Connection, source: str, window: Window, *, repeats: bool = True
+    ) -> Terms:
+        terms = self.target.terms(connection, self.kinds, source, window.id)
+        return replace(terms, repeats=repeats)
+
+    def _call(
+        self, connection: Connection, mode: OwnFunction, rows: pyarrow.Table, window: Window
+    ) -> None:
+        assert mode.function is not None
+        with self._guarded(connection, "the function of call()", window):
+            check_done(mode.function, mode.function(connection, rows, window))
+
+    @contextmanager
+    def _guarded(self, connection: Connection, what: str, window: Window) -> Iterator[None]:
+        try:
+            with self.target.database.guard_transaction(connection):
+                yield
+        except Ended as ended:
+            outcome = _BLOCKED if ended.prevented else _ENDED.format(table=self.target.name)
+            raise TransactionEnded(
+                sink=self.target.sink,
+                what=what,
+                window_id=window.id,
+                outcome=_SUPPRESSED if isinstance(ended, Aborted) else outcome,
+            ) from ended

@@ -1,0 +1,1 @@
+"""Runs a pipeline: the start, the steps of each window, triggers and signals."""

@@ -1,0 +1,257 @@
+"""`deterministic=False`: a two-phase commit of a window's outputs.
+
+    phase one   compute each frame once, have every sink stage it, store the rows
+    decision    create the manifest exclusively; from now on these rows are the window
+    phase two   each sink commits them; a replay reads them from the recording
+
+No sink commits before the decision is durable (I9). An error in phase one leaves no trace, so the
+next attempt computes the window again.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from windowed.run_errors import DecisionRefused
+from windowed.spark.frames import arrow_schema, cached, convertible
+from windowed.spark.plans import shared_parts
+from windowed.state import Made, NextState, State
+from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
+    from windowlog.contracts import Frame, Output, Sink
+    from windowlog.recordings import Decided, Recordings
+
+# Rows that go back to Spark get one task, and so one file of a FileSink, for each so many bytes.
+_TASK_BYTES = 32 * 2**20
+_CHANGES = ("replacement", "put", "delete")
+
+
+@dataclass(frozen=True)
+class _Rows:
+    """A computed frame, and Spark's schema as JSON unless it was made without Spark."""
+
+    table: pyarrow.Table
+    schema: str | None
+
+    def as_frame(self, spark: SparkSession | None) -> Frame:
+        if spark is None:
+            return self.table
+        from pyspark.sql.types import StructType
+
+        # Spark rejects a table that has no batches.
+        table = self.table if len(self.table) else self.table.schema.empty_table()
+        schema = None if self.schema is None else StructType.fromJson(json.loads(self.schema))
+        return spark.createDataFrame(table, schema).coalesce(1 + table.nbytes // _TASK_BYTES)
+
+
+class _Unfit(Exception):
+    """The pipeline has changed since the decision."""
+
+
+class TwoPhases:
+    """One attempt at one window. Finding out whether it is decided takes one listing.
+
+    Args:
+        recordings: Where the rows and the decision are stored.
+        window_id: The number of the decision.
+        digest: What the decision is about. A decision with another digest does not count.
+        run_id: The run that attempts the window.
+
+    Attributes:
+        decided: The decision, once there is one.
+    """
+
+    def __init__(self, recordings: Recordings, window_id: int, digest: str, run_id: str) -> None:
+        self._recordings = recordings
+        self._window_id = window_id
+        self._digest = digest
+        self._run_id = run_id
+        self.decided, self._attempt = recordings.decision(window_id, digest)
+        self._rows: list[_Rows] = []
+        # The number in `_rows` of each sink's frame or tables, and of each part of the state.
+        self._layout: dict[str, Any] = {}
+
+    def compute(self, made: Made) -> None:
+        """Compute each distinct frame once, into the driver's memory."""
+        frames: dict[int, Frame] = {}
+
+        def number(frame: Frame) -> int:
+            frames.setdefault(id(frame), frame)
+            return list(frames).index(id(frame))
+
+        sinks = {
+            name: {t: number(f) for t, f in out.items()}
+            if isinstance(out, Mapping)
+            else number(out)
+            for name, out in made.outputs.items()
+        }
+        changes = {part: getattr(made.state, part, None) for part in _CHANGES}
+        state = {part: number(frame) for part, frame in changes.items() if frame is not None}
+        self._layout = {"sinks": sinks, "state": None if made.state is None else state}
+        with cached(shared_parts(list(frames.values()))):
+            alone = len(frames) == 1
+            self._rows = [self._collected(frame, alone=alone) for frame in frames.values()]
+
+    def _collected(self, frame: Frame, *, alone: bool) -> _Rows:
+        if isinstance(frame, pyarrow.Table):
+            return _Rows(frame, None)
+        frame = convertible(frame)
+        try:
+            # A frame whose plan was already optimized ignores later caches, but its copy does not.
+            table = (frame if alone else frame.alias("recorded")).toArrow()
+        except Exception:
+            arrow_schema(frame, self._recordings.pipeline)  # It names a column of the wrong type.
+            raise
+        return _Rows(table, frame.schema.json())
+
+    def decide(self) -> None:
+        """Store the computed rows, then the decision. Raises Fenced if another driver was first."""
+        frames: list[Any] = [
+            {
+                "pieces": self._recordings.write(self._window_id, self._run_id, rows.table),
+                "schema": rows.schema,
+            }
+            for rows in self._rows
+        ]
+        outputs = {**self._layout, "frames": frames}
+        place = self._window_id, self._attempt, self._digest, self._run_id
+        self.decided = self._recordings.decide(*place, outputs)
+
+    def discard(self) -> None:
+        """Give up the decision, so that the window is computed again."""
+        assert self.decided is not None, "only a decided window is discarded"
+        self._recordings.discard(self._window_id, self._run_id, self.decided.attempt)
+        self._attempt = self.decided.attempt + 2
+        self.decided = None
+
+    def made(
+        self, spark: SparkSession | None, sinks: Mapping[str, Sink], state: State | None = None
+    ) -> Made:
+        """Return the computed or recorded rows for these sinks, and for the state."""
+        as_arrow = [name for name, sink in sinks.items() if sink.takes_arrow]
+        return self._made(spark, sinks, state, as_arrow=as_arrow)
+
+    def frames(self, spark: SparkSession | None, sinks: Mapping[str, Sink]) -> Mapping[str, Output]:
+        """Return the recorded rows as a transform would have returned them."""
+        return self._made(spark, sinks, None, as_arrow=()).outputs
+
+    def _made(
+        self,
+        spark: SparkSession | None,
+        sinks: Mapping[str, Sink],
+        state: State | None,
+        *,
+        as_arrow: Collection[str],
+    ) -> Made:
+        layout = self._layout or (self.decided.outputs if self.decided else {})
+        rows = cache(self._rows.__getitem__ if self._layout else self._read)
+        frame = cache(lambda number: rows(number).as_frame(spark))
+        outputs: dict[str, Output] = {}
+        for name, sink in sinks.items():
+            get = (lambda number: rows(number).table) if name in as_arrow else frame
+            at = _place_of(name, sink, layout["sinks"])
+            outputs[name] = {t: get(n) for t, n in at.items()} if sink.tables else get(at)
+        return Made(outputs, None if state is None else _update(state, layout["state"], frame))
+
+    def _read(self, number: int) -> _Rows:
+        assert self.decided is not None, "compute() comes first unless the window is decided"
+        recorded = self.decided.outputs["frames"][number]
+        try:
+            return _Rows(self._recordings.read(recorded["pieces"]), recorded["schema"])
+        except RecordingLost as error:
+            if self._recordings.decision(self._window_id, self._digest)[0] == self.decided:
+                raise
+            evidence = "it has finished the window and deleted its recording"
+            raise Fenced(pipeline=self._recordings.pipeline, evidence=evidence) from error
+
+    @contextmanager
+    def explaining(
+        self,
+        what: str,
+        holders: Callable[[], Collection[str]],
+        discarding: Callable[[Decided], Choice],
+    ) -> Iterator[None]:
+        """After the decision, raise DecisionRefused for an error that a retry would not mend.
+
+        Args:
+            what: The window, batch or run, for the message.
+            holders: Returns the sinks that hold it.
+            discarding: Returns how the user discards the decision: as words, or as a command.
+        """
+        try:
+            yield
+        except (Fenced, CommitUnknown):
+            raise
+        except Exception as error:
+            if self.decided is None:
+                raise
+            refusal = self._refusal(error, what, holders(), discarding(self.decided))
+            if not _may_pass(error):
+                raise refusal from error
+            if type(error) is NotHeld:
+                # It is retried. If it keeps coming back, the user needs the same way out.
+                choices = [*error.choices, refusal.choices[-1]]
+                raise NotHeld(choices=choices, **error.values) from error
+            raise
+
+    def _refusal(
+        self, error: Exception, what: str, holders: Collection[str], discard: Choice
+    ) -> DecisionRefused:
+        cause = str(error).partition("\n")[0]
+        if isinstance(error, NotHeld):
+            cause = f"sink {error.values['sink']} answered: {error.values['reason']}"
+        elif not isinstance(error, KitError | _Unfit):
+            cause = f"{type(error).__name__}: {cause}"
+        names = ", ".join(sorted(holders))
+        cost = f". The rows in {names} stay, and may then differ from the others" if names else ""
+        fix = (
+            "If the cause is in the sink, correct it and run again. The same rows are then written"
+        )
+        again = f"If the rows are wrong, correct the transform and {discard[0]}{cost}"
+        return DecisionRefused(
+            what=what,
+            pipeline=self._recordings.pipeline,
+            standing=f"It is committed in {names}." if names else "No sink has committed it.",
+            cause=cause,
+            choices=[(fix, ""), (again, discard[1])],
+        )
+
+
+def _may_pass(error: Exception) -> bool:
+    if isinstance(error, KitError):
+        return error.passing and not (isinstance(error, NotHeld) and error.refuses_rows)
+    return isinstance(error, OSError)
+
+
+def _place_of(name: str, sink: Sink, recorded: Mapping[str, Any]) -> Any:
+    """Return the number of a sink's frame, or the numbers of its tables."""
+    first, *others = recorded.values()
+    # A sink that was added or renamed since then can take what all others got.
+    at = recorded.get(name, first if all(other == first for other in others) else None)
+    if at is None:
+        raise _Unfit(f"They were recorded for the sinks {sorted(recorded)}, and not for {name}.")
+    tables = sorted(at) if isinstance(at, Mapping) else []
+    if tables != sorted(sink.tables):
+        raise _Unfit(f"They were recorded for the tables {tables} of sink {name}.")
+    return at
+
+
+def _update(
+    state: State, recorded: Mapping[str, int] | None, frame: Callable[[int], DataFrame]
+) -> NextState:
+    if recorded is None:
+        raise _Unfit("They were recorded when the pipeline had no state.")
+    parts = {part: frame(number) for part, number in recorded.items()}
+    if "replacement" in parts:
+        return state.replace(parts["replacement"])
+    return state.change(**parts) if parts else state.unchanged()

@@ -1,0 +1,125 @@
+"""Step 0: how a run opens the components of its pipeline and decides how to recover."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from windowed.components import Parts
+from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
+from windowed.recovery.refusals import command_line, sink_location
+from windowed.recovery.table import Decision, decide, refusal_error
+from windowed.run_errors import TargetNotEmpty
+from windowlog.contracts import InputContext, SinkContext, StateContext
+from windowlog.errors import Fenced, warn
+from windowlog.wiring import Held
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from windowed.recovery.facts import Facts
+    from windowlog.contracts import Recorder
+
+logger = logging.getLogger(__name__)
+
+
+def decide_start(
+    parts: Parts, run_id: str, spark: SparkSession | None = None
+) -> tuple[Facts, Decision]:
+    """Open the log and the sinks, and decide how to recover.
+
+    Before refusing, read everything again: if it has changed, another driver is at work, and this
+    raises Fenced instead.
+    """
+    facts = open_and_read(parts, run_id, spark)
+    decision = decide(facts)
+    if not decision.refused:
+        return facts, decision
+    again = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+    if again != facts or parts.log.overtaken():
+        evidence = "a sink's ledger or the log changed while this run was reading them"
+        raise Fenced(pipeline=parts.pipeline, evidence=evidence)
+    raise refusal_error(parts.located(), facts, decision)
+
+
+def open_and_read(
+    parts: Parts, run_id: str, spark: SparkSession | None = None, *, observes: bool = False
+) -> Facts:
+    """Open the log, the sinks and the state store, and read the facts. Creates nothing."""
+    header = parts.log.open(parts.pipeline, run_id)
+    for name, sink in parts.sinks.items():
+        names = parts.pipeline, name, header.log_id, run_id
+        sink.open(SinkContext(*names, observes, inputs=parts.inputs))
+    if parts.store is not None:
+        parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))
+    return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+
+def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
+    """Warn on a first run if another job may already have written the inputs' data to a target."""
+    filled = [sink for sink in facts.sinks if sink.target.rows]
+    shared = [name for name, source in parts.inputs.items() if not source.is_consumed]
+    if not filled or not shared or facts.log.newest > 0 or facts.header.positions:
+        return
+    parts = parts.located()
+    found = " and ".join(
+        f"{sink_location(parts, sink.name).target} already has {sink.target.rows:,}"
+        f" row{'' if sink.target.rows == 1 else 's'}"
+        for sink in filled
+    )
+    commands = "".join(
+        f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n" for name in shared
+    )
+    logger.warning("%s: this is the first run, but %s", parts.pipeline, found)
+    text = (
+        f"This is the first run of pipeline {parts.pipeline!r}, but {found}. Each input is read"
+        " from its beginning, unless its options set another start. If another job wrote those"
+        " rows from the same data, this run writes them again: stop it and check for duplicates."
+        f" To read only future data, run this before a first run:\n{commands}"
+        "Once a window is logged, use `reset` with `--to end` instead."
+    )
+    warn(TargetNotEmpty(f"{text}\n{parts.locator_note}".rstrip()))
+
+
+def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:
+    """Create the log's header and each sink's ledger row, so that every window is an update.
+
+    The header comes first: rows with a log id that no header has would be refused as another log's.
+    """
+    new = [sink for sink in facts.sinks if sink.held is None]
+    if not new:
+        return
+    parts.log.create()
+    for sink in new:
+        first = parts.log.header.first
+        row = Held(
+            parts.log.header.log_id, first - 1, parts.log.header.digest, run_id, sink.identity
+        )
+        parts.sinks[sink.name].adopt(None, row)
+
+
+def open_inputs(
+    parts: Parts,
+    spark: SparkSession | None,
+    *,
+    read_only: bool = False,
+    waiting: Callable[[Sequence[str]], None] = lambda _: None,
+    recorder: Recorder | None = None,
+) -> None:
+    """Open every input with its memory and the plans it may not have folded."""
+    for name, source in parts.inputs.items():
+        memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))
+        source.open(
+            InputContext(
+                spark,
+                name,
+                memory,
+                partial(parts.log.plans_after, name),
+                skips_of=lambda at: parts.log.read(at).skips,
+                waiting=waiting,
+                in_run=not read_only,
+                recorder=recorder or parts.log.recorder(),
+            )
+        )

@@ -1,0 +1,618 @@
+"""Runs of a pipeline: triggers, end conditions, signals, restarts, and the user's own loop."""
+
+from __future__ import annotations
+
+import _thread
+import logging
+import math
+import signal
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from datetime import datetime
+from types import FrameType
+from typing import TYPE_CHECKING, Any
+
+from windowed.components import error_name
+from windowed.engine.loop import Loop, Timing, opened_loop
+from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
+from windowed.progress import Summary
+from windowed.run_errors import OutOfTurn, TimedOut
+from windowed.spark.frames import outputs_by_sink
+from windowed.state import Made, NextState, State, check_next
+from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
+from windowlog.errors import BadArgument, Fenced, KitError
+
+if TYPE_CHECKING:
+    from windowlog.contracts import Frame
+    from windowlog.values import Bounds
+    from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
+
+
+# ----------------------------------------------------------------------------
+# Triggers and end conditions
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """The seconds between the starts of two windows; 0 means no pause. See `every`."""
+
+    interval_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Until:
+    """When a run ends. See `drained`, `windows` and `forever`.
+
+    Attributes:
+        drain: End when the data that existed at the start is committed.
+        count: End after this many new windows.
+        timeout_s: Raise TimedOut after this many seconds.
+        retry: Restart after a transient failure.
+    """
+
+    drain: bool = False
+    count: int | None = None
+    timeout_s: float | None = None
+    retry: bool = False
+
+
+def every(seconds: float) -> Trigger:
+    """Start a window at a fixed interval. If one takes longer, the next follows at once.
+
+    Args:
+        seconds: The interval, above 0.
+
+    Raises:
+        BadArgument: The interval is not a number above 0 and below 1e9.
+
+    Example:
+        >>> every(10)
+        Trigger(interval_s=10.0)
+    """
+    value: object = seconds
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e9:
+        allowed = "Pass a number of seconds above 0 and below 1e9"
+        raise BadArgument(argument="every(seconds)", value=seconds, allowed=allowed)
+    return Trigger(float(value))
+
+
+def drained() -> Until:
+    """Run until all data that existed at the start is committed. Suits cron and Airflow.
+
+    The run waits for data that exists but is not ready, such as a file still being written.
+    """
+    return Until(drain=True)
+
+
+def windows(count: int, *, timeout_s: float | None = None) -> Until:
+    """Run until a number of new windows are committed, waiting for data if necessary.
+
+    Args:
+        count: The number of windows. Replayed windows do not count.
+        timeout_s: Seconds after which the run raises TimedOut, checked between windows. Default:
+            no limit.
+
+    Raises:
+        BadArgument: `count` is not a whole number of 1 or more, or `timeout_s` is not above 0.
+
+    Example:
+        >>> windows(3, timeout_s=60).count
+        3
+    """
+    value: object = count
+    if isinstance(value, bool) or not isinstance(value, int) or value < 1:
+        allowed = "Pass a whole number of 1 or more"
+        raise BadArgument(argument="windows(count)", value=count, allowed=allowed)
+    if timeout_s is not None and not timeout_s > 0:
+        allowed = "Pass a number of seconds above 0, or None to wait without a limit"
+        raise BadArgument(argument="timeout_s", value=timeout_s, allowed=allowed)
+    return Until(count=count, timeout_s=timeout_s)
+
+
+def forever() -> Until:
+    """Run until stopped, and restart after transient failures as `Pipeline(retry=)` says."""
+    return Until(retry=True)
+
+
+# ----------------------------------------------------------------------------
+# Run
+
+# How often listeners and sinks hear that a run is still idle, however often it polls.
+STILL_IDLE_S = 0.5
+# A backlog is planned from one listing. Newer data is noticed after at most this long.
+BOUNDS_AGE_S = 5.0
+# A slow listing is used for this many times as long as it took, or each window would wait for one.
+BOUNDS_AGE_FACTOR = 5
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+# The longest delay before `wait` handles a signal that was delivered to another thread.
+SIGNAL_POLL_S = 0.5
+
+
+class Run:
+    """A run of a pipeline, as returned by `Pipeline.start`.
+
+    `stop` and `progress` may be used from any thread.
+
+    Attributes:
+        progress: A Summary of the windows committed so far.
+
+    Example:
+        >>> from windowed import Pipeline, forever
+        >>> from windowed.testing import ListSink, RowsInput
+        >>> sink = ListSink()
+        >>> pipeline = Pipeline(
+        ...     "copy",
+        ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
+        ...     transform=lambda words: words,
+        ...     sinks={"out": sink},
+        ...     log="copy.log",
+        ... )
+        >>> run = pipeline.start(None, until=forever())
+        >>> run.stop()
+        >>> run.wait().stopped
+        True
+    """
+
+    def __init__(
+        self,
+        make_loop: Callable[[], Loop],
+        make: Callable[[Window, Mapping[str, Any], State | None], Made],
+        *,
+        until: Until,
+        trigger: Trigger,
+        pipeline: str,
+        signalled: Callable[[str], None] | None = None,
+    ) -> None:
+        self._make_loop = make_loop
+        self._make = make
+        self._until = until
+        self._trigger = trigger
+        self._stop = _WakingStop()
+        self._signalled = False
+        self._on_signal = signalled
+        self._thread: threading.Thread | None = None
+        self._ended = threading.Event()
+        self._error: BaseException | None = None
+        self._new_windows = 0
+        self._failures = 0
+        self._in_flight: int | None = None
+        self._timing = Timing()
+        self.progress = Summary(pipeline, range(0), 0, 0, 0, 0)
+
+    def start(self) -> None:
+        """Run in a daemon thread. The process need not wait: unfinished work is replayed."""
+        self._thread = threading.Thread(target=self._background, name="windowed", daemon=True)
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Ask the run to end after the current window. Returns at once."""
+        self._stop.set()
+
+    def wait(self) -> Summary:
+        """Wait for the end, then return the summary or raise the run's error.
+
+        Meanwhile, signals are handled as in `Pipeline.run`.
+        """
+        assert self._thread is not None, "start() comes first"
+        with self._signals(), interrupting(self._thread, self._ended):
+            # Poll, because the kernel may deliver a signal to any thread and Python handles it only
+            # when this one wakes. Avoid `join`: once interrupted, it treats the thread as ended.
+            while not self._ended.wait(SIGNAL_POLL_S):
+                pass
+        if self._error is not None:
+            raise self._error
+        return self.progress
+
+    def execute(self) -> Summary:
+        """Run in the calling thread and return the summary."""
+        with self._signals():
+            self._work()
+        return self.progress
+
+    def _background(self) -> None:
+        try:
+            self._work()
+        except BaseException as error:  # noqa: BLE001 (handed to `wait`, whatever it is)
+            self._error = error
+        finally:
+            self._ended.set()
+
+    def _work(self) -> None:
+        try:
+            self._run_with_retries()
+        except Exception as error:
+            logger.error("%s: failed with %s", self.progress.pipeline, error_name(error))
+            raise
+        logger.info("%s", self.progress)
+
+    def _run_with_retries(self) -> None:
+        while True:
+            loop = self._make_loop()
+            loop.stop, loop.timing = self._stop, self._timing
+            retry = loop.parts.retry
+            try:
+                with opened_loop(loop), retry.applied(), self._cut_short(loop):
+                    self._run_windows(loop)
+                    away = loop.parts.is_mirror_away()
+                self.progress = replace(self.progress, mirror_away=away)
+                return
+            except CutShort as cut:
+                self.progress = replace(self.progress, stopped=True, unheld=cut.window_id)
+                return
+            except Exception as error:
+                self._failures += 1
+                restarts = self._until.retry and self._failures != retry.run_attempts
+                if not restarts or not _is_transient(error):
+                    raise
+                self._wait_to_restart(loop, error)
+            if self._stop.is_set():
+                self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
+                return
+
+    def _wait_to_restart(self, loop: Loop, error: Exception) -> None:
+        pipeline, cause = loop.parts.pipeline, error_name(error)
+        if self._stop.is_set():
+            logger.warning("%s: not restarting after %s: the run was stopped", pipeline, cause)
+            return
+        pause_s = loop.parts.retry.pause_s(self._failures)
+        message = "%s: restarting in %g s after %s (failure %d in a row)"
+        logger.warning(message, pipeline, pause_s, cause, self._failures)
+        loop.listener.retrying(error, pause_s)
+        loop.clock.wait(pause_s, self._stop)
+
+    @contextmanager
+    def _cut_short(self, loop: Loop) -> Iterator[None]:
+        """Raise CutShort if an error only means that the stop signal also ended Spark."""
+        try:
+            yield
+        except Exception as error:
+            # A background run may see Spark end before the main thread sees the signal.
+            if self._thread is not None and isinstance(error, OSError):
+                self._stop.wait(2 * SIGNAL_POLL_S)
+            if self._signalled and spark_is_gone(loop.spark, error):
+                raise CutShort(self._in_flight) from error
+            raise
+
+    def _run_windows(self, loop: Loop) -> None:
+        started_s = loop.clock.monotonic_s()
+        cache = _BoundsCache(loop, fixed=self._until.drain)
+        due_s = started_s
+        # Only real pauses can end early, and neither a drain nor a trigger wants data sooner.
+        watches = isinstance(loop.clock, SystemClock) and not (
+            self._until.drain or self._trigger.interval_s
+        )
+        woken = self._stop.woken if watches else None
+        idle = _IdlePeriod(loop, woken)
+        while not self._stop.is_set():
+            replayed = loop.replayed
+            idle.begin_poll()
+            window = loop.next(cache.bounds)
+            if window is None:
+                if not cache.reused and self._wait_for_more(loop, cache, idle):
+                    return
+                cache.expire()
+            else:
+                idle = _IdlePeriod(loop, woken)
+                self._in_flight = window.id
+                self._run_window(loop, window, fresh=loop.replayed == replayed)
+                if self._until.count is not None and self._new_windows >= self._until.count:
+                    return
+            self._check_timeout(loop, started_s)
+            if self._trigger.interval_s:
+                due_s = self._pause(loop, cache, due_s)
+        self.progress = replace(self.progress, stopped=True)
+
+    def _run_window(self, loop: Loop, window: Window, *, fresh: bool) -> None:
+        def make() -> Made:
+            frames = loop.read(window)
+            with loop.timing.step("transform"):
+                return self._make(window, frames, loop.state)
+
+        loop.work(window, make)
+        self._update_progress(loop, window, fresh=fresh)
+
+    def _wait_for_more(self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod) -> bool:
+        """Return True if the run is drained. Otherwise wait for new data and return False."""
+        names = loop.waiting(cache.bounds())
+        if self._until.drain and not names:
+            loop.listener.polled(loop.lag())
+            return True
+        expects_data = names or self._trigger.interval_s or self._until.timeout_s
+        idle.wait(names, SHORT_PAUSE_S if expects_data else math.inf)
+        self._failures = 0  # The inputs have answered, and no window is unfinished.
+        return False
+
+    def _pause(self, loop: Loop, cache: _BoundsCache, due_s: float) -> float:
+        now_s = loop.clock.monotonic_s()
+        due_s = max(due_s + self._trigger.interval_s, now_s)
+        if due_s > now_s:
+            loop.idle()
+            loop.clock.wait(due_s - now_s, self._stop)
+            cache.expire()
+        return due_s
+
+    def _check_timeout(self, loop: Loop, started_s: float) -> None:
+        limit_s = self._until.timeout_s
+        if limit_s is not None and loop.clock.monotonic_s() - started_s > limit_s:
+            raise TimedOut(
+                pipeline=loop.parts.pipeline,
+                wanted=self._until.count,
+                timeout_s=limit_s,
+                ran=self._new_windows,
+            )
+
+    def _update_progress(self, loop: Loop, window: Window, *, fresh: bool) -> None:
+        before = self.progress
+        if before.windows_run and window.id <= before.window_ids[-1]:
+            # After a restart, a window of this run may be replayed to rebuild the state. That is
+            # not progress, and must not reset the count of failures.
+            self._in_flight = None
+            return
+        plans = window.plans.values()
+        first = before.window_ids[0] if before.windows_run else window.id
+        self._in_flight = None
+        self._failures = 0
+        self._new_windows += fresh
+        self.progress = Summary(
+            before.pipeline,
+            range(first, window.id + 1),
+            before.windows_run + 1,
+            # An empty window that a command logged does not count as a replay.
+            before.windows_replayed + (not fresh and any(plan.parts for plan in plans)),
+            before.records + loop.records,
+            before.bytes + sum(plan.bytes or 0 for plan in plans),
+            dict(loop.timing.seconds),
+            elapsed_s=loop.timing.elapsed_s(),
+            set_aside=before.set_aside + sum(loop.aside.values()),
+        )
+
+    @contextmanager
+    def _signals(self) -> Iterator[None]:
+        """Handle SIGTERM and SIGINT on the main thread: first gracefully, then at once.
+
+        An ignored signal stays ignored, since Ctrl-C is not meant for a shell's background job.
+        """
+        if threading.current_thread() is not threading.main_thread():
+            yield
+            return
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            # Not the stop flag: `stop()` sets that too, and does not count as a first signal.
+            if self._signalled:
+                raise KeyboardInterrupt
+            self._signalled = True
+            self._stop.set()
+            if self._on_signal is not None:
+                self._on_signal(signal.Signals(number).name)
+
+        handled = [n for n in _STOP_SIGNALS if signal.getsignal(n) is not signal.SIG_IGN]
+        old = {number: signal.signal(number, handle) for number in handled}
+        try:
+            yield
+        finally:
+            for number, handler in old.items():
+                signal.signal(number, handler)
+
+
+def _is_transient(error: Exception) -> bool:
+    """Tell whether a restart may help. Of foreign errors, only I/O errors qualify."""
+    if isinstance(error, KitError):
+        return error.passing
+    return isinstance(error, OSError)
+
+
+class _WakingStop(StopFlag):
+    """A stop flag that also sets `woken`, the event by which inputs end a pause."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.woken = threading.Event()
+
+    def set(self) -> None:
+        """Set both without taking a lock, as a signal handler must."""
+        if not self.is_set():
+            super().set()
+            _thread.start_new_thread(self.woken.set, ())
+
+
+class _IdlePeriod:
+    """Measures the polls between two windows, and waits after each.
+
+    With `woken`, the inputs are asked to set that event when they have new data.
+    """
+
+    def __init__(self, loop: Loop, woken: threading.Event | None) -> None:
+        self._loop = loop
+        self._woken = woken
+        self._least_pause_s = 0.0
+        self._pauses = Pauses()
+        self._cpu = CpuMeter()
+        self._names: list[str] | None = None
+        self._announced_s = self._began_s = 0.0
+
+    def begin_poll(self) -> None:
+        """Start measuring."""
+        self._began_s = self._loop.clock.monotonic_s()
+        self._cpu.begin()
+
+    def wait(self, names: list[str], limit_s: float) -> None:
+        """Announce what the run waits for, and pause for at most `limit_s`."""
+        loop = self._loop
+        now_s = loop.clock.monotonic_s()
+        elapsed_s = now_s - self._began_s
+        # The minimum makes the pauses repeatable under a ManualClock.
+        cpu_s = min(self._cpu.end(), elapsed_s)
+        if names != self._names or now_s - self._announced_s >= STILL_IDLE_S:
+            self._names, self._announced_s = names, now_s
+            loop.listener.polled(loop.lag())
+            loop.listener.waiting(names)
+            # Even before the shortest pause: until then, no other process can read a DuckDB file.
+            loop.idle()
+        # Data that is not ready may become so by time alone, which no input reports.
+        watched = self._watch() and not names
+        self._pause(min(self._pauses.after_poll(cpu_s, elapsed_s, watched=watched), limit_s))
+
+    def _watch(self) -> bool:
+        if self._woken is None:
+            return False
+        answers = [source.watch(self._woken.set) for source in self._loop.parts.inputs.values()]
+        return all(answers)
+
+    def _pause(self, pause_s: float) -> None:
+        """Wait until woken. Each wake-up in a row that brought no window delays the next more.
+
+        Otherwise a file that is being copied into the folder would cause polls without a break.
+        """
+        clock, stop = self._loop.clock, self._loop.stop
+        if self._woken is None:
+            clock.wait(pause_s, stop)
+            return
+        least_s = min(self._least_pause_s, pause_s)
+        if least_s:
+            clock.wait(least_s, stop)
+        clock.wait(pause_s - least_s, self._woken)
+        self._least_pause_s = 0.0
+        if self._woken.is_set():
+            self._woken.clear()
+            self._least_pause_s = max(2 * least_s, FIRST_PAUSE_S)
+
+
+class _BoundsCache:
+    """Caches the inputs' bounds for at least BOUNDS_AGE_S, or for the whole run if `fixed`."""
+
+    def __init__(self, loop: Loop, *, fixed: bool) -> None:
+        self._loop = loop
+        self._fixed = fixed
+        self._bounds: Mapping[str, Bounds] | None = None
+        self._expires_s = 0.0
+        self.reused = False
+
+    def bounds(self) -> Mapping[str, Bounds]:
+        """Return the cached bounds, refreshing them if they have expired."""
+        now_s = self._loop.clock.monotonic_s()
+        if self._bounds is not None:
+            self.reused = not self._fixed
+            if self._fixed or now_s < self._expires_s:
+                return self._bounds
+        self._bounds, self.reused = self._loop.bounds(), False
+        took_s = self._loop.clock.monotonic_s() - now_s
+        self._expires_s = now_s + max(BOUNDS_AGE_S, BOUNDS_AGE_FACTOR * took_s)
+        return self._bounds
+
+    def expire(self) -> None:
+        """Expire the bounds, unless they are fixed."""
+        if not self._fixed:
+            self._bounds = None
+
+
+# ----------------------------------------------------------------------------
+# The user's own loop
+
+
+@dataclass(frozen=True, slots=True)
+class OpenWindow:
+    """A window that is logged and waits for `OwnRun.hold`.
+
+    Attributes:
+        window: The record in the log.
+        frames: The rows by input name, plus NAME_rejects for each input that sets records aside.
+    """
+
+    window: Window
+    frames: Mapping[str, Frame]
+
+    def __repr__(self) -> str:
+        # Leave out the plans, which are long.
+        return f"OpenWindow(id={self.id}, planned_at={self.planned_at}, frames={[*self.frames]})"
+
+    @property
+    def id(self) -> int:
+        """The window's number."""
+        return self.window.id
+
+    @property
+    def planned_at(self) -> datetime:
+        """When the window was planned, in UTC. Use it as "now": a replay sees the same value."""
+        return self.window.planned_at
+
+
+class OwnRun:
+    """An open pipeline, as yielded by `Pipeline.open`. Call `next` and `hold` in turn."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._current: OpenWindow | None = None
+
+    def next(self) -> OpenWindow | None:
+        """Return the next window, replays first, or None if there is no new data right now.
+
+        Raises:
+            OutOfTurn: The previous window was not passed to `hold`.
+        """
+        if self._current is not None:
+            raise OutOfTurn(what=f"next() was called before hold() for window {self._current.id}")
+        with self._loop.parts.retry.applied():
+            window = self._loop.next(self._loop.bounds)
+            while window is not None and self._finish_if_decided(window):
+                window = self._loop.next(self._loop.bounds)
+            if window is None:
+                self._loop.listener.polled(self._loop.lag())
+                self._loop.idle()
+                return None
+            self._current = OpenWindow(window, self._loop.read(window))
+        return self._current
+
+    def _finish_if_decided(self, window: Window) -> bool:
+        """Commit a window whose outputs are recorded, which the user's code must not see again."""
+
+        def discarded() -> Made:
+            evidence = f"it has discarded the decision of window {window.id}"
+            raise Fenced(pipeline=self._loop.parts.pipeline, evidence=evidence)
+
+        phases = self._loop.phases(window)
+        if phases is None or phases.decided is None:
+            return False
+        self._loop.work(window, discarded)
+        return True
+
+    @property
+    def state(self) -> State:
+        """The state before the current window. Raises OutOfTurn if the pipeline has no state."""
+        state = self._loop.state
+        if state is None:
+            raise OutOfTurn(what=f"Pipeline {self._loop.parts.pipeline!r} has no state=")
+        return state
+
+    def hold(
+        self,
+        window: OpenWindow,
+        outputs: Mapping[str, Frame] | Frame,
+        state: NextState | None = None,
+    ) -> None:
+        """Commit the window to every sink that does not hold it yet.
+
+        Args:
+            window: What `next` returned last.
+            outputs: One frame for all sinks, or a dict of frames by sink name.
+            state: The result of `run.state.replace`, `change` or `unchanged`. Required if and only
+                if the pipeline has state.
+
+        Raises:
+            OutOfTurn: This is not the current window.
+            WrongOutputs: `outputs` or `state` does not fit the pipeline.
+            Fenced: Another driver is running this pipeline.
+        """
+        if window is not self._current:
+            raise OutOfTurn(what=f"Window {window.id} is not the one that next() returned last")
+        parts = self._loop.parts
+        frames = outputs_by_sink(
+            outputs, parts.sinks, parts.pipeline, own_loop=True, arrow=self._loop.spark is None
+        )
+        check_next(state, self._loop.state, parts.pipeline)
+        with parts.retry.applied():
+            self._loop.work(window.window, lambda: Made(frames, state))
+        self._current = None

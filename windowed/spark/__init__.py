@@ -1,0 +1,1 @@
+"""What a run needs to know about Spark's sessions, frames and plans."""

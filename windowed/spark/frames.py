@@ -1,0 +1,341 @@
+"""The frames that inputs read and a transform returns: Spark DataFrames or Arrow tables."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from windowed.run_errors import StreamingFrame, WrongOutputs
+from windowed.spark.plans import empty_like
+from windowlog.errors import KitError
+from windowlog.values import Plan
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import DataType
+
+    from windowlog.contracts import Frame, Input, Output, Schema, Sink
+    from windowlog.window import Window
+
+
+# ----------------------------------------------------------------------------
+# Frames from inputs
+
+_REJECTS = "_rejects"
+_PARTS_SHOWN = 10
+
+
+def rejects_of(name: str) -> str:
+    """Return the name of the frame with the records that input `name` sets aside."""
+    return f"{name}{_REJECTS}"
+
+
+def frame_names(inputs: Mapping[str, Input]) -> list[str]:
+    """Return the names of a window's frames, in the order of the inputs."""
+    return [
+        frame
+        for name, source in inputs.items()
+        for frame in ([name, rejects_of(name)] if source.sets_aside else [name])
+    ]
+
+
+def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
+    """Read a window's frames. An input that was added later gives an empty frame."""
+    frames: dict[str, Frame] = {}
+    for name, source in inputs.items():
+        plan = window.plans.get(name, Plan((), None))
+        if source.sets_aside:
+            frames[name], frames[rejects_of(name)] = source.read_aside(plan, window.skips)
+        else:
+            frames[name] = source.read(plan, window.skips)
+    return frames
+
+
+def count_records(inputs: Mapping[str, Input], window: Window) -> int:
+    """Count the records of the window verified last."""
+    total = 0
+    for name in window.plans.keys() & inputs.keys():
+        counted = inputs[name].record_count()
+        total += counted if counted is not None else window.plans[name].records or 0
+    return total
+
+
+def count_rejects(inputs: Mapping[str, Input]) -> dict[str, int]:
+    """Count the rejects of the window verified last, for each input that has any."""
+    counts = {name: source.set_aside_count() for name, source in inputs.items()}
+    return {name: count for name, count in counts.items() if count}
+
+
+@contextmanager
+def naming_window(pipeline: str, window: Window) -> Iterator[None]:
+    """Add a note with the window and its parts to an error of the user's code or of Spark."""
+    try:
+        yield
+    except Exception as error:
+        note = f"Pipeline {pipeline!r} failed in window {window.id}, which reads:"
+        note += "".join(f"\n  input {name}: {_parts_text(window, name)}" for name in window.plans)
+        if not isinstance(error, KitError) and note not in getattr(error, "__notes__", ()):
+            error.add_note(note)
+        raise
+
+
+def _parts_text(window: Window, name: str) -> str:
+    skipped = {skip.part for skip in window.skips if skip.input == name}
+    ids = [part.id for part in window.plans[name].parts if part.id not in skipped]
+    more = f" and {len(ids) - _PARTS_SHOWN:,} more" if len(ids) > _PARTS_SHOWN else ""
+    return ", ".join(ids[:_PARTS_SHOWN]) + more if ids else "nothing"
+
+
+@contextmanager
+def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
+    """Let the inputs translate an error raised while their lazy frames are computed."""
+    try:
+        yield
+    except Exception as error:
+        for source in inputs.values():
+            explained = source.explain(error)
+            if explained is not None:
+                raise explained from error
+        raise
+
+
+# ----------------------------------------------------------------------------
+# Frames for sinks
+
+_MERGE_CACHED = "spark.sql.optimizer.canChangeCachedPlanOutputPartitioning"
+_setting_turn = threading.Lock()
+
+
+def outputs_by_sink(
+    result: Any,
+    sinks: Mapping[str, Sink],
+    pipeline: str,
+    *,
+    own_loop: bool = False,
+    arrow: bool = False,
+) -> dict[str, Output]:
+    """Return each sink's output from the result of a transform or the argument of `hold`.
+
+    An output is a frame, or a dict of frames for a sink with several tables. Raises WrongOutputs
+    unless each sink gets exactly what it needs. `arrow` says that the pipeline runs without Spark.
+    """
+    what, gave = ("hold() of", "was given") if own_loop else ("The transform of", "returned")
+    context: dict[str, Any] = {"pipeline": pipeline, "what": what, "gave": gave}
+    if isinstance(result, Mapping):
+        if set(result) != set(sinks):
+            found = f"frames for {sorted(map(str, result))}"
+            allowed = f"provide exactly one frame for each of the sinks {sorted(sinks)}"
+            raise WrongOutputs(found=found, allowed=allowed, **context)
+        outputs = {name: result[name] for name in sinks}
+    else:
+        outputs = dict.fromkeys(sinks, result)
+    for name, output in outputs.items():
+        tables = sinks[name].tables
+        problem = _output_problem(output, tables)
+        if problem:
+            kind = frame_kind(arrow=arrow)
+            allowed = f"provide a {kind}, or a dict that maps each sink name to a {kind}"
+            if tables:
+                allowed = f"provide a dict with a {kind} for each of {sorted(tables)}"
+            found = f"{problem} for sink {name}"
+            raise WrongOutputs(found=found, allowed=allowed, **context)
+    return outputs
+
+
+def _output_problem(output: Any, tables: Sequence[str]) -> str:
+    """Describe what is wrong with one sink's output, or return "" if it fits."""
+    if not tables:
+        return "" if is_frame(output) else type_name(output)
+    if not isinstance(output, Mapping):
+        return type(output).__name__
+    if set(output) != set(tables):
+        return f"frames of tables {sorted(map(str, output))}"
+    return next((type_name(each) for each in output.values() if not is_frame(each)), "")
+
+
+def frame_kind(*, arrow: bool) -> str:
+    """Name the class of frames that a run without Spark, or with it, works on."""
+    return "pyarrow.Table" if arrow else "DataFrame"
+
+
+def type_name(value: object) -> str:
+    """Name a value's class, with its package if it could be mistaken for Spark's DataFrame."""
+    name, package = type(value).__name__, type(value).__module__.partition(".")[0]
+    return f"{package}.{name}" if name == "DataFrame" else name
+
+
+def is_frame(value: object) -> bool:
+    """Tell whether this is a DataFrame (classic or Spark Connect) or an Arrow table."""
+    if isinstance(value, pyarrow.Table):
+        return True
+    return hasattr(value, "schema") and hasattr(value, "toArrow")
+
+
+def session_of(frame: Frame) -> SparkSession | None:
+    """Return a frame's session, or None for an Arrow table."""
+    return None if isinstance(frame, pyarrow.Table) else frame.sparkSession
+
+
+def refuse_streaming(value: object, what: str) -> None:
+    """Raise StreamingFrame if this is a DataFrame from `readStream`."""
+    if getattr(value, "isStreaming", False) is True:
+        raise StreamingFrame(what=what)
+
+
+def schema_of(output: Output) -> object:
+    """Return a value that compares equal for outputs with the same columns."""
+    if isinstance(output, Mapping):
+        return {name: frame.schema for name, frame in output.items()}
+    return output.schema
+
+
+def arrow_schema(output: Output, pipeline: str) -> Schema:
+    """Return the Arrow schema of each frame. Raises WrongOutputs if Spark cannot convert one."""
+    if isinstance(output, Mapping):
+        return {name: _arrow_schema(frame, pipeline) for name, frame in output.items()}
+    return _arrow_schema(output, pipeline)
+
+
+def _arrow_schema(frame: Frame, pipeline: str) -> pyarrow.Schema:
+    if isinstance(frame, pyarrow.Table):
+        return frame.schema
+    refuse_streaming(frame, f"An output of {pipeline!r}")
+    try:
+        # An empty result has exactly the rows' schema, also on Spark Connect, and costs one query
+        # plan but no job. PySpark's own converter is private, moves between versions and ignores
+        # the session's settings.
+        return empty_like(frame).toArrow().schema
+    except Exception as error:
+        # Spark's error names the type but not the column.
+        names = _unconvertible_columns(frame)
+        if not names:
+            raise
+        found = f"column {', '.join(names)} of a type Spark cannot convert to Arrow ({error})"
+        allowed = "cast it in the transform"
+        raise WrongOutputs(
+            pipeline=pipeline,
+            what="The transform of",
+            gave="returned",
+            found=found,
+            allowed=allowed,
+        ) from error
+
+
+def _unconvertible_columns(frame: DataFrame) -> list[str]:
+    """Name the columns that cannot be converted to Arrow; none if Spark fails on everything."""
+    from pyspark.sql.types import IntegerType, StructField, StructType
+
+    def fails(field: StructField) -> bool:
+        try:
+            frame.sparkSession.createDataFrame([], StructType([field])).toArrow()
+        except Exception:  # noqa: BLE001 (the class depends on the type)
+            return True
+        return False
+
+    if fails(StructField("any", IntegerType())):
+        return []
+    return [field.name for field in frame.schema if fails(field)]
+
+
+def quoted(column: str) -> str:
+    """Quote a column's name for Spark."""
+    return f"`{column.replace('`', '``')}`"
+
+
+def convertible(frame: DataFrame) -> DataFrame:
+    """Allow NULL in the fields of structs that may be NULL themselves, which `toArrow` needs."""
+    for field, nullable in zip(frame.schema, frame.schema.toNullable(), strict=True):
+        if _has_required_field(field.dataType, may_be_null=field.nullable):
+            frame = frame.withColumn(field.name, frame[quoted(field.name)].cast(nullable.dataType))
+    return frame
+
+
+def _has_required_field(kind: DataType, *, may_be_null: bool) -> bool:
+    from pyspark.sql.types import ArrayType, MapType, StructType
+
+    if isinstance(kind, ArrayType):
+        return _has_required_field(kind.elementType, may_be_null=kind.containsNull)
+    if isinstance(kind, MapType):
+        return _has_required_field(kind.valueType, may_be_null=kind.valueContainsNull)
+    return isinstance(kind, StructType) and any(
+        (may_be_null and not field.nullable)
+        or _has_required_field(field.dataType, may_be_null=field.nullable)
+        for field in kind
+    )
+
+
+class Stager:
+    """Stages outputs in open sinks, and prepares a sink whenever its columns are new."""
+
+    def __init__(self, pipeline: str) -> None:
+        self._pipeline = pipeline
+        # The columns that each sink is prepared for: as `schema_of` gives them, and in Arrow.
+        self._schemas: dict[str, tuple[object, Schema]] = {}
+
+    def stage(self, name: str, sink: Sink, window: Window, output: Output) -> None:
+        """Stage the output of sink `name`."""
+        self._prepare(name, sink, output)
+        sink.stage(window, output)
+
+    def stage_fetched(
+        self, name: str, sink: Sink, window: Window, frame: Frame, rows: pyarrow.Table
+    ) -> None:
+        """Stage a frame whose rows are in the driver, perhaps with further or nullable columns."""
+        schema: pyarrow.Schema = self._prepare(name, sink, frame)
+        sink.stage(window, rows.select(schema.names).cast(schema))
+
+    def _prepare(self, name: str, sink: Sink, output: Output) -> Schema:
+        columns = schema_of(output)
+        if name not in self._schemas or self._schemas[name][0] != columns:
+            schema = arrow_schema(output, self._pipeline)
+            sink.prepare(schema)
+            self._schemas[name] = columns, schema
+        return self._schemas[name][1]
+
+
+def computed_once(outputs: Mapping[str, Output]) -> AbstractContextManager[None]:
+    """Cache each DataFrame that is used more than once, for the duration of the block."""
+    frames = frames_of(outputs)
+    counts = Counter(map(id, frames))
+    return cached({id(frame): frame for frame in frames if counts[id(frame)] > 1}.values())
+
+
+@contextmanager
+def cached(frames: Iterable[Frame]) -> Iterator[None]:
+    """Cache these DataFrames for the duration of the block. The user's own caches stay."""
+    with ExitStack() as stack:
+        for frame in frames:
+            if not isinstance(frame, pyarrow.Table) and not getattr(frame, "is_cached", False):
+                refuse_streaming(frame, "The frame for the sinks")
+                _persist(frame)
+                stack.callback(frame.unpersist)
+        yield
+
+
+def _persist(frame: DataFrame) -> None:
+    """Cache a frame in the partitions that it would have without a cache.
+
+    By default, Spark does not merge the small partitions of a cached frame. After a grouping, each
+    sink would run 200 tasks and might write 200 files. Spark reads the setting only in `persist`.
+    """
+    with _setting_turn, ExitStack() as stack:
+        with suppress(Exception):  # A managed service may forbid the setting.
+            settings = frame.sparkSession.conf
+            if settings.get(_MERGE_CACHED, None) is None:
+                settings.set(_MERGE_CACHED, "true")
+                stack.callback(settings.unset, _MERGE_CACHED)
+        frame.persist()
+
+
+def frames_of(outputs: Mapping[str, Output]) -> list[Frame]:
+    """Return the frame of each sink and table."""
+    return [
+        frame
+        for output in outputs.values()
+        for frame in (output.values() if isinstance(output, Mapping) else [output])
+    ]

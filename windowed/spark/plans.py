@@ -1,0 +1,127 @@
+"""What Spark's query plans tell about frames, such as that they may differ each time.
+
+Plans are internals of a classic session. With Spark Connect, or if they change, nothing is found.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from windowed.run_errors import NotDeterministic
+from windowed.spark.classic import is_classic
+from windowlog.errors import warn
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+    from windowlog.contracts import Frame
+
+# Spark marks these only so that its optimizer leaves them where they are.
+_REPEATABLE = frozenset({"input_file_name", "input_file_block_start", "input_file_block_length"})
+_warned: set[str] = set()
+
+
+def plans_of(frames: Iterable[Frame]) -> list[Any]:
+    """Return the analyzed plan of each frame that has one."""
+    classic: list[Any] = [frame for frame in frames if is_classic(frame)]
+    return [frame._jdf.queryExecution().analyzed() for frame in classic]
+
+
+def empty_like(frame: DataFrame) -> DataFrame:
+    """Return a frame with the same columns, but with no rows and nothing of this frame's plan.
+
+    An action on `frame.limit(0)` would use up the user's `Observation`, which reports only once.
+    """
+    spark = frame.sparkSession
+    if not is_classic(frame):
+        return spark.createDataFrame([], frame.schema)
+    # PySpark's own method would make a stream's private session the program's active one.
+    with suppress(Exception):
+        return type(frame)(spark._jsparkSession.createDataFrame([], frame._jdf.schema()), spark)
+    return frame.limit(0)
+
+
+def warn_if_not_deterministic(name: str, outputs: Sequence[Any], inputs: Sequence[Any]) -> None:
+    """Warn once for each name if a plan is nondeterministic above the plans of the inputs."""
+    functions: set[str] = set()
+    with suppress(Exception):
+        marked = [plan for plan in outputs if name not in _warned and not plan.deterministic()]
+        # Inputs mark their own plans to keep the optimizer from decoding a record twice.
+        known = {plan.semanticHash() for plan in inputs} if marked else set()
+        functions = {found for plan in marked for found in _functions(plan, known)} - _REPEATABLE
+    if functions:
+        _warned.add(name)
+        text = (
+            f"Spark marks the plan of {name!r} as nondeterministic, because it uses"
+            f" {', '.join(sorted(functions))}. A replay would compute other rows, so after a crash"
+            " the sinks could disagree with each other or with the state. Pass deterministic=False"
+            " to record the rows before any sink commits them; see docs/recordings.md."
+        )
+        warn(NotDeterministic(text))
+
+
+def _functions(plan: Any, known: set[int]) -> Iterator[str]:
+    if not plan.deterministic() and plan.semanticHash() not in known:
+        for expression in _items(plan.expressions()):
+            yield from _causes(expression)
+        for child in _items(plan.children()):
+            yield from _functions(child, known)
+
+
+def _causes(expression: Any) -> list[str]:
+    """Name the innermost functions that make an expression nondeterministic."""
+    if expression.deterministic():
+        return []
+    inner = [name for child in _items(expression.children()) for name in _causes(child)]
+    is_udf = "UDF" in expression.nodeName()
+    return inner or ["a user-defined function" if is_udf else f"{expression.prettyName()}"]
+
+
+def _items(sequence: Any) -> list[Any]:
+    return [sequence.apply(number) for number in range(sequence.size())]
+
+
+def shared_parts(frames: Sequence[Frame]) -> list[DataFrame]:
+    """Return the largest parts that several of these frames are derived from, inner ones first.
+
+    Spark computes each frame by itself, so without a cache it would run such a part repeatedly.
+    """
+    classic: list[Any] = [frame for frame in frames if is_classic(frame)]
+    if len(classic) > 1:
+        with suppress(Exception):
+            return _shared_parts(classic)
+    return []
+
+
+def _shared_parts(frames: Sequence[Any]) -> list[DataFrame]:
+    nodes: dict[int, tuple[Any, list[int]]] = {}
+
+    def visit(plan: Any) -> int:
+        key = int(plan.semanticHash())
+        if key not in nodes:
+            nodes[key] = plan, [visit(child) for child in _items(plan.children())]
+        return key
+
+    tops = [visit(plan) for plan in plans_of(frames)]
+    uses = Counter([*tops, *(child for _, children in nodes.values() for child in children)])
+    spark = frames[0].sparkSession
+    dataset = spark._jvm.org.apache.spark.sql.classic.Dataset
+    parts = [
+        type(frames[0])(dataset.ofRows(spark._jsparkSession, plan), spark)
+        for key, (plan, _) in nodes.items()
+        if uses[key] > 1 and not _is_scan(plan)
+    ]
+    # The user's own caches must stay.
+    return [
+        part for part in parts if not (part.storageLevel.useMemory or part.storageLevel.useDisk)
+    ]
+
+
+def _is_scan(plan: Any) -> bool:
+    """A whole table is not cached, because each frame may need only a little of it."""
+    while plan.nodeName() in ("SubqueryAlias", "View"):
+        plan = plan.child()
+    return bool(plan.children().isEmpty())

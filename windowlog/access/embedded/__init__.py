@@ -1,0 +1,1 @@
+"""Opens DuckDB and SQLite, which run inside the process."""
