@@ -61,19 +61,24 @@ def test_the_arrows_between_packages_hold() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_an_arrow_the_wrong_way_is_found(tmp_path: Path) -> None:
+def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     """The contracts see what they are for."""
     for name in (*PRODUCT, "samples"):
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copyfile(ROOT / "setup.cfg", tmp_path / "setup.cfg")
     for package, target in WRONG:
         (tmp_path / package / f"to_{target}.py").write_text(f"import {target}\n")
+    (tmp_path / "connectors/rabbit/borrowing.py").write_text("import connectors.kafka.errors\n")
+    (tmp_path / "file_sink/hen.py").write_text("import file_sink.egg\n")
+    (tmp_path / "file_sink/egg.py").write_text("if TYPE_CHECKING:\n    import file_sink.hen\n")
     done = subprocess.run(
         [*LINTER, "--no-cache"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 1
     found = re.findall(r"^- +(\w+)\.to_\w+ -> (\w+) \(l\.1\)$", done.stdout, re.MULTILINE)
     assert sorted(set(found)) == sorted(WRONG)
+    assert "connectors.rabbit.borrowing -> connectors.kafka.errors" in done.stdout
+    assert re.search(r"\.(hen|egg) -> \.(egg|hen)", done.stdout)
 
 
 @pytest.mark.parametrize("package", PRODUCT)

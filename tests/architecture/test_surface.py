@@ -60,6 +60,12 @@ def test_all_is_sorted_and_complete(source: Source) -> None:
     assert [name for name in module.__all__ if not hasattr(module, name)] == []
 
 
+def test_no_package_has_real_code_in_its_init() -> None:
+    """Only the hooks of a module may be there, for lazy imports."""
+    inits = [source for source in product() if source.path.name == "__init__.py"]
+    assert [f"{source.path} {node.name}" for source in inits for node in source.public] == []
+
+
 @pytest.mark.parametrize("package", PROMISED)
 def test_promised_names_are_there(package: str) -> None:
     """The public API of the documents."""
