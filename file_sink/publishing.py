@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import math
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -357,16 +356,14 @@ class Publishing:
         """Exchange the window's folder with the staged one, unless that has been done."""
         target = self._places.window(manifest.held.window_id)
         self._refuse_gone(manifest)
-        backoff = Backoff(_CLAIM_TIMEOUT_S)
+        backoff = Backoff(_CLAIM_TIMEOUT_S, str(target), logger)
         while not self._has_files(manifest, target) and not self._is_past(manifest.number):
             with suppress(RecordNotFound):
                 if self._claim_and_exchange(manifest, target):
                     break
-            pause_s = backoff.next_pause_s()
-            if pause_s is None:
+            if not backoff.wait("another driver is replacing it"):
                 finding = f"they are neither in {self._places.staging} nor in {target}"
                 raise self._lost(manifest, finding, _RESTORE)
-            time.sleep(pause_s)
         self._tree.sync(self._places.path)
         self._tree.sync(self._places.staged())
 
@@ -623,11 +620,9 @@ class Committing:
 
     def _wait_until_published(self) -> Manifest | None:
         """Return the newest manifest once all held windows are published, or None on a timeout."""
-        backoff = Backoff(PUBLISH_TIMEOUT_S, max_pause_s=_POLL_S)
+        backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
         # Only a driver may publish windows, because only it knows whether every sink holds them.
         while (newest := self._publish(0)) is None:
-            pause_s = backoff.next_pause_s()
-            if pause_s is None:
+            if not backoff.wait("it has windows to publish"):
                 return None
-            time.sleep(pause_s)
         return newest

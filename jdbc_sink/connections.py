@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -36,6 +36,8 @@ logger = logging.getLogger(__name__)
 # The longest pause between attempts to get a lock. Its holder may release it only briefly, and a
 # failed attempt costs about a millisecond.
 _LOCK_POLL_S = 0.05
+# A write that is slower than this is probably waiting for a lock.
+_SLOWEST_ROWS_PER_S = 5_000
 _REMEDY_KEPT = "Give the sink a connection that stays open while the pipeline runs."
 Begun = tuple[sql.Connection, sql.Transaction]
 _Result = TypeVar("_Result")
@@ -104,7 +106,7 @@ class Connections:
 
     def retry_on_outage(self, attempt: Callable[[], _Result]) -> _Result:
         """Repeat an attempt that raises DatabaseUnavailable, for as long as the policy allows."""
-        backoff = Backoff(self._outage_wait_s)
+        backoff = Backoff(self._outage_wait_s, self.name, logger)
         while True:
             # A connection that died while it was idle says nothing about the server.
             reused = self._connection is not None
@@ -114,14 +116,8 @@ class Connections:
                 self.drop()
                 if reused:
                     logger.info("Reconnecting to %s: %s.", self.name, error.values["reason"])
-                    continue
-                pause_s = backoff.next_pause_s()
-                if pause_s is None:
+                elif not backoff.wait(f"it is unavailable: {error.values['reason']}"):
                     raise
-                if backoff.failures == 1:
-                    message = "%s is unavailable: %s. Trying again for up to %s s."
-                    logger.warning(message, self.name, error.values["reason"], backoff.timeout_s)
-            time.sleep(pause_s)
 
     def trouble(self, error: Exception) -> Trouble | None:
         """Return what a server's error means, if that is known."""
@@ -154,7 +150,7 @@ class Connections:
         """Run the block in a transaction. Roll back on an error or with `reads`, else commit."""
         try:
             connection, transaction = self.begin()
-            with transaction:
+            with self.watching(), transaction:
                 yield connection
                 if reads:
                     transaction.rollback()
@@ -169,6 +165,13 @@ class Connections:
             self.raise_if_known(error)
             raise DatabaseFailed(database=self.name, reason=_driver_message(error)) from error
         self.release_if_due()
+
+    def watching(self, rows: int = 0) -> AbstractContextManager[None]:
+        """Tell the user if statements take long, since the database waits for locks in silence."""
+        if not self._database.waits_for_locks:
+            return nullcontext()
+        backoff = Backoff(self.lock_wait_s, f"any lock in {self.name}", logger)
+        return backoff.watching("a transaction is taking long", work_s=rows / _SLOWEST_ROWS_PER_S)
 
     def begin(self) -> Begun:
         """Connect if needed and begin a transaction. Failures are raised as errors of the kit."""
@@ -220,7 +223,7 @@ class Connections:
 
     def _retry_on_lock(self, attempt: Callable[[], _Result]) -> _Result:
         """Repeat the attempt for as long as the retry policy allows waiting for a lock."""
-        backoff = Backoff(self.lock_wait_s, max_pause_s=_LOCK_POLL_S)
+        backoff = Backoff(self.lock_wait_s, self.name, logger, max_pause_s=_LOCK_POLL_S)
         while True:
             try:
                 return attempt()
@@ -228,12 +231,8 @@ class Connections:
                 holder = self._database.lock_holder(self._engine, _driver_message(error))
                 if holder is None:
                     raise
-                pause_s = backoff.next_pause_s()
-                if pause_s is None:
+                if not backoff.wait(f"it is locked by {holder}"):
                     raise self._locked(holder, backoff.timeout_s) from self._cause(error)
-            if backoff.failures == 1:
-                logger.warning("%s is locked. Waiting up to %s s.", self.name, backoff.timeout_s)
-            time.sleep(pause_s)
 
     def _locked(self, holder: str, waited_s: float, *hints: str) -> DatabaseLocked:
         advice = f"Close that connection, or raise {_waiting_option()} to wait longer"

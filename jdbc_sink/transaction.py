@@ -103,9 +103,10 @@ class Committer:
             )
             try:
                 if moved:
-                    self._write(connection, window, staged, has_rows=begun is not None)
-                    sent = True
-                    transaction.commit()
+                    with self.connections.watching(_row_count(staged)):
+                        self._write(connection, window, staged, has_rows=begun is not None)
+                        sent = True
+                        transaction.commit()
             finally:
                 if transaction.is_active:
                     # If this fails, dropping the connection rolls back.
@@ -131,7 +132,7 @@ class Committer:
         self._log_commit(window, staged)
 
     def _log_commit(self, window: Window, staged: Staged) -> None:
-        sink, count = self.context.sink, sum(rows.num_rows for rows in staged.rows.values())
+        sink, count = self.context.sink, _row_count(staged)
         logger.info("Sink %s: committed window %d with %d row(s).", sink, window.id, count)
         if staged.rejects:
             message = "Sink %s: %d row(s) of window %d went to the dead-letter table."
@@ -142,7 +143,8 @@ class Committer:
         identity, run_id = self.tables.identity(), self.context.run_id
         connection, transaction = begun
         try:
-            moved = self.ledger.advance(connection, window, identity, run_id, redo=self.redo)
+            with self.connections.watching():
+                moved = self.ledger.advance(connection, window, identity, run_id, redo=self.redo)
         except BaseException as error:
             with suppress(Exception):
                 transaction.rollback()
@@ -275,6 +277,10 @@ class Committer:
                 choices.append(change_of_mode(advice, sink, window))
         values = {"sink": sink, "window_id": window.id, "reason": one_line(reason)}
         return NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
+
+
+def _row_count(staged: Staged) -> int:
+    return sum(rows.num_rows for rows in staged.rows.values())
 
 
 def _position(found: Held | None) -> str:

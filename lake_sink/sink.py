@@ -26,7 +26,6 @@ from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_files, write_in_tasks
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import (
-    TOLD_S,
     BadArgument,
     CommitUnknown,
     Fenced,
@@ -34,7 +33,6 @@ from windowlog.errors import (
     NotHeld,
     PreviousFailure,
     SinkUsedAlone,
-    tell,
 )
 from windowlog.retry import Backoff, check_seconds
 from windowlog.sink_place import SinkPlace
@@ -230,7 +228,7 @@ class _Run:
 
     def patiently(self, request: Callable[[], T]) -> T:
         """Make a request that is safe to repeat, and repeat it during an outage."""
-        backoff, told = Backoff(self._patience_s), False
+        backoff = Backoff(self._patience_s, self._where, logger)
         while True:
             try:
                 return request()
@@ -239,13 +237,8 @@ class _Run:
             except Exception as error:  # noqa: BLE001 (each catalog and storage has its own)
                 failure = self.table.explain(error)
             # This is raised outside the handler, because the original may hold a secret.
-            if not failure.passing or (pause_s := backoff.next_pause_s()) is None:
+            if not failure.passing or not backoff.wait(failure.values["reason"]):
                 raise failure
-            if not told and backoff.elapsed_s > TOLD_S:
-                told = True
-                reason = failure.values["reason"]
-                tell(f"Waiting up to {backoff.timeout_s:g} s for {self._where} ({reason}).")
-            time.sleep(pause_s)
 
     def load(self) -> None:
         self._is_loaded = False

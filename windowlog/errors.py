@@ -308,10 +308,6 @@ def warn(warning: Warning) -> None:
     warnings.warn_explicit(warning, None, code.co_filename, frame.f_lineno, module, registry={})
 
 
-# A wait longer than this is reported, so that the run does not seem to hang.
-TOLD_S = 3.0
-
-
 def tell(text: str) -> None:
     """Write a line to standard error, whether or not that is a terminal."""
     if sys.stderr is not None:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import logging
 import math
+import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, tell
 
+# A wait longer than this is reported, so that the run does not seem to hang.
+TOLD_S = 3.0
 # A request often fails only because a connection broke or a reader held a lock for a moment.
 _FIRST_REQUEST_PAUSE_S = 0.05
 _MAX_REQUEST_PAUSE_S = 1.0
@@ -21,15 +25,16 @@ class RetryPolicy:
     """How a pipeline retries transient failures, such as a locked database or a broker outage.
 
     There are three levels. A connector repeats a failed request until its timeout. The loop repeats
-    a window that a sink certainly did not commit. A run with `forever()` reopens everything and
-    recovers. No setting can cause a window to be written twice.
+    a window that a sink certainly did not commit. A run with `forever()`, `exactly_once` and
+    `write_once` reopen everything and recover. No setting can cause a window to be written twice.
 
     Args:
         request_timeout_s: Seconds for which the driver repeats one request. The default, None,
             leaves it to each connector's `lock_wait_s`, `stall_timeout_s` or `patience_s`.
         window_attempts: Attempts to commit one window before the run fails. Default: 3.
-        run_attempts: Failures in a row after which `forever()` raises the error. A committed window
-            or a successful idle poll resets the count. None never gives up. Default: 10.
+        run_attempts: Failures in a row after which `forever()` or a job raises the error. A
+            committed window or a successful idle poll resets the count. None never gives up.
+            Default: 10.
         first_pause_s: Seconds before the first retry of a window or run. Each further pause is
             twice as long. Default: 1, or `max_pause_s` if that is less.
         max_pause_s: The longest pause in seconds, at any level. Default: 60.
@@ -87,40 +92,101 @@ _applied: ContextVar[RetryPolicy | None] = ContextVar("retry_policy", default=No
 
 
 class Backoff:
-    """The pauses between the attempts of one request, under the running pipeline's policy.
+    """Waits between the attempts of one request, and tells the user if that takes long.
 
-    Create it before the first attempt, and call `next_pause_s` after each failure.
+    Create it before the first attempt, and call `wait` after each failure. It follows the policy of
+    the running pipeline. The first failure is logged as a warning. After TOLD_S, one line goes to
+    standard error, whether or not logging is configured.
 
     Args:
         timeout_s: The connector's own limit in seconds. `RetryPolicy.request_timeout_s` overrides
             it; the attribute `timeout_s` is the limit in force.
+        what: What is waited for, as messages name it. It must not contain a secret.
+        logger: The connector's logger. Default: that of this module.
         max_pause_s: The longest pause in seconds. Default: 1.
         clock: Returns the time in seconds. Default: `time.monotonic`.
+        sleep: Pauses for some seconds. Default: `time.sleep`.
+        say: Gets the line for the user. Default: write it to standard error.
 
     Example:
-        >>> backoff = Backoff(3600)
-        >>> backoff.next_pause_s(), backoff.next_pause_s()
-        (0.05, 0.1)
+        >>> backoff = Backoff(3600, "the shop's server", sleep=print)
+        >>> backoff.wait("connection refused"), backoff.wait("connection refused")
+        0.05
+        0.1
+        (True, True)
     """
 
     def __init__(
         self,
         timeout_s: float,
+        what: str = "an answer",
+        logger: logging.Logger | None = None,
         *,
         max_pause_s: float = _MAX_REQUEST_PAUSE_S,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] | None = None,
+        sleep: Callable[[float], object] | None = None,
+        say: Callable[[str], None] | None = None,
     ) -> None:
         policy = RetryPolicy.current()
         self.timeout_s = timeout_s if policy.request_timeout_s is None else policy.request_timeout_s
         self.failures = 0
+        self._what = what
+        self._logger = logger or logging.getLogger(__name__)
         self._max_pause_s = min(max_pause_s, policy.max_pause_s)
-        self._clock = clock
-        self._started_s = clock()
+        self._clock = clock or time.monotonic
+        self._sleep = sleep or time.sleep
+        self._say = say or tell
+        self._reason = ""
+        self._told = False
+        self._started_s = self._clock()
 
     @property
     def elapsed_s(self) -> float:
         """The seconds since the first attempt began."""
         return self._clock() - self._started_s
+
+    def wait(self, reason: str) -> bool:
+        """Count a failure and pause. Return False, and at once, if the time is up."""
+        pause_s = self.next_pause_s()
+        if pause_s is None:
+            return False
+        self._reason = reason
+        self._logger.log(logging.WARNING if self.failures == 1 else logging.DEBUG, self._line())
+        if self.elapsed_s >= TOLD_S:
+            self._tell()
+        self._sleep(pause_s)
+        return True
+
+    @contextmanager
+    def watching(self, reason: str = "", *, work_s: float = 0.0) -> Iterator[None]:
+        """Tell the user if the block takes long, as it does when an attempt hangs.
+
+        Args:
+            reason: What to say if no attempt has failed yet. Default: say nothing until one has.
+            work_s: Seconds that the block may need for its work, in addition to TOLD_S.
+        """
+        self._reason = self._reason or reason
+        timer = threading.Timer(TOLD_S + work_s, self._tell)
+        timer.daemon = True
+        # Python 3.12 starts no thread while it exits, and an exit handler may still write.
+        with suppress(RuntimeError):
+            timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            if timer.is_alive():
+                timer.join()
+
+    def _line(self) -> str:
+        return f"Waiting up to {self.timeout_s:g} s for {self._what} ({self._reason})."
+
+    def _tell(self) -> None:
+        if self._reason and not self._told:
+            self._told = True
+            self._say(self._line())
+            if not self.failures:
+                self._logger.warning(self._line())
 
     def next_pause_s(self) -> float | None:
         """Count a failure. Return the seconds to wait, or None if the time is up."""

@@ -71,7 +71,7 @@ class Link:
         self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
     ) -> _Result:
         """Do repeatable work in a transaction, or raise TableUnavailable or TableUnreadable."""
-        backoff = Backoff(self._wait_s)
+        backoff = Backoff(self._wait_s, self.name, logger, sleep=self._cancelled.wait)
         while not self._cancelled.is_set():
             reused = self._connection is not None
             try:
@@ -100,8 +100,7 @@ class Link:
     def _pause_or_raise(self, backoff: Backoff, trouble: Trouble, action: str, reason: str) -> None:
         if not trouble.transient:
             raise self.unreadable(action, reason, trouble.remedy)
-        pause_s = backoff.next_pause_s()
-        if pause_s is None:
+        if not backoff.wait(reason):
             raise TableUnavailable(
                 input=self.input,
                 database=self.name,
@@ -109,10 +108,6 @@ class Link:
                 reason=reason,
                 remedy=trouble.remedy,
             )
-        if backoff.failures == 1:
-            message = "%s is unavailable: %s. Trying again for up to %s s."
-            logger.warning(message, self.name, reason, backoff.timeout_s)
-        self._cancelled.wait(pause_s)
 
     def unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
         """Build TableUnreadable."""

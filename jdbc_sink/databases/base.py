@@ -113,6 +113,7 @@ class Database:
 
     Attributes:
         in_file: The URL names a local file. Spools are then placed beside it.
+        waits_for_locks: A statement may wait for another session, instead of failing at once.
         concurrent_ddl: Others can alter a table while the sink's connection is open.
         transactional_ddl: CREATE TABLE and ALTER TABLE do not commit the transaction.
         table_options: SQLAlchemy's dialect options for new tables, such as `mysql_engine`.
@@ -126,6 +127,7 @@ class Database:
     """
 
     in_file = False
+    waits_for_locks = True
     concurrent_ddl = True
     transactional_ddl = True
     table_options: ClassVar[Mapping[str, Any]] = {}

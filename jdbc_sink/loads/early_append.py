@@ -66,7 +66,8 @@ class EarlyAppend:
     def _write(self, connection: sql.Connection, rows: Rows, before: Future[None] | None) -> None:
         if before is not None:
             before.result()  # One failure fails all later writes.
-        self._tables.append(connection, rows, self._window)
+        with self._connections.watching(rows.num_rows):
+            self._tables.append(connection, rows, self._window)
 
     def wait(self) -> None:
         """Wait until all rows are written, and roll back if any were not."""

@@ -4,12 +4,19 @@ import logging
 import sqlite3
 from contextlib import closing
 
+import pyarrow
 import pytest
+import sqlalchemy as sql
 
+from jdbc_sink import JdbcSink
 from jdbc_sink.errors import DatabaseLocked
 from tests.jdbc_sink.windows import Bench
 from tests.sleeps import instead_of_sleep
+from windowed import write_once
+from windowlog.access.servers import server_engine
 from windowlog.retry import RetryPolicy
+
+ANY_THREAD = {"check_same_thread": False}
 
 
 def test_a_window_is_logged_once_and_without_its_rows(tmp_path, caplog):
@@ -55,4 +62,44 @@ def test_a_lock_wait_pauses_as_the_policy_says_and_warns_once(locked, monkeypatc
     with RetryPolicy(request_timeout_s=3600, max_pause_s=0.01).applied():
         assert bench.sink.held().window_id == 0
     assert pauses == [0.01] * 3
-    assert caplog.messages == [f"{bench.path} is locked. Waiting up to 3600 s."]
+    [line] = caplog.messages
+    assert line.startswith(f"Waiting up to 3600 s for {bench.path} (it is locked by ")
+
+
+def write_despite(lock, url, monkeypatch):
+    """Write a second run while another session holds `lock`, until the user has been told."""
+    rows, told = pyarrow.table({"id": [1]}), []
+    write_once(rows, "job", run=1, sinks={"out": JdbcSink(url, table="t")})
+    if url.startswith("sqlite"):
+        engine = sql.create_engine(url, poolclass=sql.NullPool, connect_args=ANY_THREAD)
+    else:
+        engine = server_engine(url)
+    with engine.connect() as other:
+        for statement in lock.split(";"):
+            other.exec_driver_sql(statement).close()
+        monkeypatch.setattr("windowlog.retry.TOLD_S", 0.5)
+        monkeypatch.setattr("windowlog.retry.tell", lambda line: (told.append(line), end(other)))
+        sink = JdbcSink(url, table="t", lock_wait_s=60)
+        assert write_once(rows, "job", run=2, sinks={"out": sink}).written == {"out": 1}
+    engine.dispose()
+    return told[0]
+
+
+def end(connection):
+    if not connection.invalidated:
+        connection.invalidate()
+
+
+@pytest.mark.parametrize("lock", ["BEGIN IMMEDIATE", "BEGIN;SELECT count(*) FROM t"])
+def test_a_wait_for_a_writer_or_reader_of_a_file_is_told(lock, tmp_path, monkeypatch):
+    line = write_despite(lock, f"sqlite:///{tmp_path}/x.db", monkeypatch)
+    assert line.startswith("Waiting up to 60 s for ")
+    assert "lock" in line.replace(str(tmp_path), "")
+
+
+@pytest.mark.parametrize("table", ["t", "window_ledger"])
+def test_a_wait_inside_a_server_is_told(table, server_url, monkeypatch):
+    lock = f"LOCK TABLE {table}" if "postgresql" in server_url else f"LOCK TABLES {table} WRITE"
+    assert write_despite(lock, server_url, monkeypatch).startswith(
+        "Waiting up to 60 s for any lock"
+    )

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, Any, cast
 
-from windowed.components import error_name
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.loop import Timing
 from windowed.jobs import recording
 from windowed.jobs.job import Job
+from windowed.jobs.retries import Retries
 from windowed.jobs.runs import (
     BATCH_JOB,
     FORGET_RUNS,
@@ -41,7 +41,7 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
-from windowlog.errors import BadArgument, Fenced, NotHeld, tell
+from windowlog.errors import BadArgument, CommitUnknown, Fenced, KitError, tell
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Schema, Sink
@@ -125,7 +125,7 @@ def write_once(
             layout "windows". Default: False.
         adopt: Accept a missing target, or a changed target or mode. With "keep_runs", earlier runs
             still count as written. With "forget_runs", they can be written again. Default: refuse.
-        listeners: They hear `held`, `measured`, `failed` and `ended`. Default: none.
+        listeners: They hear `held`, `measured`, `failed`, `retrying` and `ended`. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
         deterministic: Pass False if the rows may differ when they are computed again, as with
             `uuid()`. They are then recorded before any sink commits, so that all sinks agree.
@@ -249,6 +249,7 @@ class _Call:
         self._window_ids: dict[str, int] = {}
         self._written: dict[str, int | None] = {}
         self._replaced: list[str] = []
+        self._unconfirmed: set[str] = set()
         self._has_staged = False
         self._has_looked = False
         self._made: dict[str, Output] = {}
@@ -272,7 +273,7 @@ class _Call:
         return RunResult(name, self._run, written, tuple(self._replaced), skipped, ids)
 
     def _retry(self) -> None:
-        policy, failures, lost = self._job.retry, 0, 0
+        retries, lost = Retries(self._job, self._listener, f"run {self._run}"), 0
         while True:
             try:
                 return self._attempt()
@@ -280,14 +281,11 @@ class _Call:
                 lost += 1
                 if lost == LOST_RACES_MAX:
                     raise
-                pause_s = random.uniform(0, min(_JITTER_S, policy.max_pause_s))
-            except NotHeld as error:
-                failures += 1
-                if failures == policy.window_attempts:
+                pause_s = random.uniform(0, min(_JITTER_S, self._job.retry.max_pause_s))
+            except KitError as error:
+                if (announced_s := retries.pause_s(error)) is None:
                     raise
-                pause_s = policy.pause_s(failures)
-                message = "%s: run %s failed with %s; retrying in %g s"
-                logger.warning(message, self._job.name, self._run, error_name(error), pause_s)
+                pause_s = announced_s
             self._job.close()
             time.sleep(pause_s)
 
@@ -353,6 +351,10 @@ class _Call:
             run.check(self._runs, self._adopt if self._adopt in (KEEP_RUNS, FORGET_RUNS) else None)
         found = {name: run.find() for name, run in self._each(self._runs)}
         self._window_ids = {name: held for name, held in found.items() if held is not None}
+        # A commit of this call whose answer was lost must not be reported as an earlier one.
+        self._written |= dict.fromkeys(
+            self._window_ids.keys() & self._unconfirmed - {*self._written}
+        )
         again = found.keys() - self._written.keys() if self._redo else ()
         return [name for name, held in found.items() if held is None or name in again]
 
@@ -405,6 +407,10 @@ class _Call:
             sink.redo(window)
             self._replaced.append(name)
         else:
-            sink.hold(window)
+            try:
+                sink.hold(window)
+            except CommitUnknown:
+                self._unconfirmed.add(name)
+                raise
         self._written[name], self._window_ids[name] = sink.held_row_count(), window.id
         self._listener.held(window, name)

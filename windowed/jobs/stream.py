@@ -14,7 +14,6 @@ from weakref import WeakValueDictionary
 
 import pyarrow
 
-from windowed.components import error_name
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.loop import Timing
 from windowed.jobs import recording
@@ -22,6 +21,7 @@ from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
 from windowed.jobs.ledgers import align, checked_adopt
 from windowed.jobs.refusals import STREAM, position
+from windowed.jobs.retries import Retries
 from windowed.progress import Listener, WindowMetrics
 from windowed.spark import classic
 from windowed.spark.frames import (
@@ -37,7 +37,7 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowlog.access.spark import is_connect
-from windowlog.errors import BadArgument, Fenced, KitError, NotHeld, tell
+from windowlog.errors import BadArgument, Fenced, KitError
 from windowlog.values import Plan
 from windowlog.window import Window
 
@@ -274,15 +274,21 @@ class _BatchWrite:
     _is_replay: bool | None = None
 
     def run(self) -> None:
-        failures: list[type[KitError]] = []
+        retries, was_fenced = Retries(self.job, self.listener, f"batch {self.batch.id}"), False
         while True:
             try:
                 self._attempt()
                 break
+            except Fenced:
+                # The ledger has moved. Reading it again leads to a skip or to the exact refusal.
+                self.job.close()
+                if was_fenced:
+                    raise
+                was_fenced = True
             except KitError as error:
                 self.job.close()
-                failures.append(type(error))
-                if not self._retries(error, failures):
+                pause_s = retries.pause_s(error)
+                if pause_s is None or not self.query.pause(pause_s):
                     raise
         self.query.last = self.batch
         if self._written:
@@ -296,26 +302,6 @@ class _BatchWrite:
                 replay=bool(self._is_replay),
             )
             self.listener.measured(metrics)
-
-    def _retries(self, error: KitError, failures: list[type[KitError]]) -> bool:
-        """Tell whether to try again, after waiting as the retry policy says."""
-        retry = self.job.retry
-        if isinstance(error, Fenced):
-            # The ledger has moved. Reading it again leads to a skip or to the exact refusal.
-            return failures.count(Fenced) == 1
-        if isinstance(error, NotHeld):
-            is_spent = failures.count(type(error)) >= retry.window_attempts
-        else:
-            is_spent = retry.run_attempts is not None and len(failures) >= retry.run_attempts
-        if is_spent or not error.passing:
-            return False
-        pause_s = retry.pause_s(len(failures))
-        self._log(logging.WARNING, "failed with %s; retrying in %g s", error_name(error), pause_s)
-        reason = str(error).partition("\n")[0]
-        tell(f"{self.job.name}: trying batch {self.batch.id} again in {pause_s:g} s: {reason}")
-        self.listener.failed(error)
-        self.listener.retrying(error, pause_s)
-        return self.query.pause(pause_s)
 
     def _attempt(self) -> None:
         job, step = self.job, self.timing.step

@@ -21,13 +21,11 @@ from windowlog.access.object_store_settings import (
 )
 from windowlog.access.urls import shown_place
 from windowlog.errors import (
-    TOLD_S,
     BadArgument,
     KitError,
     ObjectStoreRefused,
     StorageFailed,
     StorageUnsuitable,
-    tell,
 )
 from windowlog.retry import Backoff
 
@@ -215,8 +213,8 @@ class ObjectPlace:
         from obstore.exceptions import BaseError, PreconditionError
 
         ObjectPlace._requesting_pid = os.getpid()
-        backoff = Backoff(self._login["patience_s"])
-        told = renewed = False
+        backoff = Backoff(self._login["patience_s"], self.url)
+        renewed, is_first = False, True
         while True:
             try:
                 return call(store)
@@ -231,15 +229,10 @@ class ObjectPlace:
                     raise failure
                 store, renewed = self._connect(), True
                 continue
-            pause_s = backoff.next_pause_s()
-            if backoff.failures == 1 and _STALE.search(reason):
-                continue  # This is no outage, so it needs neither patience nor a pause.
-            if pause_s is None:
+            # A stale connection is no outage, so it needs neither patience nor a pause.
+            is_stale, is_first = is_first and _STALE.search(reason), False
+            if not is_stale and not backoff.wait(reason):
                 raise failure
-            if not told and backoff.elapsed_s > TOLD_S:
-                told = True
-                tell(f"Waiting up to {backoff.timeout_s:g} s for {self.url} ({reason}).")
-            time.sleep(pause_s)
 
     def create(self, key: str, data: bytes) -> bool:
         """Create an object atomically. Return False if another call has created it."""

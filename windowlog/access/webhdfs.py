@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlsplit
 
 from windowlog.access.hdfs_path import HdfsPlace
-from windowlog.errors import TOLD_S, StorageUnsuitable, tell
+from windowlog.errors import StorageUnsuitable, tell
 from windowlog.retry import Backoff
 
 logger = logging.getLogger(__name__)
@@ -365,13 +365,15 @@ class WebHdfs:
         answer: dict[str, Any] = found["FileChecksum"]
         return answer
 
-    def attempts(self) -> Iterator[Backoff]:
+    def attempts(self, why: Callable[[], str] = lambda: "a response was lost") -> Iterator[None]:
         """Yield once per attempt, with growing pauses in between, until the time is up."""
-        backoff = Backoff(self._place.patience_s, max_pause_s=PAUSE_S_MAX, clock=self._clock)
-        yield backoff
-        while (pause_s := backoff.next_pause_s()) is not None:
-            self._sleep(pause_s)
-            yield backoff
+        backoff = Backoff(
+            self._place.patience_s, "HDFS", logger, max_pause_s=PAUSE_S_MAX,
+            clock=self._clock, sleep=self._sleep, say=self._tell,
+        )  # fmt: skip
+        yield
+        while backoff.wait(why()):
+            yield
 
     def close(self) -> None:
         """Close the connections. The next call reconnects."""
@@ -382,15 +384,7 @@ class WebHdfs:
 
     def _with_retries(self, attempt: Callable[[int], Any], repeat: bool) -> Any:
         failures: dict[int, Exception] = {}
-        announced = False
-        for backoff in self.attempts():
-            if failures:
-                why = "; ".join(map(str, failures.values()))
-                level = logging.WARNING if backoff.failures == 1 else logging.DEBUG
-                logger.log(level, "Retrying HDFS for up to %g s: %s", backoff.timeout_s, why)
-                if not announced and backoff.elapsed_s >= TOLD_S:
-                    announced = True
-                    self._tell(f"waiting up to {backoff.timeout_s:g} s for HDFS: {why}")
+        for _ in self.attempts(lambda: "; ".join(map(str, failures.values()))):
             failures.clear()
             while len(failures) < len(self._place.name_nodes):
                 number = self._first

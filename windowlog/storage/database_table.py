@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +17,7 @@ from windowlog.access.server_errors import (
     diagnose,
 )
 from windowlog.access.urls import redacted
-from windowlog.errors import TOLD_S, StorageFailed, StorageUnsuitable, tell
+from windowlog.errors import StorageFailed, StorageUnsuitable
 from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
@@ -264,7 +263,7 @@ class RecordTable:
     def _retry(self, doing: str, key: Mapping[str, Any], work: Callable[[], _Result]) -> _Result:
         import sqlalchemy as sql
 
-        backoff, told = Backoff(self._patience_s), False
+        backoff = Backoff(self._patience_s, f"the window log {self._where}", logger)
         while True:
             was_connected = self._connection is not None
             try:
@@ -277,14 +276,10 @@ class RecordTable:
             if not trouble.transient:
                 raise StorageUnsuitable(where=self._where, reason=reason, remedy=trouble.remedy)
             # Servers close idle connections, which must not fail even a run without patience.
-            pause_s = 0.0 if was_connected and trouble is UNREACHABLE else backoff.next_pause_s()
-            if pause_s is None:
+            if was_connected and trouble is UNREACHABLE:
+                logger.info("Window log %s: %s; retrying", self._where, reason)
+            elif not backoff.wait(reason):
                 raise StorageFailed(where=self._where, reason=reason, remedy=trouble.remedy)
-            logger.info("Window log %s: %s; retrying", self._where, reason)
-            if not told and backoff.elapsed_s > TOLD_S:
-                told = True
-                tell(f"Window log {self._where}: {reason}. Retrying for {backoff.timeout_s:g} s.")
-            time.sleep(pause_s)
 
     def _commit(self, work: Callable[[], _Result]) -> _Result:
         try:

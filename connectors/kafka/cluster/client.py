@@ -12,8 +12,8 @@ import time
 import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.credentials import TLS, Secret, Unfit, prepare_options
@@ -34,7 +34,8 @@ from connectors.kafka.errors import (
     ClientMissing,
     GroupTaken,
 )
-from windowlog.errors import TOLD_S, BadArgument, KitError, tell
+from windowlog import retry
+from windowlog.errors import BadArgument, KitError, tell
 from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
@@ -116,17 +117,16 @@ class Outage:
 
     def __init__(self, name: str, servers: str, role: str = "input") -> None:
         self._owner, self._kafka = f"{role} {name}", f"Kafka at {servers}"
+        self.what = f"{self._kafka}, for {self._owner}"
         self._since_s: float | None = None
         self._lock = threading.Lock()
 
-    def begins(self, since_s: float, timeout_s: float, why: str) -> None:
-        """Report that there has been no answer since `since_s`, a `time.monotonic` value."""
+    def begins(self, since_s: float, line: str) -> None:
+        """Tell of a call that has waited since `since_s`, unless an earlier call was told of."""
         with self._lock:
             reported, self._since_s = self._since_s is not None, self._since_s or since_s
         if not reported:
-            line = f"{self._owner}: waiting up to {timeout_s:g} s for {self._kafka}: {why}"
             tell(line)
-            logger.warning(line)
 
     def ends(self) -> None:
         """Report that the brokers answer again, if an outage was reported."""
@@ -135,48 +135,6 @@ class Outage:
             line = f"{self._owner}: {self._kafka} is available again after {seconds:.0f} s"
             tell(line)
             logger.info(line)
-
-
-class Waiting:
-    """A context that reports an outage if one call takes long.
-
-    It needs a timer, because a single attempt may block for half a minute. A `slow` call, such as a
-    large read, counts as waiting only after an attempt has failed.
-    """
-
-    def __init__(self, outage: Outage, timeout_s: float, *, slow: bool) -> None:
-        self._outage = outage
-        self._timeout_s = timeout_s
-        self._why = "" if slow else "no answer yet"
-        self._started_s = self._tried_s = time.monotonic()
-        self._timer = threading.Timer(TOLD_S, self._report)
-        self._timer.daemon = True
-
-    def __enter__(self) -> Self:
-        self._timer.start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self._timer.cancel()
-        self._timer.join()
-        if kind is None and time.monotonic() - self._tried_s < TOLD_S:
-            self._outage.ends()
-
-    def failed(self, error: Exception) -> None:
-        """Record a failed attempt that will be retried."""
-        self._why = f"{type(error).__name__}: {error}"
-        self._tried_s = time.monotonic()
-        if self._tried_s - self._started_s >= TOLD_S:
-            self._report()
-
-    def _report(self) -> None:
-        if self._why:
-            self._outage.begins(self._started_s, self._timeout_s, self._why)
 
 
 # ----------------------------------------------------------------------------
@@ -271,23 +229,27 @@ class Connection:
         errors pass through.
         """
         self._need_package()
-        backoff = Backoff(self.settings.stall_timeout_s, clock=time.monotonic)
-        with Waiting(self._outage, backoff.timeout_s, slow=what == A_READ) as waiting:
+        outage = self._outage
+        say = partial(outage.begins, time.monotonic())
+        backoff = Backoff(self.settings.stall_timeout_s, outage.what, logger, say=say)
+        # One attempt may block for half a minute. A read may also be slow because it is large.
+        with backoff.watching("" if what == A_READ else "no answer yet"):
             while True:
+                tried_s = time.monotonic()
                 try:
-                    return work()
+                    result = work()
+                    break
                 except KitError:
                     raise
                 except Exception as error:  # noqa: BLE001 (translated and raised again)
                     self.drop()
-                    pause_s = backoff.next_pause_s()
-                    if pause_s is None or not _is_transient(error):
+                    reason = f"{what} failed with {type(error).__name__}: {error}"
+                    if not _is_transient(error) or not backoff.wait(reason):
                         tried = _attempts_text(error, backoff.failures, backoff.elapsed_s)
                         raise self.reworded(self._translate(what, error, tried)) from None
-                    waiting.failed(error)
-                    message = "%s %s: %s failed, retrying in %.2f s: %r"
-                    logger.warning(message, self.role, self.name, what, pause_s, error)
-                time.sleep(pause_s)
+        if time.monotonic() - tried_s < retry.TOLD_S:
+            outage.ends()
+        return result
 
     def reworded(self, error: Exception) -> Exception:
         """Return the error as this connection's owner reports it."""

@@ -90,7 +90,7 @@ class AvroInput:
 
     def decoder(self, role: str, columns: Columns, *, in_tasks: bool) -> AvroDecoder:
         """Return a decoder for one window. It asks only once about an id that does not exist."""
-        registry = replace(self._registry, pauses=None) if in_tasks else self._registry
+        registry = replace(self._registry, waiting=None) if in_tasks else self._registry
         return AvroDecoder(registry, columns, self._options[role], not in_tasks)
 
     def _id(self, role: str, position: Json) -> int:

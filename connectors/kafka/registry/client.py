@@ -64,10 +64,16 @@ class _NoRedirects(HTTPRedirectHandler):
         return None
 
 
-def _pauses_in_tasks(timeout_s: float) -> Callable[[], float | None]:
-    """Stand in for `Backoff`, which tasks do not have."""
+def _wait_in_tasks(timeout_s: float) -> Callable[[str], bool]:
+    """Stand in for `Backoff.wait`. Tasks have no retry policy, and no user to tell."""
     end_s = time.monotonic() + timeout_s
-    return lambda: 0.5 if time.monotonic() < end_s else None
+
+    def wait(reason: str) -> bool:
+        logger.warning("The schema registry failed: %s", reason)
+        time.sleep(max(0.0, min(0.5, end_s - time.monotonic())))
+        return time.monotonic() < end_s
+
+    return wait
 
 
 @dataclass
@@ -77,14 +83,14 @@ class Registry:
     Attributes:
         timeout_s: For how long a failed request is repeated.
         ca_text: The content of `address.ca_file`, because executors may lack the file.
-        pauses: Starts a request's retries. Its result returns each pause, and None at the end.
+        waiting: Starts a request's retries, and returns a function like `Backoff.wait`.
         known: The schemas that were found. An id never changes its meaning.
     """
 
     address: Address
     timeout_s: float
     ca_text: str | None = field(default=None, repr=False)
-    pauses: Callable[[float], Callable[[], float | None]] | None = None
+    waiting: Callable[[float], Callable[[str], bool]] | None = None
     known: dict[int, Stored] = field(default_factory=dict, repr=False)
 
     def schema(self, schema_id: int) -> Stored | None:
@@ -122,7 +128,7 @@ class Registry:
 
     def _call(self, path: str, wanted: str, body: object = None) -> dict[str, Any] | None:
         """Return an answer that has the key `wanted`, or None if the registry has no such thing."""
-        next_pause_s = (self.pauses or _pauses_in_tasks)(self.timeout_s)
+        wait = (self.waiting or _wait_in_tasks)(self.timeout_s)
         attempts = 0
         while True:
             attempts += 1
@@ -137,11 +143,8 @@ class Registry:
                     reason = f"its certificate could not be verified ({cause.verify_message})"
                     raise self._error(UNTRUSTED, reason) from None
                 reason = str(cause or error) or type(error).__name__
-            if (pause_s := next_pause_s()) is None:
+            if not wait(reason):
                 raise self._error(DOWN, f"{reason} (attempts: {attempts})")
-            message = "schema registry %s failed, retrying in %.2f s: %s"
-            logger.warning(message, self.address.url, pause_s, reason)
-            time.sleep(pause_s)
 
     def _send(self, path: str, body: object) -> tuple[int, dict[str, Any]]:
         headers = {"Accept": f"{_MEDIA_TYPE}, application/json", "Content-Type": _MEDIA_TYPE}

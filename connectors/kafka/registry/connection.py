@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import ssl
 from collections.abc import Iterator, Mapping
@@ -24,6 +25,8 @@ from connectors.kafka.registry.client import (
 )
 from windowlog.errors import BadArgument, KitError
 from windowlog.retry import Backoff
+
+logger = logging.getLogger(__name__)
 
 _KEYS = ("url", "username", "password", "ssl_cafile")
 _REMEDIES = {
@@ -101,7 +104,8 @@ def connect(address: Address, timeout_s: float) -> Registry:
             raise BadArgument(
                 argument="ssl_cafile", value=address.ca_file, allowed=allowed
             ) from None
-    return Registry(address, timeout_s, ca_text, lambda limit_s: Backoff(limit_s).next_pause_s)
+    what = f"the schema registry {address.url}"
+    return Registry(address, timeout_s, ca_text, lambda limit: Backoff(limit, what, logger).wait)
 
 
 def explain_registry_error(error: Exception, address: Address, owner: str) -> KitError | None:

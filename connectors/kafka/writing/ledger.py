@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-import time
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
@@ -29,6 +28,9 @@ NAME_CHARS_MAX = 80
 _CONFIG = {"cleanup.policy": "compact", "segment.bytes": str(2**23)}
 # An entry is followed by its commit marker, and perhaps by a few aborted attempts.
 _FIRST_OFFSETS = 8
+
+# The marker usually follows within milliseconds.
+_POLL_S = 0.01
 
 
 def ledger_name(prefix: str, pipeline: str, sink: str) -> str:
@@ -122,17 +124,16 @@ class Ledger:
 
     def _settled_offsets(self) -> PartitionSnapshot | None:
         """Wait for the marker of a decided transaction. An undecided one can still be aborted."""
-        backoff = Backoff(self._connection.settings.stall_timeout_s)
+        what, reason = f"the end of a transaction in {self.name}", "its marker has not arrived"
+        backoff = Backoff(self._connection.settings.stall_timeout_s, what, max_pause_s=_POLL_S)
         while (offsets := self._offsets()) and offsets.held_back:
             if self._is_undecided():
                 # It may be a newer one, and then the transaction that we saw has ended.
                 return self._offsets()
-            if (pause_s := backoff.next_pause_s()) is None:
-                what = f"waiting for the end of a transaction in {self.name}"
-                tried, reason = f"for {backoff.timeout_s:g} s", "its marker has not arrived"
+            if not backoff.wait(reason):
+                what, tried = f"waiting for {what}", f"for {backoff.timeout_s:g} s"
                 where = {"sink": self._connection.name, "servers": self._connection.settings.where}
                 raise SinkUnavailable(choices=(), what=what, tried=tried, reason=reason, **where)
-            time.sleep(pause_s / 5)
         return offsets
 
     def _is_undecided(self) -> bool:

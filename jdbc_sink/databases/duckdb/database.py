@@ -77,6 +77,7 @@ class DuckDb(Database):
     """A DuckDB database in a file, in memory, or behind the user's own connection."""
 
     in_file = True
+    waits_for_locks = False
     concurrent_ddl = False
     remedies = _REMEDIES
 

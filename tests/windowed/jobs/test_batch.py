@@ -28,7 +28,7 @@ from windowed.errors import JobNameTaken, JobSinkChanged, RedoUnsupported
 from windowed.testing import Crash, ListSink, RowsInput
 from windowed.testing.faults import SINK_METHODS, Fuse, Seam
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, NotHeld
+from windowlog.errors import BadArgument, CommitUnknown, NotHeld, StorageFailed
 
 AT_ONCE = RetryPolicy(max_pause_s=0)
 
@@ -352,3 +352,37 @@ def test_listeners_hear_what_was_written():
     write(sinks, "day", [1, 2], **options)
     write(sinks, "day", [1, 2], **options)
     assert events == ["failed", "ended", ("day", {"b": 1}, True), "ended", "ended"]
+
+
+class Troubled(ListSink):
+    """Raises the given errors one by one: CommitUnknown after its commit, others before it."""
+
+    def __init__(self, *errors):
+        super().__init__()
+        self.errors = list(errors)
+
+    def hold(self, window):
+        if self.errors and not isinstance(self.errors[0], CommitUnknown):
+            raise self.errors.pop(0)
+        super().hold(window)
+        if self.errors:
+            raise self.errors.pop(0)
+
+
+def outage():
+    return StorageFailed(where="the share", reason="it is away", remedy="Mount it.")
+
+
+def test_a_transient_error_is_retried_and_told_as_in_a_stream(capsys):
+    sink, policy = Troubled(outage(), outage()), RetryPolicy(run_attempts=3, max_pause_s=0)
+    assert write(sink, "day", [1], retry=policy).written == {"out": 1}
+    assert capsys.readouterr().err.count("job: trying run day again in 0 s: ") == 2
+    with pytest.raises(StorageFailed):
+        write(Troubled(outage(), outage(), outage()), "day", [1], retry=policy)
+
+
+def test_a_commit_whose_answer_was_lost_counts_as_written_by_this_call(capsys):
+    sink = Troubled(CommitUnknown(sink="out", window_id=1, reason="no answer"))
+    result = write(sink, "day", [1], retry=AT_ONCE)
+    assert (result.written, result.skipped, len(sink.rows)) == ({"out": None}, (), 1)
+    assert "written before" not in capsys.readouterr().err

@@ -310,7 +310,7 @@ def test_retries_follow_the_retry_policy_and_are_logged_without_the_token(caplog
             WebHdfs(place, lambda: sum(pauses), pauses.append).ask("LISTSTATUS", "/x")
     assert pauses == pytest.approx([0.05, 0.1, 0.2, 0.25, 0.25, 0.15])
     assert [record.levelname for record in caplog.records] == ["WARNING"] + ["DEBUG"] * 5
-    assert caplog.messages[0].startswith(f"Retrying HDFS for up to 1 s: {fake.authority}")
+    assert caplog.messages[0].startswith(f"Waiting up to 1 s for HDFS ({fake.authority}")
     assert HIDDEN not in caplog.text
 
 
@@ -340,7 +340,7 @@ def test_a_long_wait_is_told_once_and_a_short_one_never(unknown_host) -> None:
         with pytest.raises(Unavailable):
             web.ask("LISTSTATUS", "/x")
         assert len(said) == told
-        assert all(f"up to 30 s for HDFS: {unknown_host}:9870 cannot" in each for each in said)
+        assert all(f"up to 30 s for HDFS ({unknown_host}:9870 cannot" in each for each in said)
 
 
 def test_a_wait_is_told_on_standard_error_whatever_that_is(monkeypatch: pytest.MonkeyPatch) -> None:

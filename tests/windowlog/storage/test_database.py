@@ -344,12 +344,12 @@ def test_a_killed_server_is_waited_for(kind, request, at, monkeypatch, capsys):
     server = request.getfixturevalue(kind).server
     storage = at(request.getfixturevalue(f"{kind}_url"), patience_s=600)
     storage.create("a", b"")
-    monkeypatch.setattr(database_table, "TOLD_S", 0)
+    monkeypatch.setattr("windowlog.retry.TOLD_S", 0)
     _on_pause(monkeypatch, server.start)
     server.kill()
     storage.create("b", b"")
     assert storage.list() == ["a", "b"]
-    assert capsys.readouterr().err.count("Retrying for 600 s") == 1
+    assert capsys.readouterr().err.count("Waiting up to 600 s for the window log") == 1
 
 
 def test_a_read_only_server_is_retried_on_a_new_connection(postgresql_url, at, monkeypatch):

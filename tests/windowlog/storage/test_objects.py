@@ -229,8 +229,8 @@ def test_an_outage_fails_after_the_patience_or_is_waited_out(s3, on_s3, monkeypa
                 verb(storage)
         # The server comes back once the user has been told about the wait.
         told = []
-        monkeypatch.setattr(object_store, "TOLD_S", 0)
-        monkeypatch.setattr(object_store, "tell", lambda text: (told.append(text), s3.start()))
+        monkeypatch.setattr("windowlog.retry.TOLD_S", 0)
+        monkeypatch.setattr("windowlog.retry.tell", lambda text: (told.append(text), s3.start()))
         with RetryPolicy(request_timeout_s=600).applied():
             storage.create("after", b"2")
     finally:

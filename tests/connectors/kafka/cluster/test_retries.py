@@ -15,6 +15,8 @@ from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.inputs import running, settings_of
 from windowlog.retry import RetryPolicy
 
+REFUSED = "a lookup failed with ConnectionRefusedError: no"
+
 
 @pytest.fixture
 def pauses(monkeypatch):
@@ -22,6 +24,7 @@ def pauses(monkeypatch):
     seconds = []
     clock = SimpleNamespace(monotonic=lambda: 1 + sum(seconds), sleep=seconds.append)
     monkeypatch.setattr("connectors.kafka.cluster.client.time", clock)
+    monkeypatch.setattr("windowlog.retry.time", clock)
     return seconds
 
 
@@ -35,7 +38,7 @@ def test_a_wait_for_brokers_is_reported_once(pauses, capsys):
     for _ in range(2):
         with pytest.raises(BrokerUnavailable):
             connection.call("a lookup", refused)
-    waiting = "input orders: waiting up to 10 s for Kafka at a:1: ConnectionRefusedError: no\n"
+    waiting = f"Waiting up to 10 s for Kafka at a:1, for input orders ({REFUSED}).\n"
     assert capsys.readouterr().err == waiting
     connection.call("a lookup", lambda: None)
     connection.call("a lookup", lambda: None)
@@ -48,12 +51,9 @@ def test_the_retry_policy_overrides_the_timeout_and_the_pauses(pauses, capsys, c
     with policy.applied(), pytest.raises(BrokerUnavailable, match=r"tried 129 times in 4\.0 s"):
         connection.call("a lookup", refused)
     assert pauses == [1 / 32] * 128
-    assert "waiting up to 4 s" in capsys.readouterr().err
-    retry = "input orders: a lookup failed, retrying in 0.03 s: ConnectionRefusedError('no')"
-    assert (
-        caplog.record_tuples.count(("connectors.kafka.cluster.client", logging.WARNING, retry))
-        == 128
-    )
+    assert "Waiting up to 4 s" in capsys.readouterr().err
+    line = f"Waiting up to 4 s for Kafka at a:1, for input orders ({REFUSED})."
+    assert caplog.record_tuples[0] == ("connectors.kafka.cluster.client", logging.WARNING, line)
 
 
 def test_the_error_reports_the_attempts_and_their_duration(pauses):
@@ -71,11 +71,11 @@ def test_the_error_reports_the_attempts_and_their_duration(pauses):
 
 def test_a_hanging_request_is_reported_and_a_long_read_is_not(monkeypatch, capsys, caplog):
     """A read may be slow because it is large, so it counts as waiting only after a failure."""
-    monkeypatch.setattr("connectors.kafka.cluster.client.TOLD_S", 0.05)
+    monkeypatch.setattr("windowlog.retry.TOLD_S", 0.05)
     connection = Connection(settings_of(stall_timeout_s=60), "orders")
     connection.call("a read", partial(time.sleep, 0.2))
     assert capsys.readouterr().err == ""
-    waiting = "input orders: waiting up to 60 s for Kafka at a:1: no answer yet"
+    waiting = "Waiting up to 60 s for Kafka at a:1, for input orders (no answer yet)."
     connection.call("a lookup", partial(until, lambda: waiting in caplog.messages))
     assert capsys.readouterr().err == f"{waiting}\n"
     attempts = iter((ConnectionResetError("gone"), None))

@@ -1,0 +1,45 @@
+"""Decides whether a batch of a stream, or a run of a batch job, is tried again."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from windowed.components import error_name
+from windowlog.errors import KitError, NotHeld, tell
+
+if TYPE_CHECKING:
+    from windowed.jobs.job import Job
+    from windowed.progress import Listener
+
+logger = logging.getLogger(__name__)
+
+
+class Retries:
+    """Counts the failures of one batch or run, which `what` names in messages."""
+
+    def __init__(self, job: Job, listener: Listener, what: str) -> None:
+        self._job = job
+        self._listener = listener
+        self._what = what
+        self._failures = self._not_held = 0
+
+    def pause_s(self, error: KitError) -> float | None:
+        """Announce the next attempt and return the pause before it, or None to give up."""
+        policy, name = self._job.retry, self._job.name
+        self._failures += 1
+        if isinstance(error, NotHeld):
+            self._not_held += 1
+            is_spent = self._not_held >= policy.window_attempts
+        else:
+            is_spent = policy.run_attempts is not None and self._failures >= policy.run_attempts
+        if is_spent or not error.passing:
+            return None
+        pause_s = policy.pause_s(self._failures)
+        message = "%s: %s failed with %s; retrying in %g s"
+        logger.warning(message, name, self._what, error_name(error), pause_s)
+        reason = str(error).partition("\n")[0]
+        tell(f"{name}: trying {self._what} again in {pause_s:g} s: {reason}")
+        self._listener.failed(error)
+        self._listener.retrying(error, pause_s)
+        return pause_s
