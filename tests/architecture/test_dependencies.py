@@ -73,6 +73,16 @@ def test_other_licences_in_extras_are_weak_copyleft_and_documented():
     assert documented == {name: WEAK_COPYLEFT.search(text)[1] for name, text in found.items()}
 
 
+def test_packages_with_private_calls_are_bounded_by_their_next_minor_version():
+    section = (ROOT / "docs/versions.md").read_text().partition("## Upper bounds")[2]
+    names = re.findall(r"^\| `([\w-]+)` ", section.partition("\n## ")[0], re.MULTILINE)
+    text = "\n".join([SETUP["options"]["install_requires"], *map(EXTRAS.get, USER_EXTRAS)])
+    declared = [Requirement(line) for line in text.splitlines() if line]
+    bounded = {canonicalize_name(r.name) for r in declared if re.search(r"<\d+\.\d+", str(r))}
+    assert len(names) >= 8
+    assert sorted(names) == sorted(bounded)
+
+
 def test_dev_installs_every_package_that_is_imported():
     declared = installed_with("dev")
     # test_firebird.py installs that driver for a process of its own.
