@@ -90,7 +90,7 @@ def _settings(version: str, folder: Path) -> dict[str, str]:
     delta = fetch_jars("Delta", "io.delta", f"delta-spark_{version}_2.13", DELTA_VERSION)
     # Spark has its own versions of the other dependencies.
     jars = [*delta.glob("delta-*.jar"), *delta.glob("unitycatalog-*.jar")]
-    logging = _ROOT / "samples" / "log4j2.properties"
+    logging = _ROOT / "windowed" / "spark" / "log4j2.properties"
     settings = {
         "spark.master": "local[*]",
         "spark.ui.enabled": "false",

@@ -8,20 +8,19 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from windowed import local_session as quiet_session
 from windowlog import KitError
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 JAVA_VERSION_MIN = 17
-_LOGGING = Path(__file__).with_name("log4j2.properties")
 
 
 def add_spark_options(parser: argparse.ArgumentParser) -> None:
@@ -53,31 +52,21 @@ def open_session(name: str, master: str | None, remote: str | None) -> SparkSess
         return builder.getOrCreate()
     need_java()
     if not master or master.startswith("local"):
-        return local_session(name, master or "local[*]")
+        return local_session(name, master)
     with _ignoring_sigterm():
         return builder.appName(name).getOrCreate()
 
 
-def local_session(name: str, master: str = "local[*]") -> SparkSession:
-    """Start Spark on this machine, without the web UI, logging only errors."""
-    from pyspark.sql import SparkSession
-
-    # Otherwise Spark starts its Python workers with whatever `python3` is first on the path.
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
-    cores = os.cpu_count() or 1
-    builder: SparkSession.Builder = SparkSession.builder
-    builder = (
-        builder.appName(name)
-        .master(master)
-        .config("spark.ui.enabled", "false")
-        .config("spark.ui.showConsoleProgress", "false")
-        .config("spark.driver.extraJavaOptions", f"-Dlog4j2.configurationFile={_LOGGING}")
-        .config("spark.sql.shuffle.partitions", str(cores))
-        .config("spark.sql.session.timeZone", "UTC")
-    )
+def local_session(name: str, master: str | None = None) -> SparkSession:
+    """Return `windowed.local_session` in UTC, with one shuffle partition for each core."""
+    settings = {
+        "spark.sql.shuffle.partitions": str(os.cpu_count() or 1),
+        "spark.sql.session.timeZone": "UTC",
+    }
+    if master:
+        settings["spark.master"] = master
     with _ignoring_sigterm():
-        return builder.getOrCreate()
+        return quiet_session(settings, name=name)
 
 
 @contextmanager

@@ -29,6 +29,10 @@ _CORE = {
     "connectors/files/reading/test_record_count.py": [],
     "connectors/decoding/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
     "windowed/spark/test_frames.py": [],
+    "windowed/spark/test_session.py": [
+        "test_the_active_session_takes_sql_settings_and_warns_of_the_others",
+        "test_the_options_for_a_short_life_are_opt_in_and_not_left_in_the_environment",
+    ],
     "jdbc_sink/databases/duckdb/test_values.py": ["test_spark_values_come_back_as_they_were"],
     "jdbc_sink/loads/test_driver.py": [
         "test_pieces_arrive_while_a_task_runs_and_the_result_is_in_order",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import shlex
 import shutil
@@ -11,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from windowed.spark.class_archive import find_archive
+from windowed.spark.session import SHORT_LIVED, quoted
+
 _TESTS = Path(__file__).parent
 _MEMORY = Path("/dev/shm")
 _MEMORY_BYTES_MIN = 4 * 2**30
-# In a short-lived JVM, the optimizing compiler and the parallel collector take more than half of
-# the CPU time and gain nothing.
-_SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 QUICK_PYTHON_WORKERS = {
     "spark.python.daemon.module": "preloading_daemon",
     "spark.executorEnv.PYTHONPATH": str(_TESTS / "spark_worker"),
@@ -31,15 +32,28 @@ def tune_python() -> None:
 
 
 def tune_spark() -> None:
-    """Set defaults for every Spark session, including those of child processes."""
-    options = {
-        # With the first compiler alone, Java shrinks the code cache to 48 MB.
-        "spark.driver.defaultJavaOptions": f"{_SHORT_LIVED} -XX:ReservedCodeCacheSize=240m",
-        **QUICK_PYTHON_WORKERS,
-    }
-    arguments = [word for name, value in options.items() for word in ("--conf", f"{name}={value}")]
-    os.environ.setdefault("SPARK_LAUNCHER_OPTS", _SHORT_LIVED)
+    """Set defaults for every Spark session, including those that child processes build by hand."""
+    options = QUICK_PYTHON_WORKERS.items()
+    arguments = [word for name, value in options for word in ("--conf", f"{name}={value}")]
+    os.environ.setdefault("SPARK_LAUNCHER_OPTS", " ".join(SHORT_LIVED))
     os.environ.setdefault("PYSPARK_SUBMIT_ARGS", shlex.join([*arguments, "pyspark-shell"]))
+    if "SPARK_SUBMIT_OPTS" not in os.environ:
+        os.environ["SPARK_SUBMIT_OPTS"] = java_options()
+
+
+@functools.cache
+def java_options() -> str:
+    """Return the options of a Spark JVM that lives for seconds. The first call may take a minute.
+
+    It waits for a missing class archive, since a background writer would get no CPU beside tests.
+    """
+    options = [*SHORT_LIVED, "-XX:ReservedCodeCacheSize=240m", "-XX:MetaspaceSize=256m"]
+    if archive := find_archive():
+        if not (found := archive.java_options()):
+            archive.write(wait=True)
+            found = archive.java_options()
+        options += found
+    return quoted(options)
 
 
 def keep_temporary_files_in_memory(config: pytest.Config) -> None:

@@ -11,6 +11,7 @@ from windowed.jobs.batch import RunResult, write_once
 from windowed.jobs.stream import exactly_once
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
+from windowed.spark.session import local_session
 from windowed.state import State
 from windowlog.retry import RetryPolicy
 
@@ -30,6 +31,7 @@ __all__ = [
     "every",
     "exactly_once",
     "forever",
+    "local_session",
     "windows",
     "write_once",
 ]

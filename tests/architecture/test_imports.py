@@ -40,6 +40,7 @@ WITH_FALLBACK = (
     Path("jdbc_sink/loads/arrivals.py"),
     Path("windowed/spark/classic.py"),
     Path("windowed/spark/plans.py"),
+    Path("windowed/spark/session.py"),
 )
 
 # Arrows that no contract allows.

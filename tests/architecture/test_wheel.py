@@ -39,8 +39,8 @@ pipeline = Pipeline(
 )
 spark = None
 if "--spark" in sys.argv:
-    from pyspark.sql import SparkSession
-    spark = SparkSession.builder.master("local[1]").config("spark.ui.enabled", False).getOrCreate()
+    from windowed import local_session
+    spark = local_session({"spark.master": "local[1]"}, short_lived=True)
 print(pipeline.run(spark, until=drained()))
 import windowlog
 print(windowlog.__file__)
@@ -147,7 +147,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(wheel: Path) -> None:
     ours = {
         str(path)
         for path in files()
-        if path.parts[0] in PRODUCT and (path.suffix in (".py", ".html") or path.name == "py.typed")
+        if path.parts[0] in PRODUCT and path.suffix in (".py", ".html", ".properties", ".typed")
     }
     assert inside == ours | {"pytest_windowed.py"}
     assert {name.rpartition("/")[2] for name in names if "/licenses/" in name} == {"LICENSE"}

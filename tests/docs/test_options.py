@@ -16,7 +16,7 @@ from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, replace_window, upsert
 from lake_sink import DeltaSink, IcebergSink
 from tests.docs.blocks import DOCS
-from windowed import Pipeline, RetryPolicy, exactly_once, write_once
+from windowed import Pipeline, RetryPolicy, exactly_once, local_session, write_once
 from windowed.commands.app import app
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowlog import WindowLog
@@ -29,6 +29,7 @@ FUNCTION = "its own"
 CALLED: dict[str, Callable[..., Any]] = {
     "exactly_once": exactly_once,
     "write_once": write_once,
+    "local_session": local_session,
     "PrometheusListener": PrometheusListener,
     "JsonLinesListener": JsonLinesListener,
     "Pipeline": Pipeline,

@@ -1,0 +1,255 @@
+"""`local_session`: a quiet local Spark session that starts quickly."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from windowed.spark.class_archive import conf_folder, find_archive, spark_home
+from windowlog.errors import BadArgument, warn
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+# In a short-lived JVM, the optimizing compiler and the parallel collector take more than half of
+# the CPU time and gain nothing.
+SHORT_LIVED = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+_LOGGING = Path(__file__).with_name("log4j2.properties")
+_USER_VARIABLES = (
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+    "SPARK_SUBMIT_OPTS",
+    "PYSPARK_SUBMIT_ARGS",
+    "MASTER",
+    "SPARK_API_MODE",
+    "SPARK_CONNECT_MODE",
+)
+# These two are searched in the text of the user's configuration.
+_CLUSTER = re.compile(r"""(?:--master|spark\.master|\bMASTER)[\s=:"']+(?!local(?!-))\w""")
+_CONNECT = re.compile(r"(?i)--remote|spark\.remote|api.mode[\s=:]+connect|CONNECT_MODE=1")
+# These two match settings: those that a running JVM has fixed, and those that spark-submit decides.
+_OF_THE_JVM = re.compile(r"spark\.(driver\.(memory$|extra|defaultJava)|jars)")
+_OF_THE_DEPLOYMENT = re.compile(
+    r"spark\.(master|remote|jars|(submit|driver|executor|dynamicAllocation|yarn|kubernetes)\.)"
+)
+# Copies its input, except for Java's warnings about options that Spark's launcher always adds.
+_WITHOUT_BANNER = """exec 3<&0; { while IFS= read -r line; do case $line in
+    "WARNING: Using incubator modules"* | "WARNING: package sun."*) ;;
+    *"Picked up "*) printf '%s\\n' "$line" ;;
+    *) printf '%s\\n' "$line"; break ;;
+esac; done; exec cat; } <&3 >&2 &"""
+# A start changes the environment and standard error of the whole process until the JVM runs.
+_STARTING = threading.Lock()
+
+
+class SettingsIgnored(UserWarning):
+    """`local_session` got settings that a running Spark cannot take."""
+
+
+def local_session(
+    settings: Mapping[str, str | int | float | bool | os.PathLike[str]] | None = None,
+    *,
+    name: str | None = None,
+    short_lived: bool = False,
+) -> SparkSession:
+    """Return the active Spark session, or start a quiet one on this machine.
+
+    A new session logs only errors, has no web UI, and runs Python workers with this Python. It
+    starts from a cached archive of Spark's classes, which the first call writes in the background.
+    Your own Spark and Java configuration takes precedence. Under spark-submit, with Spark Connect
+    or with a cluster as the master, none of these defaults is added.
+
+    A setting that cannot take effect causes the warning `SettingsIgnored`. A session that is
+    already active takes only SQL settings, and spark-submit keeps its master and deploy settings.
+
+    Args:
+        settings: Further Spark settings, such as `{"spark.driver.memory": "4g"}`.
+        name: The application's name, if this call starts Spark.
+        short_lived: Start faster but compute more slowly, which suits tests. Default: False.
+
+    Raises:
+        BadArgument: If `settings` is not a mapping.
+
+    Example:
+        >>> spark = local_session({"spark.sql.shuffle.partitions": 2})  # doctest: +SKIP
+        >>> spark.range(3).count()  # doctest: +SKIP
+        3
+    """
+    given = _as_text({} if settings is None else settings)
+    with _STARTING:
+        session, late = _open(given, name, short_lived)
+    if ignored := [key for key in late if not _set(session, key, given[key])]:
+        warn(
+            SettingsIgnored(
+                f"Spark was already running, so these settings have no effect: {', '.join(ignored)}"
+                ". Set them where Spark is started: in the first session, spark-submit or the "
+                "Spark Connect server."
+            )
+        )
+    return session
+
+
+def _as_text(settings: object) -> dict[str, str]:
+    if not isinstance(settings, Mapping):
+        allowed = 'Pass a dict such as {"spark.master": "local[2]"}, and a name as name='
+        raise BadArgument(argument="settings", value=settings, allowed=allowed)
+    return {
+        key: str(value).lower() if isinstance(value, bool) else str(value)
+        for key, value in settings.items()
+    }
+
+
+def _open(
+    given: dict[str, str], name: str | None, short_lived: bool
+) -> tuple[SparkSession, list[str]]:
+    """Return the session, and the keys of the settings that it was not created with."""
+    import pyspark
+    from pyspark.errors import PySparkRuntimeError
+    from pyspark.sql import SparkSession
+
+    with suppress(PySparkRuntimeError):
+        return SparkSession.active(), list(given)
+    if "PYSPARK_GATEWAY_PORT" in os.environ:
+        return _create(given, list(filter(_OF_THE_DEPLOYMENT.match, given)))
+    if given.get("spark.remote", os.environ.get("SPARK_REMOTE", "")).startswith("sc://"):
+        return _create(given, [key for key in given if key != "spark.remote"])
+    given = ({"spark.app.name": name} if name else {}) | given
+    own = _user_configuration(given)
+    if "SPARK_REMOTE" in os.environ or _CONNECT.search(own) or _CLUSTER.search(own):
+        return _create(given, [])
+    # Otherwise Spark starts its Python workers with whatever `python3` is first on the path.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    # The JVM of a stopped session is used again.
+    if getattr(pyspark.SparkContext, "_gateway", None):
+        return _create(given, list(filter(_OF_THE_JVM.match, given)))
+    has_own_archive = re.search(r"SharedArchive|ArchiveClasses|-Xshare|-XX:AOT", own)
+    archive = None if has_own_archive else find_archive()
+    options = [*_java_options(own, short_lived), *(archive.java_options() if archive else [])]
+    with _environment(_launch_variables(own, options)), _without_banner():
+        created = _create(given, [])
+    if archive:
+        archive.write_in_background()
+    return created
+
+
+def _create(given: dict[str, str], late: list[str]) -> tuple[SparkSession, list[str]]:
+    from pyspark.sql import SparkSession
+
+    builder: SparkSession.Builder = SparkSession.builder
+    builder = builder.config(map={key: value for key, value in given.items() if key not in late})
+    return builder.getOrCreate(), late
+
+
+def _set(session: SparkSession, key: str, value: str) -> bool:
+    """Set a running session's setting if possible, and return whether it has the value now."""
+    from pyspark.errors import AnalysisException
+
+    if session.conf.get(key, None) == value:
+        return True
+    # Spark accepts many other keys without an error, but reads them only at its start.
+    if (
+        key.startswith("spark.sql.")
+        or not key.startswith("spark.")
+        or session.conf.isModifiable(key)
+    ):
+        with suppress(AnalysisException):
+            session.conf.set(key, value)
+            return True
+    return False
+
+
+def _user_configuration(given: Mapping[str, str]) -> str:
+    """Return the text of all places in which a user configures Spark and its JVM."""
+    lines = [f"{key}={value}" for key, value in given.items()]
+    lines += [f"{name}={os.environ[name]}" for name in _USER_VARIABLES if name in os.environ]
+    named = re.findall(r"""--properties-file[\s=]+["']?([^\s"']+)""", "\n".join(lines))
+    for path in (conf_folder() / "spark-defaults.conf", conf_folder() / "spark-env.sh", *named):
+        with suppress(OSError):
+            lines += Path(path).read_text(errors="replace").splitlines()
+    return "\n".join(line for line in lines if not line.lstrip().startswith("#"))
+
+
+def _java_options(own: str, short_lived: bool) -> list[str]:
+    """Return the default options of the JVM, except for those that the user has chosen."""
+    # As system properties, Spark's settings rank below every other way to set them.
+    defaults = {
+        "-Dspark.ui.enabled=false": r"-Dspark\.ui\.enabled",
+        "-Dspark.ui.showConsoleProgress=false": r"-Dspark\.ui\.showConsoleProgress",
+        # Otherwise Java collects garbage several times while Spark's classes load.
+        "-XX:MetaspaceSize=256m": "MetaspaceSize",
+    }
+    if _LOGGING.is_file() and not any(conf_folder().glob("log4j2*.properties")):
+        defaults[f"-Dlog4j2.configurationFile={_LOGGING.as_uri()}"] = r"log4j2?\.configuration"
+    if short_lived:
+        compiler, collector = SHORT_LIVED
+        # Java refuses to start with two collectors.
+        defaults |= {compiler: "Tiered", collector: r"\+Use\w+GC\b"}
+        # With the first compiler alone, Java shrinks the code cache to 48 MB.
+        defaults["-XX:ReservedCodeCacheSize=240m"] = "CodeCacheSize"
+    return [option for option, chosen in defaults.items() if not re.search(chosen, own)]
+
+
+def _launch_variables(own: str, options: list[str]) -> dict[str, str]:
+    # Spark puts SPARK_SUBMIT_OPTS before spark.driver.extraJavaOptions, and keeps both.
+    java = f"{quoted(options)} {os.environ.get('SPARK_SUBMIT_OPTS', '')}"
+    # The launcher is a JVM that only builds the command line.
+    defaults = {"SPARK_LAUNCHER_OPTS": SHORT_LIVED[0]}
+    if not re.search(r"spark\.driver\.(host|bindAddress)", own):
+        defaults["SPARK_LOCAL_IP"] = "127.0.0.1"
+    # Otherwise Spark's scripts start another Python to find it.
+    if home := spark_home():
+        defaults["SPARK_HOME"] = str(home)
+    unset = {name: value for name, value in defaults.items() if name not in os.environ}
+    return unset | {"SPARK_SUBMIT_OPTS": java}
+
+
+def quoted(options: list[str]) -> str:
+    """Join Java options so that Spark's launcher splits them correctly."""
+    escaped = (re.sub(r'["\\]', r"\\\g<0>", option) for option in options)
+    return " ".join(f'"{option}"' for option in escaped)
+
+
+@contextmanager
+def _environment(variables: Mapping[str, str]) -> Iterator[None]:
+    before = {name: os.environ[name] for name in variables if name in os.environ}
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        for name in variables.keys() - before.keys():
+            del os.environ[name]
+        os.environ.update(before)
+
+
+@contextmanager
+def _without_banner() -> Iterator[None]:
+    """Pass the standard error of a JVM started in this block through a filter.
+
+    Java has no option that turns the warning off, and MLlib would be slower without the module.
+    The filter is outside the process group, so Ctrl-C does not end it. It ends with the JVM.
+    """
+    with ExitStack() as restore:
+        with suppress(OSError, subprocess.CalledProcessError), ExitStack() as pipe:
+            original = os.dup(2)
+            restore.callback(os.close, original)
+            restore.callback(os.dup2, original, 2)
+            source, sink = os.pipe()
+            pipe.callback(os.close, source)
+            pipe.callback(os.close, sink)
+            subprocess.run(
+                ["/bin/sh", "-c", _WITHOUT_BANNER],
+                stdin=source,
+                stdout=subprocess.DEVNULL,
+                start_new_session=True,
+                check=True,
+            )
+            os.dup2(sink, 2)
+        yield
