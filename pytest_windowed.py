@@ -6,8 +6,7 @@ the packages so that loading it imports neither the kit nor its dependencies.
 
 from __future__ import annotations
 
-import os
-import sys
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
 
     from windowed.testing.services import RabbitService
 
-_LOGGING = "rootLogger.level = error\n"
-
 
 @pytest.fixture(scope="session")
 def windowed_spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSession]:
@@ -32,28 +29,26 @@ def windowed_spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSe
     """
     from pyspark.sql import SparkSession
 
+    from windowed import local_session
+    from windowed.spark.session import SettingsIgnored
+
     active = SparkSession.getActiveSession()
     if active is not None:
         yield active
         return
     folder = tmp_path_factory.mktemp("windowed_spark")
-    logging = folder / "log4j2.properties"
-    logging.write_text(_LOGGING)
-    # Else Spark starts its Python workers with whatever `python3` is first on the path.
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
-    java = f"-Dlog4j2.configurationFile={logging} -Dderby.system.home={folder}"
-    options: dict[str, bool | float | int | str | None] = {
-        "spark.driver.extraJavaOptions": java,
+    settings = {
+        "spark.master": "local[2]",
+        "spark.driver.extraJavaOptions": f'"-Dderby.system.home={folder}"',
         "spark.local.dir": str(folder / "local"),
         "spark.sql.session.timeZone": "UTC",
         "spark.sql.shuffle.partitions": "1",
         "spark.sql.warehouse.dir": str(folder / "warehouse"),
-        "spark.ui.enabled": "false",
-        "spark.ui.showConsoleProgress": "false",
     }
-    builder: SparkSession.Builder = SparkSession.builder
-    session = builder.master("local[2]").appName("tests").config(map=options).getOrCreate()
+    with warnings.catch_warnings():
+        # An earlier session may have left its JVM running. The user did not choose these settings.
+        warnings.simplefilter("ignore", SettingsIgnored)
+        session = local_session(settings, name="tests", short_lived=True)
     yield session
     session.stop()
 

@@ -2,11 +2,11 @@
 
 import os
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink, accumulate, append
-from windowed import Pipeline, drained
+from windowed import Pipeline, drained, local_session
 
 DATABASE = os.environ.get("ORDERS_DATABASE", "duckdb:///orders.duckdb")  # or postgresql://…
 SCHEMA = "id bigint, customer string not null, day date, amount decimal(12,2) not null"
@@ -27,4 +27,4 @@ pipeline = Pipeline(
     log="state/orders",
 )
 if __name__ == "__main__":
-    print(pipeline.run(SparkSession.builder.getOrCreate(), until=drained()))
+    print(pipeline.run(local_session(), until=drained()))

@@ -15,12 +15,12 @@ Both pipelines can run at the same time. Replace `drained` with `forever` to kee
 import argparse
 import os
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
 from connectors import KafkaSink, RabbitInput, TableInput
 from jdbc_sink import JdbcSink, accumulate, append
-from windowed import Pipeline, drained
+from windowed import Pipeline, drained, local_session
 
 RABBITMQ = os.environ["RABBITMQ_URL"]
 DATABASE = os.environ["POSTGRESQL_URL"]
@@ -63,4 +63,4 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Run one of the two pipelines.")
     parser.add_argument("pipeline", choices=pipelines)
     chosen = pipelines[parser.parse_args().pipeline]
-    print(chosen.run(SparkSession.builder.getOrCreate(), until=drained()))
+    print(chosen.run(local_session(), until=drained()))

@@ -4,15 +4,12 @@ Copy this file anywhere and run `python job.py`. You can kill it at any point an
 no line is lost or counted twice. A later run counts only new files and appended lines.
 """
 
-import os
-import sys
-
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink, accumulate
-from windowed import Pipeline, drained
+from windowed import Pipeline, drained, local_session
 
 TABLE = "word_counts"
 
@@ -37,7 +34,4 @@ pipeline = Pipeline(
 )
 
 if __name__ == "__main__":
-    # Spark's workers need the same packages as this script.
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    spark = SparkSession.builder.getOrCreate()
-    print(pipeline.run(spark, until=drained()))
+    print(pipeline.run(local_session(), until=drained()))

@@ -7,15 +7,14 @@ each word's newest total. Replace `drained` with `forever` to keep running.
 """
 
 import os
-import sys
 from typing import Any
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
 from connectors import KafkaInput, KafkaSink
 from file_sink import FileState
-from windowed import Pipeline, State, drained
+from windowed import Pipeline, State, drained, local_session
 
 BROKERS = os.environ.get("KAFKA_BOOTSTRAP", "localhost:9092")
 
@@ -39,7 +38,4 @@ pipeline = Pipeline(
 )
 
 if __name__ == "__main__":
-    # Spark's workers need the same packages as this script.
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    spark = SparkSession.builder.getOrCreate()
-    print(pipeline.run(spark, until=drained()))
+    print(pipeline.run(local_session(), until=drained()))
