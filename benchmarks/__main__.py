@@ -28,6 +28,7 @@ _SERVERS = (
 _JOBS = ("stream_batches", "stream_overhead", "batch_job")
 NAMES = (
     "end_to_end",
+    "session_start",
     "kafka_arrival",
     "overhead",
     "small_windows",

@@ -34,6 +34,7 @@ from benchmarks import (
     server_race,
     server_small_windows,
     servers,
+    session_start,
     small_windows,
     state_windows,
     stream_batches,
@@ -115,6 +116,13 @@ def test_state_windows(
     _check(found, tmp_path, monkeypatch)
     assert {"stage", "hold"} <= {row[0] for row in found.grids[1].rows}
     assert not spark.streams.active
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+def test_session_start(tmp_path, monkeypatch):
+    """Each session returns the right rows."""
+    _check(session_start.measure(session_start.Sizes(rounds=1), tmp_path), tmp_path, monkeypatch)
 
 
 def test_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
