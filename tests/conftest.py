@@ -115,36 +115,36 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.fixture(scope="session")
-def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkSession]:
+def spark(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[SparkSession]:
     """One small Spark session for the whole run; leaves nothing in the current folder.
 
     Mark a test that uses it with `@pytest.mark.spark`. Do not stop it, and put back what you set.
     """
     need_java()
-    session = _start(tmp_path_factory.mktemp("spark"))
+    # The jars are a download, and cannot be added to a running session.
+    used = {name for item in request.session.items for name in getattr(item, "fixturenames", [])}
+    with_kafka = bool(used & {"kafka", "spark_jars"})
+    session = _start(tmp_path_factory.mktemp("spark"), _kafka_jars() if with_kafka else "")
     yield session
     session.stop()
 
 
-def _start(folder: Path) -> SparkSession:
-    from pyspark.sql import SparkSession
+def _start(folder: Path, jars: str) -> SparkSession:
+    from windowed import local_session
 
-    logging = folder / "log4j2.properties"
-    logging.write_text("rootLogger.level = error\n")
-    java_options = f"-Dlog4j2.configurationFile={logging} -Dderby.system.home={folder}"
-    options: dict[str, bool | float | int | str | None] = {
-        "spark.ui.enabled": "false",
-        "spark.ui.showConsoleProgress": "false",
+    options = {
+        "spark.master": "local[2]",
         "spark.driver.memory": "1g",
-        "spark.driver.extraJavaOptions": java_options,
+        "spark.driver.extraJavaOptions": f"-Dderby.system.home={folder}",
         "spark.sql.shuffle.partitions": "2",
         "spark.sql.session.timeZone": "UTC",
         "spark.sql.warehouse.dir": str(folder / "warehouse"),
         "spark.local.dir": str(folder / "local"),
-        "spark.jars": _kafka_jars(),
+        "spark.jars": jars,
     }
-    builder: SparkSession.Builder = SparkSession.builder
-    return builder.master("local[2]").appName("tests").config(map=options).getOrCreate()
+    return local_session(options, name="tests", short_lived=True)
 
 
 def _kafka_jars() -> str:

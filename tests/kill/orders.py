@@ -10,7 +10,6 @@ import itertools
 import os
 import random
 import signal
-import sys
 import tempfile
 import threading
 import traceback
@@ -27,7 +26,7 @@ from tests.kill import moments
 from tests.kill.plain_gear import OFTEN, RANDOM, was_killed
 from tests.kill.source import Violation
 from tests.kill.variants import connected
-from windowed import Pipeline
+from windowed import Pipeline, local_session
 
 REMOVED = "file removed"
 ACTIONS = ("keep", "delete", "move")
@@ -154,12 +153,8 @@ class Landing:
         self._pipeline().run(self._session() if self.spark else None, progress=False)
 
     def _session(self):
-        from pyspark.sql import SparkSession
-
-        os.environ.update(PYSPARK_PYTHON=sys.executable, SPARK_LOCAL_IP="127.0.0.1")
-        settings = {"spark.ui.enabled": "false", "spark.local.dir": str(self.root / "spark")}
-        settings["spark.ui.showConsoleProgress"] = "false"
-        return SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
+        settings = {"spark.master": "local[2]", "spark.local.dir": self.root / "spark"}
+        return local_session(settings, short_lived=True)
 
     def _pipeline(self):
         orders = FileInput(

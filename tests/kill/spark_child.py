@@ -3,7 +3,6 @@ standard output after its first window."""
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,7 +11,7 @@ from tests.kill.moments import Trap
 from tests.kill.pipeline import build, variant_of
 from tests.kill.topic import reader_of
 from tests.kill.traps import install_all
-from windowed import Listener
+from windowed import Listener, local_session
 from windowed.testing.services.kafka import jars_of_spark_kafka
 
 if TYPE_CHECKING:
@@ -38,23 +37,13 @@ class ArchivePlans(Listener):
 def main() -> None:
     """Run the pipeline of the world in the folder given as the first argument; the others, if there
     are any, are a moment, how many times it comes before the kill, and who is killed then."""
-    from pyspark.sql import SparkSession
-
-    os.environ["PYSPARK_PYTHON"] = sys.executable
     root = Path(sys.argv[1])
     if len(sys.argv) > 2:
         trap = Trap(sys.argv[2], int(sys.argv[3]), group=sys.argv[4] == "group")
         install_all(trap, root / "archive", variant_of(root))
     jars = jars_of_spark_kafka() if reader_of(root) == "spark" else ""
-    spark = (
-        SparkSession.builder.master("local[2]")
-        .config("spark.jars", jars)
-        .config("spark.ui.enabled", "false")
-        .config("spark.ui.showConsoleProgress", "false")
-        .config("spark.sql.shuffle.partitions", "2")
-        .config("spark.driver.memory", "1g")
-        .getOrCreate()
-    )
+    settings = {"spark.master": "local[2]", "spark.jars": jars, "spark.sql.shuffle.partitions": 2}
+    spark = local_session(settings, short_lived=True)
     spark.sparkContext.setLogLevel("OFF")
     build(root).run(spark, progress=False, listeners=[ArchivePlans(root)])
     spark.stop()

@@ -147,6 +147,7 @@ def test_no_secret_is_in_python_logs_plans_or_files(
 
 
 @pytest.mark.spark
+@pytest.mark.usefixtures("spark_jars")
 def test_spark_redacts_the_secrets_in_its_options(listeners, spark):
     """Spark's Kafka source passes its options through this redaction before it logs them."""
     options = java_options(listeners.client("BOTH", "PLAIN") | listeners.certificate())

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from connectors import KafkaInput
 from file_sink import FileSink
-from windowed import Pipeline
+from windowed import Pipeline, local_session
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -62,29 +62,23 @@ def tell(*values: object) -> None:
 
 def session(folder: Path, jars: str) -> SparkSession:
     """With all that Spark can write down."""
-    from pyspark.sql import SparkSession
-
     (folder / "events").mkdir()
     logging_settings = folder / "log4j2.properties"
     logging_settings.write_text(_LOG4J)
-    builder: SparkSession.Builder = SparkSession.builder
-    return (
-        builder.master("local[2]")
-        .config("spark.eventLog.enabled", "true")
-        .config("spark.eventLog.dir", (folder / "events").as_uri())
-        .config("spark.eventLog.compress", "false")
-        .config("spark.eventLog.logBlockUpdates.enabled", "true")
-        .config("spark.sql.debug.maxToStringFields", "1000")
-        .config("spark.sql.maxPlanStringLength", str(2**24))
-        .config("spark.ui.enabled", "false")
-        .config("spark.jars", jars)
-        .config("spark.sql.shuffle.partitions", "2")
-        .config(
-            "spark.driver.extraJavaOptions",
-            f"-Dlog4j2.configurationFile={logging_settings} -Dderby.system.home={folder}",
-        )
-        .getOrCreate()
-    )
+    java = f"-Dlog4j2.configurationFile={logging_settings} -Dderby.system.home={folder}"
+    settings = {
+        "spark.master": "local[2]",
+        "spark.eventLog.enabled": True,
+        "spark.eventLog.dir": (folder / "events").as_uri(),
+        "spark.eventLog.compress": False,
+        "spark.eventLog.logBlockUpdates.enabled": True,
+        "spark.sql.debug.maxToStringFields": 1000,
+        "spark.sql.maxPlanStringLength": 2**24,
+        "spark.jars": jars,
+        "spark.sql.shuffle.partitions": 2,
+        "spark.driver.extraJavaOptions": java,
+    }
+    return local_session(settings, short_lived=True)
 
 
 def run(spark: SparkSession, folder: Path, source: KafkaInput) -> None:

@@ -7,12 +7,12 @@ from contextlib import closing
 from pathlib import Path
 
 from pyspark import TaskContext
-from pyspark.sql import SparkSession
 
 from jdbc_sink.loads import staging_table_tasks
 from tests.jdbc_sink.loads.spool.large_window import peak_mb
 from tests.jdbc_sink.loads.world import Driver, staging_tables
 from tests.servers import ask
+from windowed import local_session
 
 HIDDEN = ("jdbc_sink", "windowlog", "windowed", "sqlalchemy")
 
@@ -23,9 +23,8 @@ def session(folder, options):
     (folder / "sitecustomize.py").write_text(hide)
     daemon = Path(__file__).parents[2] / "spark_worker"
     os.environ.update(PYTHONPATH=f"{folder}:{daemon}", PYSPARK_PYTHON=sys.executable)
-    os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
-    options |= {"spark.ui.enabled": "false", "spark.python.daemon.module": "preloading_daemon"}
-    return SparkSession.builder.master("local[2,3]").config(map=options).getOrCreate()
+    options |= {"spark.master": "local[2,3]", "spark.python.daemon.module": "preloading_daemon"}
+    return local_session(options, short_lived=True)
 
 
 def retried(folder, *urls):

@@ -47,7 +47,7 @@ def main():
 
 def _run(harness, plan):
     start_s = time.monotonic()
-    harness.finish(saves_classes=True)
+    harness.finish()
     for number, (victim, moment) in enumerate(plan, 1):
         harness.kill(victim, moment)
         when = f"{time.monotonic() - start_s:.0f} s, batch {harness.batch_id}"

@@ -84,9 +84,9 @@ class Harness:
             self.close()
             self._check(paused_at or BEGIN)
 
-    def finish(self, *, saves_classes=False):
+    def finish(self):
         """Let the job read the remaining input and stop, and check the result."""
-        self._continue(LOCAL, saves_classes=saves_classes)
+        self._continue(LOCAL)
         self._feeding = False
         while self._step() != AFTER_COMMIT or self.batch_id < self.payments.batches - 1:
             pass

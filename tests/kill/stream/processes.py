@@ -12,6 +12,9 @@ from importlib.util import find_spec
 from multiprocessing import Pipe
 from pathlib import Path
 
+from tests.speed import java_options
+from windowed.spark.session import SHORT_LIVED
+
 DRIVER, EXECUTOR, WORKER = "driver", "executor", "Python worker"
 # The master runs in the driver's JVM. The executor is another JVM, which Spark replaces if it dies.
 CLUSTER = "local-cluster[1,2,1024]"
@@ -21,11 +24,6 @@ TIMEOUT_S = 900
 POLL_S = 0.05
 
 _TESTS = Path(__file__).parents[2]
-# These JVMs live for seconds, and loading classes is most of their work.
-_JAVA = (
-    "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:ReservedCodeCacheSize=240m -XX:-UsePerfData"
-    " -XX:MetaspaceSize=256m"
-)
 _SETTINGS = {
     "spark.ui.enabled": "false",
     "spark.ui.showConsoleProgress": "false",
@@ -59,16 +57,16 @@ class Process:
 
 
 class Application:
-    """One run of the job. With `saves_classes`, its clean end makes later JVMs start faster."""
+    """One run of the job."""
 
-    def __init__(self, folder, url, master, *, saves_classes=False):
+    def __init__(self, folder, url, master):
         self._log = folder / "driver.log"
         self.line, theirs = Pipe()
         with theirs, self._log.open("a") as log:
             self._driver = subprocess.Popen(
                 [sys.executable, "-m", "tests.kill.stream.job", str(theirs.fileno())],
                 cwd=folder,
-                env=_environment(folder, master, saves_classes) | {"DATABASE_URL": url},
+                env=_environment(folder, master) | {"DATABASE_URL": url},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -137,7 +135,7 @@ class Application:
         return None
 
 
-def _environment(folder, master, saves_classes):
+def _environment(folder, master):
     # Executors work in SPARK_HOME/work, which must not be in the installed package.
     home, temporary = folder / "spark", folder / "tmp"
     if not home.exists():
@@ -145,11 +143,7 @@ def _environment(folder, master, saves_classes):
         temporary.mkdir()
         for name in ("bin", "jars", "python"):
             (home / name).symlink_to(Path(find_spec("pyspark").origin).with_name(name))
-    java, classes = f"{_JAVA} -Djava.io.tmpdir={temporary}", folder / "classes.jsa"
-    if saves_classes:
-        java += f" -XX:ArchiveClassesAtExit={classes} -Xlog:cds*=off"
-    elif classes.exists():
-        java += f" -XX:SharedArchiveFile={classes}"
+    java = f"{java_options()} -XX:-UsePerfData -Djava.io.tmpdir={temporary}"
     settings = _SETTINGS | {f"spark.{side}.extraJavaOptions": java for side in (DRIVER, EXECUTOR)}
     words = [word for name, value in settings.items() for word in ("--conf", f"{name}={value}")]
     return os.environ | {
@@ -157,7 +151,7 @@ def _environment(folder, master, saves_classes):
         "PYSPARK_PYTHON": sys.executable,
         "PYTHONPATH": str(_TESTS.parent),
         "SPARK_HOME": str(home),
-        "SPARK_LAUNCHER_OPTS": _JAVA,
+        "SPARK_LAUNCHER_OPTS": " ".join(SHORT_LIVED),
         "SPARK_LOCAL_IP": "127.0.0.1",
         "SPARK_SCALA_VERSION": "2.13",
         "TMPDIR": str(temporary),

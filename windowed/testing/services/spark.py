@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import json
 import os
@@ -14,19 +15,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from windowed.spark.class_archive import find_archive
+from windowed.spark.session import SHORT_LIVED, quoted
 from windowed.testing.services.daemon import READY_S_MAX, Daemon, LocalService, find_java, free_port
 
 _HOST = "127.0.0.1"
 # Spark runs a speculative task only on another host, and tells hosts apart by name.
 _WORKER_HOSTS = (_HOST, "localhost")
-# Tests do not run long enough to gain from the optimizing compiler or the parallel collector.
-_JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:ReservedCodeCacheSize=240m"
 _SMALL_APPLICATION = {
     "spark.ui.enabled": "false",
     "spark.ui.showConsoleProgress": "false",
     "spark.driver.host": _HOST,
-    "spark.driver.defaultJavaOptions": _JAVA_OPTIONS,
-    "spark.executor.defaultJavaOptions": _JAVA_OPTIONS,
     "spark.sql.shuffle.partitions": "2",
     "spark.sql.session.timeZone": "UTC",
 }
@@ -49,6 +48,16 @@ _KIT = ("windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink", "windo
 
 class _SparkService(LocalService):
     """Runs classes of Spark, apart from any Spark that is configured on this machine."""
+
+    @functools.cached_property
+    def _java_options(self) -> str:
+        archive = find_archive()
+        classes = archive.java_options() if archive else []
+        return quoted([*SHORT_LIVED, "-XX:ReservedCodeCacheSize=240m", *classes])
+
+    def _small_application(self) -> dict[str, str]:
+        sides = ("spark.driver.defaultJavaOptions", "spark.executor.defaultJavaOptions")
+        return _SMALL_APPLICATION | dict.fromkeys(sides, self._java_options)
 
     def _daemon(
         self, name: str, arguments: Sequence[str], started: str, variables: Mapping[str, str]
@@ -73,8 +82,9 @@ class _SparkService(LocalService):
             "SPARK_HOME": home,
             "SPARK_LOCAL_DIRS": self.folder / "local",
             "SPARK_LOCAL_IP": _HOST,
-            "SPARK_LAUNCHER_OPTS": _JAVA_OPTIONS,
-            "SPARK_DAEMON_JAVA_OPTS": _JAVA_OPTIONS,
+            "SPARK_LAUNCHER_OPTS": " ".join(SHORT_LIVED),
+            "SPARK_DAEMON_JAVA_OPTS": self._java_options,
+            "LOG4J_CONFIGURATION_FILE": home / "log4j2.properties",
             **variables,
         }
         inherited = [name for name in os.environ if name.startswith(("SPARK_", "PYSPARK_"))]
@@ -157,7 +167,8 @@ class SparkClusterService(_SparkService):
 
     def settings(self) -> dict[str, str]:
         """Return the Spark settings of a small application on this cluster."""
-        return {**_SMALL_APPLICATION, "spark.master": self.url, "spark.pyspark.python": self.python}
+        where = {"spark.master": self.url, "spark.pyspark.python": self.python}
+        return self._small_application() | where
 
     def executor_pids(self) -> list[int]:
         """Return the process ids of the running executors. This needs Linux."""
@@ -226,7 +237,7 @@ class SparkConnectService(_SparkService):
         port = free_port()
         self.url = f"sc://{_HOST}:{port}"
         chosen = {
-            **_SMALL_APPLICATION,
+            **self._small_application(),
             "spark.master": "local[2]",
             **(settings or {}),
             "spark.connect.grpc.binding.address": _HOST,
@@ -250,8 +261,9 @@ def _make_spark_home(home: Path) -> None:
     """
     import pyspark
 
-    (home / "conf").mkdir(parents=True, exist_ok=True)
-    (home / "conf" / "log4j2.properties").write_text(_LOGGING)
+    home.mkdir(parents=True, exist_ok=True)
+    # In conf/, which is on the class path, the file would stop Java from using the class archive.
+    (home / "log4j2.properties").write_text(_LOGGING)
     for name in ("bin", "jars"):
         with contextlib.suppress(FileExistsError):
             (home / name).symlink_to(Path(pyspark.__file__).with_name(name))
