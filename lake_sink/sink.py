@@ -237,7 +237,7 @@ class _Run:
             except Exception as error:  # noqa: BLE001 (each catalog and storage has its own)
                 failure = self.table.explain(error)
             # This is raised outside the handler, because the original may hold a secret.
-            if not failure.passing or not backoff.wait(failure.values["reason"]):
+            if not failure.passing or not backoff.wait(str(failure.values["reason"])):
                 raise failure
 
     def load(self) -> None:
