@@ -34,8 +34,8 @@ def test_a_sample_imports_only_public_names(path):
 
 
 def test_private_imports_are_detected():
-    source = "from windowed import Pipeline, loop\ndef f():\n    import windowlog.log"
-    assert _private_imports(source) == ["windowed.engine.loop", "windowlog.log.*"]
+    source = "from windowed import Pipeline, engine\ndef f():\n    import windowlog.log"
+    assert _private_imports(source) == ["windowed.engine", "windowlog.log.*"]
 
 
 def test_the_job_needs_no_other_sample_file():
