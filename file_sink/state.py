@@ -11,6 +11,8 @@ from dataclasses import replace
 from os import PathLike
 from typing import TYPE_CHECKING, Any, cast
 
+import pyarrow
+
 from file_sink import layout
 from file_sink.errors import FrameUnsuitable
 from file_sink.hdfs_tree import HdfsTree
@@ -25,10 +27,11 @@ from windowlog.access.urls import naming_argument, shown_place
 from windowlog.contracts import Checkpoint, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, staged_window
+from windowlog.schema import as_arrow
 
 if TYPE_CHECKING:
-    import pyarrow
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
 
     from windowlog.contracts import Frame, StateContext
 
@@ -38,31 +41,59 @@ logger = logging.getLogger(__name__)
 # ----------------------------------------------------------------------------
 # The schema
 
-_SCHEMA = 'Pass a Spark DDL string such as "word string, n long", or a pyarrow.Schema'
+_SCHEMA = 'Pass a Spark DDL string such as "word string, n long", a StructType or a pyarrow.Schema'
 _TIMESTAMPS = "spark.sql.parquet.outputTimestampType"
 # Cuts the Java stack trace off Spark's error message.
 _MAX_ERROR_CHARS = 300
 # spark.sql.execution.arrow.useLargeVarTypes renames these types, but the files are the same. A word
 # before a colon is a field name, not a type.
 _LARGE = re.compile(r"\blarge_(string|binary|list)\b(?!:)")
+# Spark calls a list's field "element", and pyarrow calls it "item".
+_LIST_FIELD = re.compile(r"\blist<\w+: ")
+# The type, and not a column of this name.
+_TIMESTAMP = re.compile(r"\btimestamp(?=\s*(?:[,>]|$|not\s|comment\s))", re.IGNORECASE)
+
+
+def _type_names(columns: Mapping[str, object]) -> dict[str, str]:
+    """Name the columns' Arrow types, in the same words for every form of a schema."""
+    return {
+        name: _LIST_FIELD.sub("list<element: ", _LARGE.sub(r"\1", str(kind)))
+        for name, kind in columns.items()
+    }
 
 
 class Columns:
-    """A state's schema, given as Spark DDL or as a pyarrow.Schema."""
+    """A state's schema, given as DDL, a StructType or a pyarrow.Schema.
 
-    def __init__(self, given: str | pyarrow.Schema) -> None:
-        import pyarrow
+    A session converts the first two, because a state may have every type that Spark has.
+    """
 
-        good = given.strip() if isinstance(given, str) else isinstance(given, pyarrow.Schema)
-        if not good or (isinstance(given, pyarrow.Schema) and not given.names):
+    def __init__(self, given: str | StructType | pyarrow.Schema) -> None:
+        if not (given.strip() if isinstance(given, str) else _names_in(given)):
             raise BadArgument(argument="schema", value=given, allowed=_SCHEMA)
         self._given = given
-        self._known: pyarrow.Schema | None = None if isinstance(given, str) else given
+        self._is_arrow = isinstance(given, pyarrow.Schema)
+        self._known: pyarrow.Schema | None = given if self._is_arrow else None
 
     @property
     def names(self) -> list[str] | None:
-        """The column names, or None until Spark has parsed the DDL."""
-        return None if self._known is None else list(self._known.names)
+        """The column names, or None if only a session can parse the DDL and none has yet."""
+        schema = self._arrow(None)
+        return None if schema is None else list(schema.names)
+
+    def _arrow(self, spark: SparkSession | None) -> pyarrow.Schema | None:
+        """Return the schema in Arrow, or None if that needs a session and there is none."""
+        if self._known is None and spark is None:
+            with suppress(BadArgument):
+                return as_arrow(self._given)
+        elif self._known is None:
+            empty: Any = self.empty(spark)
+            try:
+                self._known = empty.toArrow().schema
+            except Exception as error:
+                _frame(cast("SparkSession", spark), "any int").toArrow()
+                raise self._refused(error) from error
+        return self._known
 
     def settings(self, compression: str | None) -> Settings:
         """Return the settings for writing Parquet files into one folder."""
@@ -79,13 +110,10 @@ class Columns:
         )
 
     def empty(self, spark: SparkSession | None) -> DataFrame | pyarrow.Table:
-        """Return an empty frame. Raises BadArgument for invalid DDL, or DDL without a session."""
+        """Return an empty frame. Raises BadArgument for a schema that cannot be used."""
         if spark is None:
-            if self._known is None:
-                allowed = "Pass a pyarrow.Schema when the pipeline runs without Spark"
-                raise BadArgument(argument="schema", value=self._given, allowed=allowed)
-            return self._known.empty_table()
-        given = self._given if isinstance(self._given, str) else self._given.empty_table()
+            return as_arrow(self._known or self._given).empty_table()
+        given = cast("Any", self._given).empty_table() if self._is_arrow else self._given
         try:
             return _frame(spark, given)
         except Exception as error:
@@ -102,18 +130,29 @@ class Columns:
     def recorded(self, spark: SparkSession | None) -> dict[str, str] | None:
         """Return each column's Arrow type name, as checkpoints store it.
 
-        Return None for DDL without a session, which is how commands open the state.
+        Return None if that needs a session and there is none, as when a command opens the state.
         """
-        if self._known is None and spark is not None:
-            empty: Any = self.empty(spark)
-            try:
-                self._known = empty.toArrow().schema
-            except Exception as error:
-                _frame(spark, "any int").toArrow()
-                raise self._refused(error) from error
-        if self._known is None:
-            return None
-        return {field.name: _LARGE.sub(r"\1", str(field.type)) for field in self._known}
+        schema = self._arrow(spark)
+        return None if schema is None else _type_names({one.name: one.type for one in schema})
+
+    def differ(self, saved: Mapping[str, str], spark: SparkSession | None) -> bool:
+        """Tell whether a checkpoint is known to have other columns."""
+        wanted, found = self.recorded(spark), _type_names(saved)
+        if wanted is None:
+            return False
+        if self._known is None and isinstance(self._given, str):
+            # To the job's session, `timestamp` may have meant timestamp_ntz.
+            return found not in (
+                wanted,
+                Columns(_TIMESTAMP.sub("timestamp_ntz", self._given)).recorded(None),
+            )
+        return wanted != found
+
+    def check_saved(self, saved: Mapping[str, str], spark: SparkSession | None) -> None:
+        """Refuse to load timestamps without a zone as ones with a zone, which `differ` allows."""
+        if self.recorded(spark) != _type_names(saved) and not self.differ(saved, spark):
+            allowed = "The state's timestamps have no time zone. Declare them as timestamp_ntz"
+            raise BadArgument(argument="schema", value=self._given, allowed=allowed)
 
     def check_session(self, where: str, frame: DataFrame) -> None:
         """Raise FrameUnsuitable if the frame's session would truncate its timestamps."""
@@ -129,24 +168,28 @@ class Columns:
     def check(self, where: str, spark: SparkSession | None, made: Settings) -> None:
         """Raise FrameUnsuitable or BadArgument if this schema cannot be stored."""
         self.empty(spark)
-        self.recorded(spark)
-        assert self._known is not None, "a run has a session, or a schema of Arrow's"
-        findings = schema_findings(made, self._known)
+        findings = schema_findings(made, self._arrow(spark))
         if findings:
             raise FrameUnsuitable(sink=_NAME, path=where, findings="; ".join(findings))
 
     def cast(self, table: pyarrow.Table) -> pyarrow.Table:
         """Select and cast the table's columns to this schema."""
-        assert self._known is not None, "without Spark it is given"
-        return table.select(self._known.names).cast(self._known)
+        schema = self.empty(None).schema
+        return table.select(schema.names).cast(schema)
+
+
+def _names_in(given: Any) -> list[str]:
+    """Return the names of a StructType or a pyarrow.Schema, and none for anything else."""
+    is_schema = isinstance(given, pyarrow.Schema) or hasattr(given, "fieldNames")
+    return list(given.names) if is_schema else []
 
 
 def _frame(spark: SparkSession, given: Any) -> DataFrame:
-    """Return an empty DataFrame for a DDL string or an empty Arrow table."""
+    """Return an empty DataFrame for DDL, a StructType or an empty Arrow table."""
     from pyspark.sql.types import StructType
 
-    if isinstance(given, str):
-        schema: Any = StructType.fromDDL(given)
+    schema = StructType.fromDDL(given) if isinstance(given, str) else given
+    if isinstance(schema, StructType):
         # Without limit(0), every use of the frame starts Python workers to read the empty list.
         return spark.createDataFrame([], schema).limit(0)
     return spark.createDataFrame(given)
@@ -241,8 +284,7 @@ class StateFiles:
         return tuple(found)
 
     def _problem(self, saved: Saved) -> str:
-        wanted = self._columns.recorded(self._context.spark)
-        if wanted is not None and wanted != saved.columns:
+        if self._columns.differ(saved.columns, self._context.spark):
             was = ", ".join(f"{name} {kind}" for name, kind in saved.columns.items())
             return f"has other columns ({was})"
         if wrong := saved.other_key(self._key):
@@ -276,6 +318,7 @@ class StateFiles:
         if checkpoint is None or not checkpoint.folder:
             return Staged("", self._without_rows())
         saved = self._known(checkpoint)
+        self._columns.check_saved(saved.columns, self._context.spark)
         return self._staged(checkpoint.folder, [file.name for file in saved.files])
 
     def _known(self, checkpoint: Checkpoint) -> Saved:
@@ -403,7 +446,6 @@ def _escape_glob(path: str) -> str:
 
 def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
     """Read Parquet files into one table, in the given order."""
-    import pyarrow
     import pyarrow.parquet
 
     tables = []
@@ -452,8 +494,7 @@ class FileState(StateStore):
         path: A local folder, a folder that the driver and all executors have mounted, an HDFS
             path as Spark sees it, such as `hdfs://namenode:8020/state`, or a URL such as
             `s3://bucket/state`.
-        schema: The columns, as Spark DDL such as "word string, n long" or as a `pyarrow.Schema`. A
-            pipeline without Spark needs a `pyarrow.Schema`.
+        schema: The columns, as DDL such as "word string, n long", a StructType or a pyarrow.Schema.
         key: The columns that identify a row, which `state.change` needs. Default: none.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
@@ -475,7 +516,7 @@ class FileState(StateStore):
         self,
         path: str | PathLike[str],
         *,
-        schema: str | pyarrow.Schema,
+        schema: str | StructType | pyarrow.Schema,
         key: str | Sequence[str] | None = None,
         compression: str | None = None,
         storage: Tree | str | None = None,

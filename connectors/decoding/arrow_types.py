@@ -7,29 +7,9 @@ from collections.abc import Callable
 import pyarrow
 from pyarrow import types
 
+from windowlog.schema import DECIMAL_DIGITS_MAX, LISTS, WIDER
+
 _TEXT = pyarrow.string()
-_SPARK_DIGITS_MAX = 38
-# Arrow types that Spark lacks, and the types that hold all their values.
-WIDER = {
-    pyarrow.uint8(): pyarrow.int16(),
-    pyarrow.uint16(): pyarrow.int32(),
-    pyarrow.uint32(): pyarrow.int64(),
-    pyarrow.uint64(): pyarrow.decimal128(20, 0),
-    pyarrow.float16(): pyarrow.float32(),
-    pyarrow.large_string(): _TEXT,
-    pyarrow.string_view(): _TEXT,
-    pyarrow.large_binary(): pyarrow.binary(),
-    pyarrow.binary_view(): pyarrow.binary(),
-    pyarrow.date64(): pyarrow.date32(),
-}
-LISTS = (
-    pyarrow.ListType,
-    pyarrow.MapType,
-    pyarrow.LargeListType,
-    pyarrow.FixedSizeListType,
-    pyarrow.ListViewType,
-    pyarrow.LargeListViewType,
-)
 
 
 def map_leaves(
@@ -54,7 +34,7 @@ def spark_type(field: pyarrow.Field) -> pyarrow.DataType:
     if types.is_timestamp(kind):
         return pyarrow.timestamp("us", kind.tz and "UTC")
     if types.is_decimal(kind):
-        fits = kind.precision <= _SPARK_DIGITS_MAX
+        fits = kind.precision <= DECIMAL_DIGITS_MAX
         return pyarrow.decimal128(kind.precision, kind.scale) if fits else _TEXT
     if kind == pyarrow.uuid() or types.is_time(kind) or types.is_duration(kind):
         return _TEXT

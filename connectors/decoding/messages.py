@@ -12,9 +12,9 @@ from zoneinfo import ZoneInfo
 import pyarrow
 
 from connectors.decoding.json_values import EPOCH_UNITS, JsonDecoder, JsonOptions
-from connectors.decoding.schema import schema_of
 from windowlog.arguments import check_choice, check_number
 from windowlog.errors import BadArgument, warn
+from windowlog.schema import schema_of
 
 logger = logging.getLogger(__name__)
 
@@ -40,7 +40,7 @@ class ValueDecoding:
 
     @property
     def value_kind(self) -> Any:
-        """The type of the decoded value, in the form of `connectors.decoding.schema`."""
+        """The type of the decoded value, in the form of `windowlog.schema`."""
         return kind_of(self.value, self.schema)
 
 

@@ -56,6 +56,7 @@ from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
+    import pyarrow
     from pyspark.sql import SparkSession
     from pyspark.sql.types import StructType
 
@@ -96,7 +97,8 @@ class FileInput(Input):
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
             result of `windowlog.access.hdfs_path.name_nodes`. See docs/hdfs.md.
         encoding: The encoding of files without a byte order mark. Default: UTF-8.
-        schema: The columns, as DDL or a StructType. Default: inferred once and kept in the log.
+        schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred once and
+            kept in the log.
         options: The format's options under Spark's names, such as {"dateFormat": "dd/MM/yyyy"}.
         evolve: What to do with a file that has other columns than the schema. Default: "fail".
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
@@ -145,7 +147,7 @@ class FileInput(Input):
         clock: Callable[[], datetime] = utc_now,
         storage: HdfsPlace | str | None = None,
         encoding: str | None = None,
-        schema: str | StructType | None = None,
+        schema: str | StructType | pyarrow.Schema | None = None,
         options: Mapping[str, Any] | None = None,
         evolve: str = "fail",
         on_bad_record: str = "fail",

@@ -12,7 +12,6 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.schema import arrow_schema
 from connectors.files.filesystems.base import FileSystem, compile_pattern
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.filesystems.local import LocalFileSystem
@@ -33,6 +32,7 @@ from windowlog.access.hdfs_path import (
 from windowlog.access.object_store import ObjectPlace, is_object_url
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.errors import BadArgument
+from windowlog.schema import arrow_schema
 
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")

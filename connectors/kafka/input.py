@@ -136,8 +136,8 @@ class KafkaInput(Input):
         key: "bytes" (default), "utf8" or "avro".
         value: "bytes" (default), "utf8", or "json" or "avro" for a struct of `schema`. A value that
             does not fit its field is never replaced by null.
-        schema: A StructType or DDL string. Required with value="json". Default for "avro": the
-            latest version of subject TOPIC-value when the first window is planned.
+        schema: DDL, a StructType or a pyarrow.Schema. Required with value="json". Default for
+            "avro": the latest version of subject TOPIC-value when the first window is planned.
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. Default: 100.
@@ -179,7 +179,7 @@ class KafkaInput(Input):
         client: Mapping[str, Any] | None = None,
         key: str = BYTES,
         value: str = BYTES,
-        schema: StructType | str | None = None,
+        schema: StructType | pyarrow.Schema | str | None = None,
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
         max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
@@ -188,7 +188,7 @@ class KafkaInput(Input):
         time_zone: str | None = None,
         truncate_nanos: bool = False,
         schema_registry: str | Mapping[str, Any] | None = None,
-        key_schema: StructType | str | None = None,
+        key_schema: StructType | pyarrow.Schema | str | None = None,
     ) -> None:
         json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
         formats = json, schema_registry, key_schema

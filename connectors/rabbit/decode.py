@@ -20,10 +20,11 @@ from connectors.decoding.messages import (
     as_texts,
     remedies_for,
 )
-from connectors.decoding.schema import arrow_type, spark_type
+from connectors.decoding.spark_types import spark_type
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.tasks import as_dataframe
 from windowlog.errors import pipeline_command
+from windowlog.schema import arrow_type
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

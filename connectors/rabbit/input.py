@@ -84,7 +84,7 @@ class RabbitInput(Input):
         max_bytes_per_window: The bytes of bodies at which a window ends. Default: 256 MiB.
         stall_timeout_s: Seconds without an answer before a request fails. Default: 60.
         value: How bodies are decoded: "bytes" (the default), "utf8" or "json".
-        schema: For "json", a StructType or DDL.
+        schema: For "json", DDL, a StructType or a pyarrow.Schema.
         on_bad_record: "fail" (the default), or "set_aside" to pass messages that have no id or
             cannot be decoded to the transform as NAME_rejects.
         max_rejects: The most messages that one window may set aside. Default: 100.
@@ -116,7 +116,7 @@ class RabbitInput(Input):
         max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
         stall_timeout_s: float = 60,
         value: str = BYTES,
-        schema: StructType | str | None = None,
+        schema: StructType | pyarrow.Schema | str | None = None,
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
         unwrap: str | None = None,

@@ -101,4 +101,4 @@ def test_each_option_of_each_command_stands_there() -> None:
 def test_no_table_is_untested() -> None:
     """A new section gets its signature compared too."""
     headings = set(re.findall(r"^## (.*)$", TEXT, re.MULTILINE))
-    assert headings == {*CALLED, "until", "Commands"}
+    assert headings == {*CALLED, "Schemas", "until", "Commands"}

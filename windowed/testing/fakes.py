@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
@@ -23,11 +24,14 @@ from windowlog.records import (
     folder_name,
     removable_names,
 )
+from windowlog.schema import as_arrow
 from windowlog.storage.memory import MemoryStorage
 from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
+    from pyspark.sql.types import StructType
+
     from windowlog.contracts import Frame, InputContext, SinkContext, StateContext, Storage
     from windowlog.window import Window
 
@@ -92,19 +96,6 @@ class _CrashType:
 CRASH: Final = _CrashType()
 """Put this between the windows of a RowsInput to crash the driver there, once."""
 
-_TYPES: dict[str, pyarrow.DataType] = {
-    "binary": pyarrow.binary(),
-    "boolean": pyarrow.bool_(),
-    "date": pyarrow.date32(),
-    "double": pyarrow.float64(),
-    "float": pyarrow.float32(),
-    "int": pyarrow.int32(),
-    "bigint": pyarrow.int64(),
-    "long": pyarrow.int64(),
-    "string": pyarrow.string(),
-    "timestamp": pyarrow.timestamp("us", tz="UTC"),
-}
-
 
 class RowsInput(Input):
     """An input of rows in memory. It replays exactly for as long as the object lives.
@@ -112,10 +103,10 @@ class RowsInput(Input):
     Args:
         windows: For each window a list of rows, or CRASH. A row is a dict, or a tuple in the order
             of the schema. You can append windows between runs.
-        schema: A pyarrow.Schema, or text such as "word string, count bigint".
+        schema: DDL such as "word string, count bigint", a StructType or a pyarrow.Schema.
 
     Raises:
-        BadArgument: The schema text is invalid or, on reading, a row does not fit the schema.
+        BadArgument: The schema is invalid or, on reading, a row does not fit the schema.
 
     Example:
         >>> source = RowsInput([[("a", 1)], CRASH, [("b", 2)]], schema="word string, n bigint")
@@ -123,9 +114,9 @@ class RowsInput(Input):
         [{'word': 'a', 'n': 1}]
     """
 
-    def __init__(self, windows: list[Any], *, schema: pyarrow.Schema | str) -> None:
+    def __init__(self, windows: list[Any], *, schema: str | StructType | pyarrow.Schema) -> None:
         self.windows = windows
-        self.schema = schema if isinstance(schema, pyarrow.Schema) else parse_schema(schema)
+        self.schema = parse_schema(schema)
         self._context: InputContext | None = None
         self._committed: int | None = None
 
@@ -230,17 +221,17 @@ class RowsInput(Input):
         self._context = None
 
 
-def parse_schema(text: str) -> pyarrow.Schema:
-    """Parse text such as "word string, count bigint". Raise BadArgument for an unknown type."""
-    fields = []
-    for column in text.split(","):
-        words = column.split()
-        if len(words) != 2 or words[1].lower() not in _TYPES:
-            names = ", ".join(sorted(_TYPES))
-            allowed = f"Pass a pyarrow.Schema, or 'NAME TYPE, ...' with these types: {names}"
-            raise BadArgument(argument="schema", value=text, allowed=allowed)
-        fields.append(pyarrow.field(words[0], _TYPES[words[1].lower()]))
-    return pyarrow.schema(fields)
+def parse_schema(schema: str | StructType | pyarrow.Schema) -> pyarrow.Schema:
+    """Convert any form of a schema, or raise BadArgument."""
+    try:
+        return as_arrow(schema)
+    except BadArgument:
+        # A plain list may have names that DDL refuses, such as `unit-price`, or `a` beside `A`.
+        if isinstance(schema, str):
+            with suppress(ValueError):
+                columns = map(str.split, schema.split(","))
+                return pyarrow.schema([as_arrow(f"`{name}` {kind}")[0] for name, kind in columns])
+        raise
 
 
 # ----------------------------------------------------------------------------
@@ -389,12 +380,12 @@ class StorageState(StateStore):
     """A state store for tests without Spark. It keeps each state as one Arrow record.
 
     Args:
-        schema: A pyarrow.Schema, or text such as "word string, n bigint".
+        schema: DDL such as "word string, n bigint", a StructType or a pyarrow.Schema.
         key: The columns that identify a row. Default: none.
         storage: Holds the records. Share one to simulate two drivers. Default: in memory.
 
     Raises:
-        BadArgument: The schema text is invalid, or `key` has an unknown or repeated column.
+        BadArgument: The schema is invalid, or `key` has an unknown or repeated column.
 
     Example:
         >>> state = StorageState("word string, n bigint", key=["word"])
@@ -404,12 +395,12 @@ class StorageState(StateStore):
 
     def __init__(
         self,
-        schema: pyarrow.Schema | str,
+        schema: str | StructType | pyarrow.Schema,
         *,
         key: Sequence[str] = (),
         storage: Storage | None = None,
     ) -> None:
-        self.schema = schema if isinstance(schema, pyarrow.Schema) else parse_schema(schema)
+        self.schema = parse_schema(schema)
         self.key = (key,) if isinstance(key, str) else tuple(key)
         names = self.schema.names
         if len(set(self.key)) < len(self.key) or not set(self.key) <= set(names):

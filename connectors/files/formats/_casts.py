@@ -13,10 +13,10 @@ from typing import Any
 import pyarrow
 from pyarrow import compute, types
 
-from connectors.decoding.arrow_types import LISTS, WIDER
 from connectors.decoding.text.converter import AmbiguousValue, Converter, Notation
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import Ambiguous, WrongColumns
+from windowlog.schema import LISTS, WIDER
 
 # The converted values, and the reason for each bad row.
 Converted = tuple[pyarrow.Array, dict[int, str]]

@@ -18,13 +18,13 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.schema import arrow_schema, to_ddl
 from connectors.files.filesystems.base import FileId, Seen
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.inference import Inferred, Sampler, with_columns
 from connectors.files.reading.zones import logged_zone, with_zone
 from windowlog.errors import BadArgument, KitError, tell
+from windowlog.schema import arrow_schema, to_ddl
 from windowlog.values import Json, Plan, Seek
 
 logger = logging.getLogger("connectors.files.input")

@@ -22,7 +22,6 @@ from connectors.decoding.messages import (
     checked_value_decoding,
     kind_of,
 )
-from connectors.decoding.schema import arrow_type, schema_of
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.fetch import SCHEMA
 from connectors.kafka.cluster.offsets import (
@@ -36,6 +35,7 @@ from connectors.kafka.registry.client import Address
 from connectors.kafka.registry.connection import check_registry, need_fastavro
 from windowlog.arguments import check_choice, check_number
 from windowlog.errors import BadArgument
+from windowlog.schema import arrow_type, schema_of
 
 # ----------------------------------------------------------------------------
 # Single arguments
@@ -262,7 +262,10 @@ def _avro_kind(argument: str, value: Any) -> Any:
     except BadArgument as error:
         allowed = error.values["allowed"]
         if isinstance(value, Mapping) or str(value).lstrip().startswith("{"):
-            allowed = "Pass a StructType or DDL, or nothing. Avro schemas come from the registry"
+            allowed = (
+                "Pass DDL, a StructType or a pyarrow.Schema, or nothing. Avro schemas come from"
+                " the registry"
+            )
         raise BadArgument(argument=argument, value=value, allowed=allowed) from None
 
 

@@ -18,7 +18,6 @@ import pyarrow
 from connectors.decoding.arrow_types import map_leaves, spark_type
 from connectors.decoding.avro_types import column_type
 from connectors.decoding.messages import AVRO
-from connectors.decoding.schema import arrow_type, schema_of, to_ddl
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import AvroMissing, ColumnsUnknown, NewerSchema
 from connectors.kafka.reading.avro_values import NO_FASTAVRO, AvroDecoder, Columns
@@ -26,6 +25,7 @@ from connectors.kafka.registry.avro_schemas import AvroSchema
 from connectors.kafka.registry.client import Registry
 from connectors.kafka.registry.connection import connect, explain_registry_error, explaining
 from windowlog.errors import BadArgument, KitError, warn
+from windowlog.schema import arrow_type, schema_of, to_ddl
 from windowlog.values import Json
 
 logger = logging.getLogger(__name__)

@@ -44,7 +44,7 @@ _SAME = {
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """The type of a decoded key or value, in the form of `connectors.decoding.schema`.
+    """The type of a decoded key or value, in the form of `windowlog.schema`.
 
     `defaults` has the values of fields that a writer's schema lacks, by paths such as ".a[].b".
     """

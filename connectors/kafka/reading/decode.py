@@ -25,7 +25,7 @@ from connectors.decoding.messages import (
     as_texts,
     remedies_for,
 )
-from connectors.decoding.schema import arrow_type, spark_type
+from connectors.decoding.spark_types import spark_type
 from connectors.kafka.cluster.fetch import SCHEMA
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.settings import REJECTS, Decoding
@@ -39,6 +39,7 @@ from connectors.kafka.errors import (
 from connectors.tasks import as_dataframe
 from windowlog.access.shipping import shipped
 from windowlog.errors import KitError, pipeline_command
+from windowlog.schema import arrow_type
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession

@@ -18,9 +18,9 @@ from hypothesis import strategies as st
 
 from connectors.decoding import times
 from connectors.decoding.json_values import JsonDecoder, JsonOptions
-from connectors.decoding.schema import schema_of
 from tests.connectors.decoding.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 from windowlog.access.shipping import pickled
+from windowlog.schema import schema_of
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 

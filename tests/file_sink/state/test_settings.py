@@ -69,10 +69,10 @@ def test_no_place_is_shared(tmp_path: Path) -> None:
         assert refused.value.values["argument"] == "state"
 
 
-def test_words_of_spark_need_a_session(tmp_path: Path) -> None:
-    """A pipeline without one is told to give a schema of Arrow's; nothing is created."""
-    state = FileState(tmp_path / "state", schema="word string, n long")
-    with pytest.raises(BadArgument, match=r"a pyarrow\.Schema"):
+def test_a_type_that_only_spark_parses_needs_a_session(tmp_path: Path) -> None:
+    """A pipeline without one is told the supported types; nothing is created."""
+    state = FileState(tmp_path / "state", schema="word string, n interval day")
+    with pytest.raises(BadArgument, match=r"found interval\. Supported types"):
         made(tmp_path, WINDOWS, ListSink(), state=state).run(None)
     assert not (tmp_path / "state").exists()
 

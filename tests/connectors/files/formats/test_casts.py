@@ -9,9 +9,9 @@ import pyarrow as pa
 import pyarrow.parquet
 import pytest
 
-from connectors.decoding.schema import arrow_schema
 from connectors.files.formats import parquet
 from connectors.files.formats._typed import Ambiguous, WrongColumns
+from windowlog.schema import arrow_schema
 
 BAD = "a bad record"
 NOON = datetime.fromisoformat("2026-12-24 12:00")

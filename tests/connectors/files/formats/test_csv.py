@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from connectors.decoding.schema import arrow_schema
 from connectors.files import FileInput
 from connectors.files.formats import _csv_cells, _csv_syntax
 from connectors.files.formats._typed import Ambiguous, NotThisFormat, WrongColumns
 from connectors.files.formats.csv import FORMAT
 from windowlog.errors import BadArgument
+from windowlog.schema import arrow_schema
 
 ORDERS = "id bigint, name string, amount decimal(38,9)"
 SALES = "name string, amount int"

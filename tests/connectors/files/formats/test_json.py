@@ -10,13 +10,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from connectors import FileInput
-from connectors.decoding.schema import arrow_schema, to_ddl
 from connectors.files.formats import _json_records
 from connectors.files.formats import json as json_format
 from connectors.files.formats._typed import Ambiguous, NotThisFormat, WrongColumns
 from connectors.files.formats.json import FORMAT
 from windowed import Pipeline
 from windowed.testing import ListSink
+from windowlog.schema import arrow_schema, to_ddl
 
 ROWS = [{"id": 1, "name": 'Zoë "]}\\'}, {"id": 2, "name": None}]
 ONE, TWO = (json.dumps(row, ensure_ascii=False) for row in ROWS)

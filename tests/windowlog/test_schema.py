@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+import pyarrow as pa
 import pytest
 
-from connectors.decoding.schema import parse_ddl, schema_of, spark_type
+from connectors.decoding.spark_types import spark_type
 from tests.connectors.decoding.json_cases import DDL
 from windowlog.errors import BadArgument
+from windowlog.schema import as_arrow, parse_ddl, schema_of
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -86,3 +88,69 @@ def test_types_that_json_has_no_form_for_are_refused() -> None:
     for not_a_struct in (t.ArrayType(t.LongType()), t.StringType()):
         with pytest.raises(BadArgument, match="a StructType"):
             schema_of(not_a_struct)
+
+
+# ----------------------------------------------------------------------------
+# pyarrow.Schema
+
+
+@pytest.mark.parametrize(
+    ("kind", "ddl"),
+    [
+        (pa.bool_(), "boolean"),
+        (pa.int8(), "tinyint"),
+        (pa.int64(), "bigint"),
+        (pa.uint8(), "smallint"),
+        (pa.uint32(), "bigint"),
+        (pa.uint64(), "decimal(20,0)"),
+        (pa.float16(), "float"),
+        (pa.decimal256(38, 2), "decimal(38,2)"),
+        (pa.large_string(), "string"),
+        (pa.dictionary(pa.int8(), pa.string()), "string"),
+        (pa.binary(16), "binary"),
+        (pa.date64(), "date"),
+        (pa.timestamp("ms", "Europe/Berlin"), "timestamp"),
+        (pa.timestamp("us"), "timestamp_ntz"),
+        (pa.large_list(pa.list_(pa.int32(), 2)), "array<array<int>>"),
+        (pa.map_(pa.string(), pa.float64()), "map<string, double>"),
+        (pa.struct([pa.field("b", pa.int32(), False)]), "struct<b int not null>"),
+    ],
+    ids=str,
+)
+def test_an_arrow_type_stands_for_the_type_that_holds_its_values(kind, ddl):
+    given = pa.schema([pa.field("a", kind, nullable=False)])
+    assert schema_of(given) == parse_ddl(f"a {ddl} not null")
+
+
+@pytest.mark.parametrize(
+    ("kind", "remedy"),
+    [
+        (pa.timestamp("ns", "UTC"), "with the unit 'us'"),
+        (pa.decimal256(39, 0), "up to 38 digits"),
+        (pa.decimal128(5, -2), "Supported types"),
+        *(
+            (one, "such as string")
+            for one in (pa.time64("us"), pa.duration("s"), pa.null(), pa.uuid())
+        ),
+    ],
+    ids=str,
+)
+def test_an_arrow_type_that_would_change_values_is_refused(kind, remedy):
+    with pytest.raises(BadArgument, match=rf"Column a\.b\[\] has the type .*{remedy}"):
+        schema_of(pa.schema({"a": pa.struct({"b": pa.list_(kind)})}))
+
+
+def test_not_null_inside_collections_survives_both_ways():
+    from pyspark.sql import types as t
+
+    number = t.LongType()
+    spark = t.StructType().add("a", t.ArrayType(number, False))
+    spark.add("m", t.MapType(t.StringType(), number, False))
+    item, value = (pa.field(name, pa.int64(), False) for name in ("item", "value"))
+    arrow = pa.schema({"a": pa.list_(item), "m": pa.map_(pa.string(), value)})
+    assert schema_of(arrow) == spark.jsonValue()
+    assert as_arrow(spark) == arrow
+
+
+def test_a_json_column_stays_one_in_arrow():
+    assert schema_of(as_arrow("a json")) == parse_ddl("a json")

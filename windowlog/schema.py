@@ -1,4 +1,4 @@
-"""Parse and validate an input's schema, and convert it between DDL, Spark and pyarrow.
+"""Parse and validate a schema that is given as DDL, a StructType or a pyarrow.Schema.
 
 A schema is kept in the form of `StructType.jsonValue()`, which needs no Spark session.
 """
@@ -7,15 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyarrow
 
 from windowlog.errors import BadArgument
-
-if TYPE_CHECKING:
-    from pyspark.sql.types import StructType
-
 
 # ----------------------------------------------------------------------------
 # Parsing DDL
@@ -207,7 +203,7 @@ _TYPES = (
 
 
 def schema_of(value: Any, *, any_keys: bool = False) -> dict[str, Any]:
-    """Return the validated schema of a StructType or DDL string, or raise BadArgument.
+    """Return the validated schema of any of its three forms, or raise BadArgument.
 
     Maps must have string keys, unless `any_keys`.
     """
@@ -220,11 +216,14 @@ def schema_of(value: Any, *, any_keys: bool = False) -> dict[str, Any]:
 def _given(value: Any) -> Any:
     if isinstance(value, str):
         return parse_ddl(value)
+    if isinstance(value, pyarrow.Schema):
+        return _from_fields(value, "")
     as_json = getattr(value, "jsonValue", None)
     given = as_json() if callable(as_json) else None
     if not isinstance(given, dict) or given.get("type") != "struct":
         raise ValueError(
-            'Pass a StructType, or DDL such as "id bigint not null, tags array<string>"'
+            'Pass a StructType, or DDL such as "id bigint not null, tags array<string>", or a'
+            " pyarrow.Schema"
         )
     return given
 
@@ -283,41 +282,23 @@ def _checked_name(kind: str, path: str) -> str:
     raise ValueError(f"Column {path} has the type {kind}. {_TYPES}")
 
 
-def arrow_type(kind: Any) -> pyarrow.DataType:
-    """Return the equivalent pyarrow type."""
+def arrow_type(kind: Any, *, not_null: bool = False) -> pyarrow.DataType:
+    """Return the equivalent pyarrow type. Its parts are all nullable, unless `not_null`."""
     if isinstance(kind, str):
         match = _DECIMAL.fullmatch(kind)
         return _ARROW[kind] if match is None else pyarrow.decimal128(int(match[1]), int(match[2]))
+
+    def _part(name: str, inner: Any, nullable: bool) -> pyarrow.Field:
+        return pyarrow.field(name, arrow_type(inner, not_null=not_null), nullable or not not_null)
+
     if kind["type"] == "array":
-        return pyarrow.list_(arrow_type(kind["elementType"]))
+        return pyarrow.list_(_part("item", kind["elementType"], kind["containsNull"]))
     if kind["type"] == "map":
-        return pyarrow.map_(arrow_type(kind["keyType"]), arrow_type(kind["valueType"]))
+        value = _part("value", kind["valueType"], kind["valueContainsNull"])
+        return pyarrow.map_(arrow_type(kind["keyType"], not_null=not_null), value)
     return pyarrow.struct(
-        [pyarrow.field(field["name"], arrow_type(field["type"])) for field in kind["fields"]]
+        _part(one["name"], one["type"], one["nullable"]) for one in kind["fields"]
     )
-
-
-def spark_type(kind: Any) -> StructType:
-    """Return the StructType with every field nullable, as from_json does.
-
-    Spark cannot convert a non-nullable field inside a null struct (a tombstone) to Arrow.
-    """
-    from pyspark.sql.types import StructType
-
-    return StructType.fromJson(_nullable(kind))
-
-
-def _nullable(kind: Any) -> Any:
-    if isinstance(kind, str):
-        return "string" if kind == "json" else kind
-    if kind["type"] == "array":
-        return {**kind, "elementType": _nullable(kind["elementType"]), "containsNull": True}
-    if kind["type"] == "map":
-        return {**kind, "valueType": _nullable(kind["valueType"]), "valueContainsNull": True}
-    fields = [
-        {**field, "type": _nullable(field["type"]), "nullable": True} for field in kind["fields"]
-    ]
-    return {**kind, "fields": fields}
 
 
 # ----------------------------------------------------------------------------
@@ -326,14 +307,100 @@ def _nullable(kind: Any) -> Any:
 # Marks the string field of a column whose type is json.
 _JSON = {b"type": b"json"}
 _DDL_NAMES = {_ARROW[kind]: name for name, kind in reversed(_NAMES.items())}
+# Arrow types that Spark lacks, and the types that hold all their values.
+WIDER = {
+    pyarrow.uint8(): pyarrow.int16(),
+    pyarrow.uint16(): pyarrow.int32(),
+    pyarrow.uint32(): pyarrow.int64(),
+    pyarrow.uint64(): pyarrow.decimal128(20, 0),
+    pyarrow.float16(): pyarrow.float32(),
+    pyarrow.large_string(): pyarrow.string(),
+    pyarrow.string_view(): pyarrow.string(),
+    pyarrow.large_binary(): pyarrow.binary(),
+    pyarrow.binary_view(): pyarrow.binary(),
+    pyarrow.date64(): pyarrow.date32(),
+}
+LISTS = (
+    pyarrow.ListType,
+    pyarrow.MapType,
+    pyarrow.LargeListType,
+    pyarrow.FixedSizeListType,
+    pyarrow.ListViewType,
+    pyarrow.LargeListViewType,
+)
 
 
-def arrow_schema(value: Any) -> pyarrow.Schema:
-    """Convert a StructType or DDL string, or raise BadArgument. Nested fields are nullable."""
+def _from_fields(fields: Iterable[pyarrow.Field], path: str) -> dict[str, Any]:
+    converted = [
+        {
+            "name": field.name,
+            "type": _from_field(field, path + field.name),
+            "nullable": field.nullable,
+        }
+        for field in fields
+    ]
+    return {"type": "struct", "fields": converted}
+
+
+def _from_field(field: pyarrow.Field, path: str) -> Any:
+    kind = field.type
+    if pyarrow.types.is_dictionary(kind):
+        return _from_field(field.with_type(kind.value_type), path)
+    if pyarrow.types.is_struct(kind):
+        return _from_fields(kind, f"{path}.")
+    if pyarrow.types.is_map(kind):
+        return {
+            "type": "map",
+            "keyType": _from_field(kind.key_field, f"{path}[]"),
+            "valueType": _from_field(kind.item_field, f"{path}[]"),
+            "valueContainsNull": kind.item_field.nullable,
+        }
+    if isinstance(kind, LISTS):
+        element = _from_field(kind.value_field, f"{path}[]")
+        return {"type": "array", "elementType": element, "containsNull": kind.value_field.nullable}
+    name = _holding_type(kind, path)
+    return "json" if name == "string" and field.metadata == _JSON else name
+
+
+def _holding_type(kind: pyarrow.DataType, path: str) -> str:
+    """Name Spark's type that holds every value of this one, or raise ValueError."""
+    if pyarrow.types.is_decimal(kind):
+        return f"decimal({kind.precision},{kind.scale})"
+    if pyarrow.types.is_timestamp(kind):
+        if kind.unit == "ns":
+            raise ValueError(
+                f"Column {path} has the type {kind}, but Spark keeps only microseconds. Declare it"
+                " with the unit 'us'"
+            )
+        return "timestamp" if kind.tz else "timestamp_ntz"
+    if pyarrow.types.is_fixed_size_binary(kind):
+        return "binary"
+    # An extension type may not be hashable.
+    if not isinstance(kind, pyarrow.BaseExtensionType):
+        if kind in WIDER:
+            return _holding_type(WIDER[kind], path)
+        if kind in _DDL_NAMES:
+            return _NAMES[_DDL_NAMES[kind]]
+    raise ValueError(
+        f"Column {path} has the type {kind}, which is not supported. Declare it with another type,"
+        f" such as string. {_TYPES}"
+    )
+
+
+def as_arrow(value: Any) -> pyarrow.Schema:
+    """Return a pyarrow.Schema as it is, and convert the other forms, or raise BadArgument."""
+    return value if isinstance(value, pyarrow.Schema) else arrow_schema(value, not_null=True)
+
+
+def arrow_schema(value: Any, *, not_null: bool = False) -> pyarrow.Schema:
+    """Convert any form to Spark's types in Arrow, or raise BadArgument.
+
+    Nested fields are nullable, unless `not_null`.
+    """
     return pyarrow.schema(
         pyarrow.field(
             field["name"],
-            arrow_type(field["type"]),
+            arrow_type(field["type"], not_null=not_null),
             field["nullable"],
             _JSON if field["type"] == "json" else None,
         )
