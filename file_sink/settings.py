@@ -101,7 +101,8 @@ class Settings:
 
 def checked_settings(**given: Any) -> Settings:
     """Validate all of FileSink's arguments except `path` and `storage`."""
-    _one_of("format", given["format"], FORMATS)
+    file_format = "text" if given["format"] == "lines" else given["format"]
+    _one_of("format", file_format, FORMATS)
     _one_of("layout", given["layout"], LAYOUTS)
     for argument in ("target_file_bytes", "max_records_per_file"):
         value = given[argument]
@@ -117,9 +118,9 @@ def checked_settings(**given: Any) -> Settings:
     if evolve not in (WARN, FAIL, ADD_COLUMNS, ANY):
         allowed = f"Pass {WARN!r}, {FAIL!r}, {ADD_COLUMNS!r} or {ANY!r}"
         raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
-    compression = _codec(given["format"], given["compression"])
+    compression = _codec(file_format, given["compression"])
     return Settings(
-        format=given["format"],
+        format=file_format,
         layout=given["layout"],
         partition_by=_columns("partition_by", given["partition_by"]),
         sort_by=_columns("sort_by", given["sort_by"]),

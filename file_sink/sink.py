@@ -516,7 +516,7 @@ class FileSink(Sink):
     Args:
         path: A local folder, a folder that the driver and all executors have mounted, or an HDFS
             path as Spark sees it, such as `hdfs://namenode:8020/out`.
-        format: "parquet" (default), "orc", "csv", "json", "text" or "avro".
+        format: "parquet" (default), "orc", "csv", "json", "text" (also "lines") or "avro".
         layout: "windows" (default) publishes each window atomically as a folder such as
             `window_id=00000042`. With "files", windows share folders and files appear one by one.
         partition_by: Columns that become folders such as `day=2024-05-01`. Default: none.

@@ -21,9 +21,8 @@ from decimal import ROUND_FLOOR, Context, Decimal
 from functools import partial
 from itertools import accumulate
 from typing import Any, TypeAlias
-from zoneinfo import ZoneInfo
 
-from connectors.decoding.times import parse_time
+from connectors.decoding.times import parse_time, zone_named
 
 # ----------------------------------------------------------------------------
 # Scalar values
@@ -265,7 +264,7 @@ def _timestamp(options: JsonOptions, given: Any) -> datetime:
     if found.tzinfo is None:
         if options.time_zone is None:
             raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
-        found = found.replace(tzinfo=ZoneInfo(options.time_zone))
+        found = found.replace(tzinfo=zone_named(options.time_zone))
         if found.utcoffset() != found.replace(fold=1).utcoffset():
             raise Unfit(f"is skipped or repeated by a clock change in {options.time_zone}")
     try:

@@ -7,12 +7,13 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
-from zoneinfo import ZoneInfo
 
 import pyarrow
 
-from connectors.decoding.json_values import EPOCH_UNITS, JsonDecoder, JsonOptions
-from windowlog.arguments import check_choice, check_number
+from connectors.decoding.json_values import JsonDecoder, JsonOptions
+from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
+from connectors.decoding.text.notation import OPTION_PARSERS
+from windowlog.arguments import check_choice, check_count
 from windowlog.errors import BadArgument, warn
 from windowlog.schema import schema_of
 
@@ -54,7 +55,7 @@ def checked_value_decoding(
 ) -> ValueDecoding:
     """Validate the arguments that go with the format `value`. An Avro schema is left out."""
     what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
-    most = int(check_number("max_rejects", max_rejects, 1, _MAX_REJECTS_MAX))
+    most = check_count("max_rejects", max_rejects, _MAX_REJECTS_MAX)
     if value != AVRO and (schema is not None) != (value == JSON):
         allowed = "Pass schema= and value='json' together, or neither of them"
         raise BadArgument(argument="schema", value=schema, allowed=allowed)
@@ -62,33 +63,34 @@ def checked_value_decoding(
     return ValueDecoding(value, kind, what == _SET_ASIDE, most, json)
 
 
+_OPTION_PARSERS = {
+    "epochUnit": epoch_unit,
+    **{name: OPTION_PARSERS[name] for name in ("timeZone", "truncateNanos")},
+}
+
+
 def checked_json_options(
-    value: Any, unwrap: Any, epoch_unit: Any, time_zone: Any, truncate_nanos: Any
+    value: Any, formats: Sequence[str], unwrap: Any, options: Any, **arguments: Any
 ) -> JsonOptions:
-    """Validate the arguments that apply only to JSON and Avro, or raise BadArgument."""
-    if not isinstance(truncate_nanos, bool):
-        raise BadArgument(
-            argument="truncate_nanos", value=truncate_nanos, allowed="Pass True or False"
-        )
-    given = {"unwrap": unwrap, "epoch_unit": epoch_unit, "time_zone": time_zone}
-    for argument, one in (given | {"truncate_nanos": truncate_nanos}).items():
-        if one and value not in (JSON, AVRO):
-            allowed = "Also pass value='json' or value='avro'"
+    """Validate what applies only if `value` is one of `formats`. `arguments` stand for options."""
+    parsed = parsed_options(options, arguments, _OPTION_PARSERS, {}, _unknown_option)
+    for argument, one in {"unwrap": unwrap, **arguments, "options": options}.items():
+        if one and value not in formats:
+            allowed = f"Also pass {' or '.join(f'value={name!r}' for name in formats)}"
             raise BadArgument(argument=argument, value=one, allowed=allowed)
     if unwrap is not None and not (isinstance(unwrap, str) and all(unwrap.split("."))):
         allowed = "Pass a key such as 'payload', or a path such as 'payload.after'"
         raise BadArgument(argument="unwrap", value=unwrap, allowed=allowed)
-    if epoch_unit is not None:
-        check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
-    if time_zone is not None:
-        try:
-            ZoneInfo(time_zone)
-        except (KeyError, OSError, TypeError, ValueError):
-            allowed = "Pass the name of a time zone, such as 'UTC' or 'Europe/Berlin'"
-            raise BadArgument(argument="time_zone", value=time_zone, allowed=allowed) from None
     return JsonOptions(
-        tuple(unwrap.split(".")) if unwrap else (), epoch_unit, time_zone, truncate_nanos
+        tuple(unwrap.split(".")) if unwrap else (),
+        parsed.get("epochUnit"),
+        str(parsed["timeZone"]) if "timeZone" in parsed else None,
+        parsed.get("truncateNanos", False),
     )
+
+
+def _unknown_option(key: str, names: Mapping[str, str]) -> str:
+    return f"{did_you_mean(key, names)}Supported options: {', '.join(map(repr, names.values()))}"
 
 
 # A quarter of Spark's default heap.

@@ -7,7 +7,8 @@ are not accepted.
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from zoneinfo import ZoneInfo
 
 _MONTH_NAMES = (
     "january", "february", "march", "april", "may", "june", "july", "august", "september",
@@ -15,6 +16,7 @@ _MONTH_NAMES = (
 )  # fmt: skip
 _MONTHS = {form: n for n, name in enumerate(_MONTH_NAMES, 1) for form in (name, name[:3])}
 _MICROSECOND_DIGITS = 6
+_FIXED_ZONE = re.compile(r"[+-]\d\d:[0-5]\d")
 
 _YEAR, _DAY = r"(?P<year>\d{4})", r"(?P<day>\d\d?)"
 _MONTH = f"(?P<month>{'|'.join(_MONTHS)})"
@@ -67,6 +69,15 @@ def parse_time(text: str) -> tuple[datetime, bool]:
         tzinfo=_zone(parts["offset"]) if parts["zone"] else None,
     )
     return found, len(fraction) > _MICROSECOND_DIGITS
+
+
+def zone_named(name: str) -> tzinfo:
+    """Return a zone such as Europe/Berlin or +01:00. Raises KeyError, OSError or ValueError."""
+    if name == "UTC":
+        return UTC
+    if _FIXED_ZONE.fullmatch(name):
+        return _zone(name)
+    return ZoneInfo(name)
 
 
 def _hour(hour: int, half: str) -> int:

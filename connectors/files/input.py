@@ -83,7 +83,7 @@ class FileInput(Input):
     Args:
         path: A local folder, an HDFS folder as Spark sees it (`hdfs://namenode:8020/in`), or a
             folder in a bucket: `s3://bucket/in`, `gs://…`, `abfss://…` or `az://…`.
-        format: "lines" (default), "csv", "json", "parquet", "orc" or "avro".
+        format: "lines" (default; also "text"), "csv", "json", "parquet", "orc" or "avro".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
             spans folders. A file that was begun is followed under any name. Default: all files.
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
@@ -105,10 +105,13 @@ class FileInput(Input):
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. Default: 100.
         metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
-        on_committed: "keep" (default), "delete" or "move:FOLDER": what happens to a file that was
-            read to its end, once no replay can need it. A bucket supports only "keep".
+        on_committed: "keep" (default) or None, "delete" or "move:FOLDER": what happens to a file
+            that was read to its end, once no replay can need it. A bucket supports only "keep".
         storage_options: For a bucket, the endpoint, credentials and other settings; see
             docs/cloud.md. Default: those in the cloud's usual variables and files.
+        epoch_unit: The same as the option "epochUnit".
+        time_zone: The same as the option "timeZone".
+        truncate_nanos: The same as the option "truncateNanos".
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -153,11 +156,15 @@ class FileInput(Input):
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
         metadata: Sequence[str] | Mapping[str, str] | None = None,
-        on_committed: str = "keep",
+        on_committed: str | None = "keep",
         storage_options: Mapping[str, object] | None = None,
+        epoch_unit: str | None = None,
+        time_zone: str | None = None,
+        truncate_nanos: bool | None = None,
     ) -> None:
         folder = filesystem_at(path, storage, storage_options)
-        file_format, encoding = configured(find_format(format), options, evolve, encoding)
+        times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
+        file_format, encoding = configured(find_format(format), options, evolve, encoding, **times)
         self._settings = Settings(
             folder=folder,
             format=file_format,
@@ -167,9 +174,12 @@ class FileInput(Input):
             **plan_fields(pattern, max_bytes_per_window, max_files_per_window, quiet_s, last_line),
             **row_fields(file_format, schema, metadata, on_bad_record, max_rejects),
         )
+        self._set_up(on_committed)
+
+    def _set_up(self, on_committed: str | None) -> None:
         self.sets_aside = self._settings.sets_aside
         self._reader = Reader(self._settings)
-        self._remover = remover_for(on_committed, folder)
+        self._remover = remover_for(on_committed, self._settings.folder)
         self._own_files: set[str] = set()
         self._context: InputContext | None = None
         self._clear_run_state()

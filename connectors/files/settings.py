@@ -7,11 +7,12 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from difflib import get_close_matches
+from functools import partial
 from typing import Any
 
 import pyarrow
 
+from connectors.decoding.options import did_you_mean, parsed_options
 from connectors.files.filesystems.base import FileSystem, compile_pattern
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.filesystems.local import LocalFileSystem
@@ -31,6 +32,7 @@ from windowlog.access.hdfs_path import (
 )
 from windowlog.access.object_store import ObjectPlace, is_object_url
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.arguments import check_choice, check_count, check_number
 from windowlog.errors import BadArgument
 from windowlog.schema import arrow_schema
 
@@ -104,31 +106,6 @@ def check_folder(path: Any) -> str:
     return os.path.abspath(text)
 
 
-def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
-    """Return `value` if it is one of `choices`, or raise BadArgument."""
-    if not isinstance(value, str) or value not in choices:
-        allowed = f"Supported values: {', '.join(map(repr, choices))}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return value
-
-
-def check_count(argument: str, value: Any, highest: int) -> int:
-    """Return `value` if it is an integer from 1 to `highest`, or raise BadArgument."""
-    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= highest:
-        allowed = f"Pass a whole number from 1 to {highest}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return value
-
-
-def check_seconds(argument: str, value: Any) -> float:
-    """Return `value` if it is between 0 seconds and one day, or raise BadArgument."""
-    number = isinstance(value, int | float) and not isinstance(value, bool)
-    if not number or not 0 <= value <= _QUIET_S_MAX:
-        allowed = f"Pass a number of seconds from 0 to {_QUIET_S_MAX:.0f}"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
-    return float(value)
-
-
 def filesystem_at(
     path: Any, storage: HdfsPlace | str | None, storage_options: Mapping[str, object] | None
 ) -> FileSystem:
@@ -177,7 +154,7 @@ def plan_fields(
         "max_files_per_window": check_count(
             "max_files_per_window", files, MAX_FILES_PER_WINDOW_MAX
         ),
-        "quiet_s": check_seconds("quiet_s", quiet_s),
+        "quiet_s": float(check_number("quiet_s", quiet_s, 0.0, _QUIET_S_MAX)),
         "last_line": check_choice("last_line", last_line, LAST_LINES),
     }
 
@@ -211,15 +188,18 @@ def _refuse_unless_typed(file_format: Format, default: Any, **arguments: Any) ->
 
 
 def configured(
-    file_format: Format, options: Any, evolve: Any, encoding: Any
+    file_format: Format, options: Any, evolve: Any, encoding: Any, **arguments: Any
 ) -> tuple[Format, str | None]:
-    """Return the format with its options, and the encoding, which may be one of the options."""
-    _refuse_unless_typed(file_format, None, options=options)
+    """Return the format with its options, and the encoding, which may be one of the options.
+
+    `arguments` are those that stand for options.
+    """
+    _refuse_unless_typed(file_format, None, options=options, **arguments)
     _refuse_unless_typed(file_format, "fail", evolve=evolve)
     checked = check_encoding(encoding)
     if not isinstance(file_format, TypedFormat):
         return file_format, checked
-    parsed = _parsed_options(file_format, {} if options is None else options)
+    parsed = _parsed_options(file_format, options, arguments)
     chosen = check_encoding(parsed.pop("encoding", checked))
     if checked not in (None, chosen):
         allowed = f"options= names the encoding {chosen!r}. Pass only one of them"
@@ -232,36 +212,21 @@ def configured(
     return found.replace(evolve=check_choice("evolve", evolve, EVOLVE)), chosen
 
 
-def _parsed_options(file_format: TypedFormat, options: Any) -> dict[str, Any]:
-    if not isinstance(options, Mapping):
-        raise BadArgument(
-            argument="options", value=options, allowed="Pass a dict of options by name"
-        )
+def _parsed_options(
+    file_format: TypedFormat, options: Any, arguments: Mapping[str, Any]
+) -> dict[str, Any]:
     parsers, aliases = dict(file_format.option_parsers), dict(file_format.option_aliases)
     if file_format.is_text:
         parsers["encoding"], aliases["charset"] = text, "encoding"
-    names = {key.lower(): aliases.get(key, key) for key in (*parsers, *aliases)}
-    parsed: dict[str, Any] = {}
-    for key, value in options.items():
-        name = names.get(str(key).lower())
-        try:
-            if name is None:
-                raise ValueError(_unknown_option(str(key).lower(), names, file_format.name))
-            if name in parsed:
-                raise ValueError(f"The option {name!r} is given twice. Remove one")
-            parsed[name] = parsers[name](value)
-        except ValueError as error:
-            allowed = str(error).rstrip(".")
-            raise BadArgument(argument=f"options[{key!r}]", value=value, allowed=allowed) from None
-    return parsed
+    unknown = partial(_unknown_option, file_format.name)
+    return parsed_options(options, arguments, parsers, aliases, unknown)
 
 
-def _unknown_option(key: str, names: Mapping[str, str], format_name: str) -> str:
+def _unknown_option(format_name: str, key: str, names: Mapping[str, str]) -> str:
     if key in _INSTEAD:
         return f"Remove this option. {_INSTEAD[key]}"
-    guess = "".join(f"Did you mean {names[one]!r}? " for one in get_close_matches(key, names, 1))
     supported = ", ".join(map(repr, sorted(set(names.values())))) or "none"
-    return f"{guess}Supported options of format={format_name!r}: {supported}"
+    return f"{did_you_mean(key, names)}Supported options of format={format_name!r}: {supported}"
 
 
 def row_fields(

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from connectors.decoding.messages import (
+    AVRO,
     BYTES,
+    JSON,
     MAX_BYTES_PER_WINDOW,
     MAX_REJECTS,
     checked_json_options,
@@ -151,6 +153,8 @@ class KafkaInput(Input):
         schema_registry: For "avro", the registry's URL, or a dict with "url" and optionally
             "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
         key_schema: Like `schema`, for key="avro". Default: from subject TOPIC-key.
+        options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.
+        max_rows_per_window: Another name for `max_records_per_window`.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -172,7 +176,7 @@ class KafkaInput(Input):
         start: str | datetime | Offsets = "earliest",
         fallback: str = "earliest",
         stop_at: datetime | Offsets | None = None,
-        max_records_per_window: int = 1_000_000,
+        max_records_per_window: int | None = None,
         group_id: str | None = None,
         reader: str = "auto",
         stall_timeout_s: float = 60,
@@ -186,19 +190,25 @@ class KafkaInput(Input):
         unwrap: str | None = None,
         epoch_unit: str | None = None,
         time_zone: str | None = None,
-        truncate_nanos: bool = False,
+        truncate_nanos: bool | None = None,
         schema_registry: str | Mapping[str, Any] | None = None,
         key_schema: StructType | pyarrow.Schema | str | None = None,
+        options: Mapping[str, Any] | None = None,
+        max_rows_per_window: int | None = None,
     ) -> None:
-        json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
+        times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
+        json = checked_json_options(value, (JSON, AVRO), unwrap, options, **times)
         formats = json, schema_registry, key_schema
-        self._settings = checked_settings(
+        self._set_up(checked_settings(
             bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
             topics=topics, pattern=pattern, group_id=group_id, reader=reader, start=start,
             fallback=fallback, stop_at=stop_at, max_records_per_window=max_records_per_window,
-            max_bytes_per_window=max_bytes_per_window,
+            max_rows_per_window=max_rows_per_window, max_bytes_per_window=max_bytes_per_window,
             decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, *formats),
-        )  # fmt: skip
+        ))  # fmt: skip
+
+    def _set_up(self, settings: Settings) -> None:
+        self._settings = settings
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
         self._context: InputContext | None = None

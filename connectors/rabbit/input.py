@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -22,7 +22,7 @@ from connectors.rabbit.errors import IdMissing
 from connectors.rabbit.memory import RESET, IdMemory
 from connectors.rabbit.messages import RECORDED, IdRule, Message, NoId, as_table
 from connectors.rabbit.seen import SeenIds, id_hash
-from windowlog.arguments import check_choice, check_number
+from windowlog.arguments import check_choice, check_count, check_number, check_window_records
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument
 from windowlog.retry import Backoff
@@ -39,9 +39,10 @@ logger = logging.getLogger(__name__)
 
 # AMQP has 16 bits for the prefetch count.
 PREFETCH_MAX = 65_535
+_WINDOW_RECORDS = 10_000
 _KEEP_IDS_MAX = 50_000_000
 # Arrow has 31 bits for the offsets of a column's values.
-_WINDOW_BYTES_MAX = 2**30
+_BYTES_MAX = 2**30
 
 
 @dataclass
@@ -92,6 +93,8 @@ class RabbitInput(Input):
         epoch_unit: The unit of JSON timestamps sent as numbers: "s", "ms", "us" or "ns".
         time_zone: The zone of JSON timestamps sent without one.
         truncate_nanos: Drop a JSON timestamp's digits below microseconds. Default: False.
+        options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.
+        max_rows_per_window: Another name for `max_records_per_window`.
 
     Raises:
         BadArgument: An argument is invalid. The broker is not contacted.
@@ -112,7 +115,7 @@ class RabbitInput(Input):
         *,
         id: str | Callable[[Message], object] = "message_id",  # noqa: A002 (the column's name)
         keep_ids: int = 1_000_000,
-        max_records_per_window: int = 10_000,
+        max_records_per_window: int | None = None,
         max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
         stall_timeout_s: float = 60,
         value: str = BYTES,
@@ -122,20 +125,21 @@ class RabbitInput(Input):
         unwrap: str | None = None,
         epoch_unit: str | None = None,
         time_zone: str | None = None,
-        truncate_nanos: bool = False,
+        truncate_nanos: bool | None = None,
+        options: Mapping[str, Any] | None = None,
+        max_rows_per_window: int | None = None,
     ) -> None:
         self._queue = checked_queue(url, queue)
-        self._keep_ids = _whole("keep_ids", keep_ids, _KEEP_IDS_MAX)
-        self._max_records = _whole("max_records_per_window", max_records_per_window, PREFETCH_MAX)
-        self._max_bytes = _whole("max_bytes_per_window", max_bytes_per_window, _WINDOW_BYTES_MAX)
+        self._keep_ids = check_count("keep_ids", keep_ids, _KEEP_IDS_MAX)
+        limits = max_records_per_window, max_rows_per_window
+        self._max_records = check_window_records(*limits, _WINDOW_RECORDS, PREFETCH_MAX)
+        self._max_bytes = check_count("max_bytes_per_window", max_bytes_per_window, _BYTES_MAX)
         # The next window's messages arrive while this one is written.
         self._prefetch = min(2 * self._max_records, PREFETCH_MAX)
         self._timeout_s = check_number("stall_timeout_s", stall_timeout_s, 1.0, 3600.0)
         check_choice("value", value, (BYTES, UTF8, JSON))
-        if value != JSON and (unwrap or epoch_unit or time_zone or truncate_nanos):
-            allowed = "unwrap=, epoch_unit=, time_zone= and truncate_nanos= need value='json'"
-            raise BadArgument(argument="value", value=value, allowed=allowed)
-        json = checked_json_options(value, unwrap, epoch_unit, time_zone, truncate_nanos)
+        times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
+        json = checked_json_options(value, (JSON,), unwrap, options, **times)
         self._decoding = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
         self.sets_aside = self._decoding.sets_aside
         self._id_of = IdRule(id, json.unwrap)
@@ -361,10 +365,6 @@ class RabbitInput(Input):
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
             consumer.close()
-
-
-def _whole(argument: str, value: Any, high: int) -> int:
-    return int(check_number(argument, value, 1, high))
 
 
 def _backlog(bounds: Bounds) -> _Backlog:

@@ -17,6 +17,7 @@ from connectors.table.holdback import HoldBack, Top
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.settings import Limit, Position, Settings, checked_key
 from connectors.tasks import as_dataframe
+from windowlog.arguments import check_window_records
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 # The id of a plan's only part.
 PART = "rows"
+_WINDOW_ROWS = 1_000_000
 # A run counts its backlog after each window, which must stay cheap.
 _LAG_ROWS_MAX = 100_000
 # A local Spark reads a large window from Parquet in under half the time that it needs for Arrow.
@@ -56,10 +58,12 @@ class TableInput(Input):
         password: Replaces the URL's password. A function is called for each connection.
         lag_s: The most seconds from taking a cursor value to committing its row. Required unless
             the database is SQLite or a PostgreSQL primary, where the default is 0.
-        on_committed: "delete" deletes the rows that every sink holds. Default: None keeps them.
+        on_committed: "delete" deletes the rows that every sink holds. "keep" and None (default) do
+            not.
         max_rows_per_window: Default: 1,000,000.
         max_bytes_per_window: The rows' size in memory; a larger row comes alone. Default: 64 MiB.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
+        max_records_per_window: Another name for `max_rows_per_window`.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -83,18 +87,20 @@ class TableInput(Input):
         password: Password = None,
         lag_s: float | None = None,
         on_committed: str | None = None,
-        max_rows_per_window: int = 1_000_000,
+        max_rows_per_window: int | None = None,
         max_bytes_per_window: int = 64 * 2**20,
         lock_wait_s: float = 30.0,
+        max_records_per_window: int | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
 
-        if on_committed not in (None, "delete"):
-            allowed = "Pass 'delete', or None to keep the rows"
+        if on_committed not in (None, "keep", "delete"):
+            allowed = "Pass 'delete', or 'keep' or None to keep the rows"
             raise BadArgument(argument="on_committed", value=on_committed, allowed=allowed)
+        max_rows = check_window_records(max_records_per_window, max_rows_per_window, _WINDOW_ROWS)
         self._settings = Settings(
             table, query, cursor, checked_key(key), lag_s, on_committed == "delete",
-            max_rows_per_window, max_bytes_per_window, lock_wait_s,
+            max_rows, max_bytes_per_window, lock_wait_s,
         )  # fmt: skip
         self._source = source_of(database, password, self._settings)
         self._context: InputContext | None = None

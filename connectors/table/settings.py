@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeAlias
 
 import pyarrow
 
+from windowlog.arguments import check_count
 from windowlog.errors import BadArgument
 from windowlog.retry import check_seconds
 from windowlog.values import Json
@@ -40,14 +41,7 @@ class Settings:
         if self.lag_s is not None:
             check_seconds("lag_s", self.lag_s)
         check_seconds("lock_wait_s", self.lock_wait_s)
-        limits: dict[str, object] = {
-            "max_rows_per_window": self.max_rows,
-            "max_bytes_per_window": self.max_bytes,
-        }
-        for argument, value in limits.items():
-            if isinstance(value, bool) or not isinstance(value, int) or value < 1:
-                allowed = "Pass a whole number of 1 or more"
-                raise BadArgument(argument=argument, value=value, allowed=allowed)
+        check_count("max_bytes_per_window", self.max_bytes)
 
     def _check_source(self) -> None:
         if (self.table is None) == (self.query is None):

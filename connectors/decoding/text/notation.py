@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, tzinfo
+from datetime import tzinfo
 from functools import partial
 from typing import Any
-from zoneinfo import ZoneInfo
 
 from connectors.decoding.text.date_patterns import DatePattern
+from connectors.decoding.times import zone_named
 
 
 class BadValue(Exception):
@@ -46,12 +46,20 @@ class Notation:
     timestamp_ntz_format: DatePattern | None = None
     time_zone: tzinfo | None = None
     null_values: tuple[str, ...] = ()
+    truncate_nanos: bool = False
 
     @classmethod
     def from_options(cls, options: Mapping[str, object]) -> Notation:
         """Read the options of OPTION_PARSERS, and ignore others. Raises ValueError."""
         given = _OPTIONS.keys() & options.keys()
         return cls(**{_OPTIONS[name][0]: _OPTIONS[name][1](options[name]) for name in given})
+
+
+def flag(value: Any) -> bool:
+    """Parse an option that is a bool, or Spark's text for one."""
+    if str(value).lower() not in ("true", "false"):
+        raise ValueError("Pass True or False")
+    return str(value).lower() == "true"
 
 
 def _decimal_mark(value: object) -> str:
@@ -74,14 +82,13 @@ def _pattern(value: object) -> DatePattern:
         raise ValueError(f"{error}. Pass a pattern as in Spark, such as {examples}") from None
 
 
-def _time_zone(value: object) -> tzinfo | None:
-    name = str(value)
+def _time_zone(value: object) -> tzinfo:
     try:
-        if re.fullmatch(r"UTC|[+-]\d\d:\d\d", name):
-            return datetime.strptime(name.replace("UTC", "Z"), "%z").tzinfo
-        return ZoneInfo(name)
+        return zone_named(str(value))
     except (KeyError, ValueError, OSError):
-        raise ValueError("Pass a zone such as 'Europe/Berlin', 'UTC' or '+01:00'") from None
+        raise ValueError(
+            "Pass the name of a time zone, such as 'Europe/Berlin', 'UTC' or '+01:00'"
+        ) from None
 
 
 def _null_values(value: object) -> tuple[str, ...]:
@@ -105,11 +112,12 @@ _OPTIONS: dict[str, tuple[str, OptionParser]] = {
     "timestampNTZFormat": ("timestamp_ntz_format", _pattern),
     "timeZone": ("time_zone", _time_zone),
     "nullValue": ("null_values", _null_values),
+    "truncateNanos": ("truncate_nanos", flag),
 }
 # A format keeps the options as the user wrote them, so that they can be shown.
 OPTION_PARSERS: dict[str, OptionParser] = {
     name: partial(_checked, parse) for name, (_, parse) in _OPTIONS.items()
-}
+} | {"truncateNanos": flag}
 
 # Checks and converts an option's value. Its ValueError says what to pass instead.
 OptionParser = Callable[[Any], Any]

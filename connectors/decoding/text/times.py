@@ -49,6 +49,7 @@ class TimeParser(Parser):
     ) -> None:
         self.type = target
         self._zone = notation.time_zone
+        self._truncates = notation.truncate_nanos
         self._seen_orders = seen_orders
         self._is_date = pa.types.is_date(target)
         self._has_zone = not self._is_date and target.tz is not None
@@ -67,7 +68,7 @@ class TimeParser(Parser):
             if finer or found.time() != time() or found.utcoffset():
                 raise BadValue("has a time, which a date cannot keep (use the type timestamp)")
             return found.date()
-        if finer:
+        if finer and not self._truncates:
             raise BadValue(
                 "is more exact than microseconds (a timestampFormat with SSSSSSSSS drops the rest)"
             )
@@ -210,7 +211,7 @@ class TimeParser(Parser):
                 found, finer = self._read(rewritten)
             except (BadValue, AmbiguousValue):
                 return None
-            if finer:
+            if finer and not self._truncates:
                 return None
             has_clock = has_clock or re.search(r"\d[:T]\d", rewritten) is not None
             has_zone = has_zone or found.tzinfo is not None

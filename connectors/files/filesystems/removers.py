@@ -48,7 +48,7 @@ class Remover(ABC):
 
 def remover_for(on_committed: Any, folder: FileSystem) -> Remover | None:
     """Return the remover that the argument asks for, None for "keep", or raise BadArgument."""
-    if on_committed == "keep":
+    if on_committed in ("keep", None):
         return None
     if folder.has_objects:
         allowed = (

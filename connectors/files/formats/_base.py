@@ -97,6 +97,8 @@ def find_format(name: object) -> Format:
     """Return the format of this name, or raise BadArgument. Only its own module is imported."""
     package = importlib.import_module(__package__)
     names = [each for each in module_names(package.__path__) if not each.startswith("_")]
+    if name == "text" and name not in names:  # a format of the user's may have this name
+        name = "lines"
     if name not in names:
         allowed = f"Supported formats: {', '.join(map(repr, names))}"
         raise BadArgument(argument="format", value=name, allowed=allowed)

@@ -24,7 +24,6 @@ from connectors.files.formats._typed import (
     NotThisFormat,
     SeekableFile,
     TypedFormat,
-    flag,
 )
 
 # A batch is large enough to hide Python's overhead, and small enough to be copied a few times.
@@ -61,7 +60,7 @@ class BinaryFormat(TypedFormat):
     """A format whose files name their columns and types. It defines `magic` and `open`."""
 
     read_whole = True
-    option_parsers: ClassVar[Mapping[str, OptionParser]] = {**OPTION_PARSERS, "truncateNanos": flag}
+    option_parsers: ClassVar[Mapping[str, OptionParser]] = OPTION_PARSERS
 
     @abstractmethod
     def open(self, file: SeekableFile) -> StoredTable:
@@ -90,11 +89,12 @@ class BinaryFormat(TypedFormat):
     def _decoded(self, read: Read, end: int, earlier: Callable[[], int]) -> Iterator[Decoded]:
         """`earlier` counts the records before these, and is called only if a number is needed."""
         context = partial(self._texts, read, end)
+        notation = Notation.from_options(self.options)
         caster = Caster(
-            Converter(Notation.from_options(self.options), context, point_is_usual=True),
+            Converter(notation, context, point_is_usual=True),
             self.evolve,
             str(self.options.get("timeZone", "")) or None,
-            self.options.get("truncateNanos", False),
+            notation.truncate_nanos,
             self.zone_is_default,
         )
         done = 0

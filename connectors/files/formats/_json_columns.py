@@ -179,7 +179,8 @@ class Columns:
         if unit is None:
             hint = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"
             return self._parsed(numbers, self.strings, kind, hint)
-        moment = scalar_of("timestamp_ntz", JsonOptions(epoch_unit=unit))
+        truncates = types.is_timestamp(kind) and self._format.options.get("truncateNanos", False)
+        moment = scalar_of("timestamp_ntz", JsonOptions(epoch_unit=unit, truncate_nanos=truncates))
         if types.is_timestamp(kind):
             return self._one_by_one(numbers, moment, kind)
         day = scalar_of("date", JsonOptions())

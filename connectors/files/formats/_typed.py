@@ -140,13 +140,6 @@ class TypedFormat(Format):
             yield rows
 
 
-def flag(value: Any) -> bool:
-    """Parse an option that is a bool, or Spark's text for one."""
-    if str(value).lower() not in ("true", "false"):
-        raise ValueError("Pass True or False")
-    return str(value).lower() == "true"
-
-
 def text(value: Any) -> str:
     """Parse an option that is any string."""
     if not isinstance(value, str):

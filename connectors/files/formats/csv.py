@@ -22,7 +22,7 @@ from connectors.decoding.text.converter import (
     can_convert,
     merge_types,
 )
-from connectors.decoding.text.notation import OptionParser
+from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import distinct_names, match_columns
 from connectors.files.formats._csv_cells import Cells, printable
@@ -36,7 +36,6 @@ from connectors.files.formats._typed import (
     NotThisFormat,
     TypedFormat,
     WrongColumns,
-    flag,
     text,
 )
 

@@ -15,9 +15,10 @@ import pyarrow.compute
 import pyarrow.json
 from pyarrow import types
 
-from connectors.decoding.json_values import EPOCH_UNITS, JsonParser, Unfit, other_type
+from connectors.decoding.json_values import JsonParser, Unfit, other_type
+from connectors.decoding.options import epoch_unit
 from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
-from connectors.decoding.text.notation import OptionParser
+from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import merged_type
 from connectors.files.formats._json_columns import Column, Columns, is_json
@@ -32,16 +33,10 @@ from connectors.files.formats._json_records import (
     starts_with_array,
     starts_with_documents,
 )
-from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, flag
+from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat
 from connectors.files.formats.lines import Lines
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
-
-
-def _epoch_unit(value: Any) -> str:
-    if str(value) not in EPOCH_UNITS:
-        raise ValueError(f"Pass one of {', '.join(map(repr, EPOCH_UNITS))}")
-    return str(value)
 
 
 class Json(TypedFormat):
@@ -52,7 +47,7 @@ class Json(TypedFormat):
     option_parsers: ClassVar[Mapping[str, OptionParser]] = {
         **OPTION_PARSERS,
         "multiLine": flag,
-        "epochUnit": _epoch_unit,
+        "epochUnit": epoch_unit,
     }
 
     def with_options(self, options: Mapping[str, Any]) -> TypedFormat:

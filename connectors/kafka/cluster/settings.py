@@ -33,7 +33,7 @@ from connectors.kafka.cluster.offsets import (
 )
 from connectors.kafka.registry.client import Address
 from connectors.kafka.registry.connection import check_registry, need_fastavro
-from windowlog.arguments import check_choice, check_number
+from windowlog.arguments import check_choice, check_count, check_number, check_window_records
 from windowlog.errors import BadArgument
 from windowlog.schema import arrow_type, schema_of
 
@@ -285,10 +285,12 @@ def _registry(value: Any, reads_avro: bool) -> Address | None:
 
 READERS = ("auto", "driver", "executors", "spark")
 FALLBACKS = ("earliest", "latest")
+_WINDOW_RECORDS = 1_000_000
 # This gives a plan of about 700 ranges, far below the log's limit.
 _WINDOW_RECORDS_MAX = 64 * 2**20
 _WINDOW_BYTES_MAX = 2**50
 STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
+_STALL_TIMEOUTS_S = STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX
 
 # "earliest", "latest", "group", a timestamp, or offsets.
 Start: TypeAlias = "str | datetime | Offsets"
@@ -366,15 +368,15 @@ def checked_settings(
     client: Any,
     decoding: Decoding,
     max_bytes_per_window: Any = MAX_BYTES_PER_WINDOW,
+    max_rows_per_window: Any = None,
 ) -> Settings:
     """Validate all arguments, or raise BadArgument."""
     names, compiled = check_topics(topics, pattern)
     _check_subjects(decoding, names)
-    group = _group(group_id)
-    reads_by = check_choice("reader", reader, READERS)
+    group, reads_by = _group(group_id), check_choice("reader", reader, READERS)
     for argument, value in (("start", start), ("stop_at", stop_at)):
         _check_names(argument, value, names, compiled)
-    seconds = STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX
+    records = max_records_per_window, max_rows_per_window, _WINDOW_RECORDS, _WINDOW_RECORDS_MAX
     servers, protocols = check_servers(bootstrap_servers)
     return Settings(
         servers=servers,
@@ -383,11 +385,11 @@ def checked_settings(
         start=_start(start, group),
         fallback=check_choice("fallback", fallback, FALLBACKS),
         stop_at=_stop(stop_at),
-        max_records_per_window=_limit("records", max_records_per_window, _WINDOW_RECORDS_MAX),
-        max_bytes_per_window=_limit("bytes", max_bytes_per_window, _WINDOW_BYTES_MAX),
+        max_records_per_window=check_window_records(*records),
+        max_bytes_per_window=_bytes_limit(max_bytes_per_window),
         group_id=group,
         reader=reads_by,
-        stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *seconds),
+        stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *_STALL_TIMEOUTS_S),
         client=_client(client, reads_by, protocols),
         decoding=decoding,
     )
@@ -412,8 +414,8 @@ def _check_subjects(decoding: Decoding, topics: tuple[str, ...]) -> None:
             raise BadArgument(argument=argument, value=None, allowed=allowed)
 
 
-def _limit(unit: str, value: Any, high: int) -> int:
-    return int(check_number(f"max_{unit}_per_window", value, 1, high))
+def _bytes_limit(value: Any) -> int:
+    return check_count("max_bytes_per_window", value, _WINDOW_BYTES_MAX)
 
 
 def _client(value: Any, reader: str, protocols: set[str]) -> dict[str, Any]:

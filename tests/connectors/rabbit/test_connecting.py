@@ -33,7 +33,7 @@ def told(caught):
         {"keep_ids": 0},
         {"max_records_per_window": 65_536},
         {"value": "avro"},
-        {"value": "utf8", "unwrap": "payload"},
+        {"unwrap": "payload", "value": "utf8"},
         {"schema": "n int"},
         {"on_bad_record": "ignore"},
     ],

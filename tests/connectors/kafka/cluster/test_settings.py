@@ -70,7 +70,7 @@ def test_what_is_allowed_is_taken(more: dict[str, Any]) -> None:
         *(("fallback", value) for value in ("group", None)),
         *(("start", value) for value in (BEFORE, datetime.min.replace(tzinfo=UTC))),
         *(("stop_at", value) for value in ("latest", {"u": {0: 1}}, NAIVE, BEFORE)),
-        *(("max_records_per_window", value) for value in (0, -1, 1.5, True, None, 2**40)),
+        *(("max_records_per_window", value) for value in (0, -1, 1.5, True, 2**40)),
         *(("group_id", value) for value in ("", " ", 5)),
         *(("reader", value) for value in ("jvm", None)),
         *(("stall_timeout_s", value) for value in (0, 0.5, 4000, True, "1", None)),
