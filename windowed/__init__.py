@@ -1,6 +1,7 @@
 """Run pipelines one window at a time, so that each input record takes effect exactly once.
 
-This package knows inputs, sinks and state stores only through `windowlog.contracts`.
+This package knows inputs, sinks and state stores only through `windowlog.contracts`. It also
+offers the names from `windowlog` that an input or sink of your own needs.
 """
 
 import logging
@@ -13,19 +14,61 @@ from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
 from windowed.spark.session import local_session
 from windowed.state import State
+from windowlog.contracts import Input, InputContext, Sink, SinkContext
+from windowlog.errors import (
+    PIPELINE,
+    BadArgument,
+    CommitUnknown,
+    Fenced,
+    KitError,
+    NotHeld,
+    PreviousFailure,
+    SourceChanged,
+)
+from windowlog.log import WindowLog
 from windowlog.retry import RetryPolicy
+from windowlog.sink_place import SinkPlace
+from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowlog.window import Window
+from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
 
-__all__ = [
+__all__ = [  # noqa: RUF022 (sorted as by `sorted`)
+    "BadArgument",
+    "Bounds",
+    "CommitUnknown",
+    "Fenced",
+    "Held",
+    "Input",
+    "InputContext",
+    "InputIdentity",
+    "Json",
+    "KitError",
+    "Lag",
     "Listener",
+    "NotHeld",
+    "PIPELINE",
+    "Part",
     "Pipeline",
+    "Plan",
+    "PreviousFailure",
     "Refused",
     "RetryPolicy",
     "Run",
     "RunResult",
+    "Seek",
+    "Sink",
+    "SinkContext",
+    "SinkIdentity",
+    "SinkPlace",
+    "Skip",
+    "SourceChanged",
     "State",
     "Summary",
+    "TargetState",
+    "Window",
+    "WindowLog",
     "WindowMetrics",
     "drained",
     "every",

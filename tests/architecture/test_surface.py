@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import importlib
+import re
 
 import pytest
 
@@ -24,7 +25,11 @@ PROMISED = {
     "file_sink": {"FileSink"},
     "lake_sink": {"DeltaSink", "IcebergSink"},
     "windowed": {
+        "Input",
+        "KitError",
         "Listener",
+        "Sink",
+        "Window",
         "Pipeline",
         "drained",
         "every",
@@ -77,3 +82,12 @@ def test_promised_names_are_there(package: str) -> None:
 def test_every_package_is_typed(package: str) -> None:
     """A user's type checker reads our annotations."""
     assert (ROOT / package / "py.typed").is_file()
+
+
+@pytest.mark.parametrize("page", ["adding_an_input.md", "adding_a_sink.md"])
+def test_a_connector_needs_only_windowed(page: str) -> None:
+    """The examples, which tests/docs runs, import no other package of the kit."""
+    imported = re.findall(
+        r"^(?:from|import) (\w+)", (ROOT / "docs" / page).read_text(), re.MULTILINE
+    )
+    assert set(imported) & set(PRODUCT) == {"windowed"}
