@@ -197,6 +197,22 @@ def test_the_pytest_plugin_loads_without_warnings_or_imports(wheel, tmp_path, ed
     assert "3 passed" in _run([python, "-I", "-m", "pytest", "-Werror", "test_plugin.py"], tmp_path)
 
 
+def test_the_command_works_as_the_module_does(wheel, tmp_path):
+    python = _install(tmp_path, "--no-deps", wheel)
+    (tmp_path / "jobs").mkdir()
+    (tmp_path / "jobs" / "counts.py").write_text(SCRIPT.partition("spark = None")[0])
+    calls = {
+        "windowed": [str(python.with_name("windowed"))],
+        "python -m windowed": [str(python), "-m", "windowed"],
+    }
+    shown = set()
+    for name, call in calls.items():
+        assert _run([*call, "--help"], tmp_path).startswith(f"Usage: {name} [")
+        shown.add(_run([*call, "show", "jobs.counts:pipeline"], tmp_path))
+    [text] = shown
+    assert "elsewhere" in text
+
+
 def _install(home: Path, *arguments: str) -> Path:
     """Install into a new environment and return its Python."""
     # It has no pip of its own, which would take as long as all the rest: this one's fills it.

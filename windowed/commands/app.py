@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import importlib
+import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 import typer
 
@@ -48,18 +50,19 @@ app = _build_app()
 _run = typer.main.get_command(app)
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, program: str = "python -m windowed") -> int:
     """Run one command and return its exit status.
 
     Args:
         arguments: The command line without the program name. Default: `sys.argv[1:]`.
+        program: The name that the help shows.
 
     Returns:
         0 for success, 1 for an error or a problem found by `verify`, 2 for an invalid command line,
         and 3 if `show` finds that the pipeline would refuse to start.
     """
     try:
-        _run(args=arguments, prog_name="python -m windowed")
+        _run(args=arguments, prog_name=program)
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else 0
     except KitError as error:
@@ -67,3 +70,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except Exception as error:  # noqa: BLE001 (databases and disks raise their own)
         typer.echo(f"{type(error).__name__}: {redacted(error)}", err=True)
     return 1
+
+
+def script() -> int:
+    """Run as the installed command `windowed`."""
+    # As `python -m` does, so that the user's modules come before installed ones of the same name.
+    sys.path.insert(0, str(Path.cwd()))
+    return main(program=Path(sys.argv[0]).name)
