@@ -40,6 +40,7 @@ from file_sink.settings import checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging
 from file_sink.tree import ExchangingTree
 from windowlog import records
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import (
     BadArgument,
@@ -506,6 +507,7 @@ class BatchRun(SinkRun):
 # FileSink
 
 
+@known_arguments
 class FileSink(Sink):
     """Writes each window as files into a folder that any reader can read at any time.
 

@@ -24,6 +24,7 @@ from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import Tree, walk
 from windowlog.access.object_store import is_object_url
 from windowlog.access.urls import naming_argument, shown_place
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, staged_window
@@ -480,6 +481,7 @@ def _tree_of(
     return tree_of(path, storage)
 
 
+@known_arguments
 class FileState(StateStore):
     """Keeps the state of a pipeline as Parquet files. Pass it to `Pipeline` as `state=`.
 

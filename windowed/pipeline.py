@@ -29,6 +29,7 @@ from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
 from windowed.stopping import Clock, SystemClock
 from windowlog.access.urls import naming_argument
+from windowlog.arguments import known_arguments
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
 from windowlog.log import WindowLog
@@ -153,6 +154,7 @@ Transform = Callable[
 ]
 
 
+@known_arguments
 class Pipeline:
     """Moves records from inputs through a transform into sinks, one window at a time.
 
@@ -270,6 +272,7 @@ class Pipeline:
             deterministic=self.deterministic,
         )
 
+    @known_arguments
     def run(
         self,
         spark: SparkSession | None,
@@ -302,6 +305,7 @@ class Pipeline:
         """
         return self._run(spark, until, trigger, listeners, progress, clock).execute()
 
+    @known_arguments
     def start(
         self,
         spark: SparkSession | None,
@@ -348,6 +352,7 @@ class Pipeline:
             signalled=reporters[0].stopping if reporters else None,
         )
 
+    @known_arguments
     @contextmanager
     def open(self, spark: SparkSession | None, *, clock: Clock | None = None) -> Iterator[OwnRun]:
         """Recover, and yield an OwnRun with which you write the loop yourself.
@@ -382,6 +387,7 @@ class Pipeline:
         with opened_loop(self._loop(spark, clock, [])) as loop:
             yield OwnRun(loop)
 
+    @known_arguments
     def preview(self, spark: SparkSession | None) -> dict[str, Output]:
         """Return, by sink name, what the next window or replay would write. Changes nothing.
 
@@ -404,6 +410,7 @@ class Pipeline:
             ):
                 return dict(self._make(window, loop.read(window), loop.state).outputs)
 
+    @known_arguments
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
         """Read an earlier window from its sources again. Changes nothing and opens no sink.
 
@@ -422,6 +429,7 @@ class Pipeline:
             with explaining_worker_errors():
                 return read_all(planned, window)
 
+    @known_arguments
     def read_state(self, spark: SparkSession | None) -> Frame:
         """Return the state that the next run would load, before any replay. Changes nothing.
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TextIO
 
 from windowed.stopping import CutShort, where_stopped
+from windowlog.arguments import known_arguments
 from windowlog.values import Lag
 from windowlog.window import Window
 
@@ -49,6 +50,7 @@ def duration_text(seconds: float) -> str:
 # Summary
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Summary:
     """What a run did. `str(summary)` gives one line.
@@ -106,6 +108,7 @@ class Summary:
 # Listeners
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class WindowMetrics:
     """The measurements of one committed window, micro-batch or batch run.

@@ -15,6 +15,7 @@ import pyarrow
 
 from windowed.run_errors import WrongOutputs
 from windowed.spark.frames import frame_kind, is_frame, quoted, type_name
+from windowlog.arguments import known_arguments
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -215,6 +216,7 @@ class Made:
         return {**self.outputs, **{name: f for name, f in used.items() if f is not None}}
 
 
+@known_arguments
 class State:
     """The state after the previous window, as a transform receives it.
 
@@ -243,6 +245,7 @@ class State:
         self.window_id = window_id
         self._pipeline = pipeline
 
+    @known_arguments
     def replace(self, frame: Frame) -> NextState:
         """Return an update that replaces all rows.
 
@@ -255,6 +258,7 @@ class State:
         self._check("state.replace", frame, tuple(column_types(self.frame)))
         return NextState(replacement=frame, after=self.window_id)
 
+    @known_arguments
     def change(self, *, put: Frame | None = None, delete: Frame | None = None) -> NextState:
         """Return an update that upserts and deletes rows by key. NULL keys are equal.
 

@@ -2,9 +2,54 @@
 
 from __future__ import annotations
 
-from typing import Any
+import inspect
+from collections.abc import Callable
+from difflib import get_close_matches
+from functools import wraps
+from typing import Any, TypeVar, cast
 
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, UnknownArgument
+
+_Called = TypeVar("_Called", bound=Callable[..., Any])
+
+
+def known_arguments(target: _Called) -> _Called:
+    """Make a function or a class's constructor raise UnknownArgument for a keyword that it lacks.
+
+    A class is changed in place. On a dataclass, this decorator goes above `@dataclass`.
+    """
+    if not isinstance(target, type):
+        return cast("_Called", _checking(target, target.__qualname__))
+    constructor = "__new__" if issubclass(target, tuple) else "__init__"
+    setattr(target, constructor, _checking(getattr(target, constructor), target.__name__))
+    return cast("_Called", target)
+
+
+def _checking(function: Callable[..., Any], name: str) -> Callable[..., Any]:
+    parameters = inspect.signature(function).parameters.values()
+    if any(one.kind is one.VAR_KEYWORD for one in parameters):
+        return function
+    known = [
+        one.name for one in parameters if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
+    ]
+    accepted = frozenset(known)
+
+    @wraps(function)
+    def _checked(*positional: Any, **named: Any) -> Any:
+        if not accepted.issuperset(named):
+            raise _unknown(name, next(one for one in named if one not in accepted), known)
+        return function(*positional, **named)
+
+    return _checked
+
+
+def _unknown(called: str, argument: str, known: list[str]) -> UnknownArgument:
+    names = [name for name in known if name not in ("self", "cls", "_cls")]
+    if nearest := get_close_matches(argument.lower(), names, 1):
+        remedy = f"Did you mean {nearest[0]}=?"
+    else:
+        remedy = f"Remove it. Supported arguments: {', '.join(names) or 'none'}."
+    return UnknownArgument(called=called, argument=argument, remedy=remedy)
 
 
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
+from windowlog.arguments import known_arguments
 from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
@@ -188,6 +189,7 @@ class _NoRecorder(Recorder):
         raise NotImplementedError("This InputContext was created without recorder=.")
 
 
+@known_arguments
 @dataclass(frozen=True)
 class InputContext:
     """What an input receives when it is opened.
@@ -397,6 +399,7 @@ class Input(_Interface):
         return ()
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class SinkContext:
     """What a sink receives when it is opened: the names and ids that its ledger stores.

@@ -2,6 +2,7 @@
 
     KitError
     ├── BadArgument (ValueError)      WL1   a wrong argument, found on construction
+    │   └── UnknownArgument (TypeError) WL24 a keyword argument that does not exist
     ├── RecordNotFound (LookupError)  WL2   storage: there is no such name
     ├── RecordExists (FileExistsError) WL3  storage: create and rename never overwrite
     ├── RecordTorn                    WL4   a record was read completely and fails its check
@@ -117,6 +118,12 @@ class BadArgument(KitError, ValueError):
     """{argument}={value!r} cannot be used. {allowed}."""
 
     code = "WL1"
+
+
+class UnknownArgument(BadArgument, TypeError):
+    """{called}() has no argument {argument}=. {remedy}"""
+
+    code = "WL24"
 
 
 class RecordNotFound(KitError, LookupError):

@@ -21,6 +21,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from windowlog import codec, records
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import (
     Fenced,
@@ -156,6 +157,7 @@ class PlanNames:
 RECORD_BYTES_MAX = 64 * 2**20
 
 
+@known_arguments
 class WindowLog:
     """The durable record of what each window reads.
 
@@ -200,6 +202,7 @@ class WindowLog:
         self._failure: str | None = None
 
     @classmethod
+    @known_arguments
     def in_memory(cls) -> WindowLog:
         """A log that lives as long as this object: for unit tests."""
         return cls(MemoryStorage())

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from windowlog.arguments import known_arguments
 
+
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class SinkPlace:
     """Where a user finds a sink's data, in full and without secrets.

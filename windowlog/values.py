@@ -10,9 +10,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from windowlog.arguments import known_arguments
+
 Json: TypeAlias = "None | bool | int | float | str | list[Json] | dict[str, Json]"
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Part:
     """One piece of a plan, the smallest thing that a skip can name.
@@ -25,6 +28,7 @@ class Part:
     detail: Mapping[str, Json]
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Plan:
     """What one input reads in one window. Once logged it never changes (I2).
@@ -46,6 +50,7 @@ class Plan:
         return not self.parts
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Bounds:
     """A snapshot of what a source contains. Only its input interprets it; it is never stored."""
@@ -53,6 +58,7 @@ class Bounds:
     detail: object
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Skip:
     """The user's decision to leave out one part of an input's plan in window `window_id`.
@@ -69,6 +75,7 @@ class Skip:
     number: int = 0
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Seek:
     """Where an input would start after `reset`, and what that costs.
@@ -84,6 +91,7 @@ class Seek:
     notes: tuple[str, ...] = ()
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Lag:
     """How much of a source is unread, in the units that its input knows. The others are None."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
 from windowlog.values import Json, Part, Plan, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity
@@ -28,6 +29,7 @@ class Draft:
     run_id: str
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Window:
     """A window that the log holds: fixed for ever (I2).

@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from windowlog.arguments import known_arguments
 from windowlog.values import Json
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class InputIdentity:
     """What an input reads: its `kind` ("files/lines") and its `place` ("/data/in", without
@@ -18,6 +20,7 @@ class InputIdentity:
     place: str
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class SinkIdentity:
     """Where a sink writes (`target`, without secrets) and how (`mode`, with its key and
@@ -27,6 +30,7 @@ class SinkIdentity:
     mode: str
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class Held:
     """A sink's ledger entry: the window that it holds, and proof that the window is this log's.
@@ -50,6 +54,7 @@ def held_from_json(body: Any) -> Held:
     return Held(**{**body, "identity": SinkIdentity(**body["identity"])})
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class TargetState:
     """Whether a sink's target exists, and which other sinks hold windows of this log in it.

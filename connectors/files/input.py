@@ -50,6 +50,7 @@ from connectors.tasks import as_dataframe
 from windowlog.access.hdfs_path import (
     HdfsPlace,
 )
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
@@ -68,6 +69,7 @@ logger = logging.getLogger(__name__)
 FOLD_EVERY = 100
 
 
+@known_arguments
 class FileInput(Input):
     r"""Reads the files of a folder and its subfolders as they grow.
 

@@ -53,6 +53,7 @@ from connectors.kafka.reading.decode import Decoded
 from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
@@ -106,6 +107,7 @@ class InputWarnings:
 RECHECK_PAUSE_S = 0.2
 
 
+@known_arguments
 class KafkaInput(Input):
     """Read Kafka topics, each record exactly once.
 

@@ -30,7 +30,7 @@ from connectors.kafka.writing.producers import (
     why_not_fast,
 )
 from connectors.kafka.writing.transaction import Move, Transactions
-from windowlog.arguments import check_choice, check_number
+from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone
 from windowlog.sink_place import SinkPlace
@@ -63,6 +63,7 @@ class Options:
     avro: AvroOutput | None
 
 
+@known_arguments
 class KafkaSink(Sink):
     """Writes each window to Kafka in one transaction, together with the sink's ledger.
 

@@ -22,7 +22,13 @@ from connectors.rabbit.errors import IdMissing
 from connectors.rabbit.memory import RESET, IdMemory
 from connectors.rabbit.messages import RECORDED, IdRule, Message, NoId, as_table
 from connectors.rabbit.seen import SeenIds, id_hash
-from windowlog.arguments import check_choice, check_count, check_number, check_window_records
+from windowlog.arguments import (
+    check_choice,
+    check_count,
+    check_number,
+    check_window_records,
+    known_arguments,
+)
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument
 from windowlog.retry import Backoff
@@ -66,6 +72,7 @@ class _Offer:
     part: Part | None = None
 
 
+@known_arguments
 class RabbitInput(Input):
     """Reads a classic or quorum queue of RabbitMQ, so that each message takes effect once.
 

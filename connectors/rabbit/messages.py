@@ -13,9 +13,11 @@ from uuid import UUID
 import pyarrow
 
 from connectors.decoding.json_values import JsonParser, Unfit
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
 
 
+@known_arguments
 class Message(NamedTuple):
     """What a function in `id=` receives. `properties` is pika's BasicProperties."""
 

@@ -17,7 +17,7 @@ from connectors.table.holdback import HoldBack, Top
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.settings import Limit, Position, Settings, checked_key
 from connectors.tasks import as_dataframe
-from windowlog.arguments import check_window_records
+from windowlog.arguments import check_window_records, known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
@@ -41,6 +41,7 @@ _COPY_BYTES_MIN = 2**21
 _PRESENT = timedelta(seconds=1)
 
 
+@known_arguments
 class TableInput(Input):
     """Reads the new and changed rows of a table or query, in the order of a cursor column.
 

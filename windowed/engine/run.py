@@ -22,6 +22,7 @@ from windowed.run_errors import OutOfTurn, TimedOut
 from windowed.spark.frames import outputs_by_sink
 from windowed.state import Made, NextState, State, check_next
 from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, Fenced, KitError
 
 if TYPE_CHECKING:
@@ -60,6 +61,7 @@ class Until:
     retry: bool = False
 
 
+@known_arguments
 def every(seconds: float) -> Trigger:
     """Start a window at a fixed interval. If one takes longer, the next follows at once.
 
@@ -80,6 +82,7 @@ def every(seconds: float) -> Trigger:
     return Trigger(float(value))
 
 
+@known_arguments
 def drained() -> Until:
     """Run until all data that existed at the start is committed. Suits cron and Airflow.
 
@@ -88,6 +91,7 @@ def drained() -> Until:
     return Until(drain=True)
 
 
+@known_arguments
 def windows(count: int, *, timeout_s: float | None = None) -> Until:
     """Run until a number of new windows are committed, waiting for data if necessary.
 
@@ -113,6 +117,7 @@ def windows(count: int, *, timeout_s: float | None = None) -> Until:
     return Until(count=count, timeout_s=timeout_s)
 
 
+@known_arguments
 def forever() -> Until:
     """Run until stopped, and restart after transient failures as `Pipeline(retry=)` says."""
     return Until(retry=True)
@@ -132,6 +137,7 @@ _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 SIGNAL_POLL_S = 0.5
 
 
+@known_arguments
 class Run:
     """A run of a pipeline, as returned by `Pipeline.start`.
 

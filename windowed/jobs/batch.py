@@ -41,6 +41,7 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, CommitUnknown, Fenced, KitError, tell
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ _JITTER_S = 0.1
 _PLACEHOLDER = re.compile(r"\{\{|\{[A-Za-z_][\w.]*\}|\$[({]|^\$[A-Za-z_]\w*$")
 
 
+@known_arguments
 @dataclass(frozen=True, slots=True)
 class RunResult:
     """What one call of `write_once` did. Every sink is in `written` or in `skipped`.
@@ -94,6 +96,7 @@ class RunResult:
         return f"{self.name}, run {self.run}: {'; '.join(parts)}"
 
 
+@known_arguments
 def write_once(
     frame: Frame,
     name: str,

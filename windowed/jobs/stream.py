@@ -37,6 +37,7 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowlog.access.spark import is_connect
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, Fenced, KitError
 from windowlog.values import Plan
 from windowlog.window import Window
@@ -55,6 +56,7 @@ _STOP_POLL_S = 0.2
 _writers: WeakValueDictionary[tuple[str, str, str], StreamWriter] = WeakValueDictionary()
 
 
+@known_arguments
 def exactly_once(
     name: str,
     *,

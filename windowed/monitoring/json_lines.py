@@ -17,6 +17,7 @@ from typing import Any
 from windowed.components import Parts, error_name
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowlog.access.urls import shown_place
+from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument
@@ -34,6 +35,7 @@ HISTORY_BYTES = 2**20
 # Writing
 
 
+@known_arguments
 class JsonLinesListener(Listener):
     """Appends a line of JSON to a file for each window, failure and end of a run.
 

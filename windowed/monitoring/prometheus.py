@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from windowed.progress import Listener, WindowMetrics, is_failure
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
 from windowlog.values import Lag
 
@@ -29,6 +30,7 @@ _families: WeakKeyDictionary[CollectorRegistry, _Families] = WeakKeyDictionary()
 _servers: dict[tuple[str, int | None, CollectorRegistry | None], WSGIServer] = {}
 
 
+@known_arguments
 class PrometheusListener(Listener):
     """Exports the metrics that docs/monitoring.md lists, with the label `pipeline`.
 

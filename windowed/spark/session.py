@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from windowed.spark.class_archive import conf_folder, find_archive, spark_home
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, warn
 
 if TYPE_CHECKING:
@@ -54,6 +55,7 @@ class SettingsIgnored(UserWarning):
     """`local_session` got settings that a running Spark cannot take."""
 
 
+@known_arguments
 def local_session(
     settings: Mapping[str, str | int | float | bool | os.PathLike[str]] | None = None,
     *,

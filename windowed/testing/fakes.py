@@ -14,6 +14,7 @@ import pyarrow
 
 from windowed.state import column_types
 from windowed.testing.faults import Crash
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Input, Sink, Staged, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
 from windowlog.records import (
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 START = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 
 
+@known_arguments
 class ManualClock:
     """A clock for `Pipeline.run(clock=)` that never sleeps: each wait advances it at once.
 
@@ -97,6 +99,7 @@ CRASH: Final = _CrashType()
 """Put this between the windows of a RowsInput to crash the driver there, once."""
 
 
+@known_arguments
 class RowsInput(Input):
     """An input of rows in memory. It replays exactly for as long as the object lives.
 
@@ -238,6 +241,7 @@ def parse_schema(schema: str | StructType | pyarrow.Schema) -> pyarrow.Schema:
 # Sink
 
 
+@known_arguments
 @dataclass
 class ListStore:
     """What survives a crash: the rows by window, and in `memory` the ledger by (pipeline, sink)."""
@@ -246,6 +250,7 @@ class ListStore:
     memory: dict[tuple[str, str], Held] = field(default_factory=dict)
 
 
+@known_arguments
 class ListSink(Sink):
     """A sink that keeps rows in a list, exactly once for as long as its store lives.
 
@@ -376,6 +381,7 @@ class ListSink(Sink):
 # State store
 
 
+@known_arguments
 class StorageState(StateStore):
     """A state store for tests without Spark. It keeps each state as one Arrow record.
 

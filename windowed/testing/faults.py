@@ -11,6 +11,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, TypeVar
 
 from windowed.pipeline import Pipeline
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Input, Sink, StateStore, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, StorageFailed
 from windowlog.log import WindowLog
@@ -132,6 +133,7 @@ def _seam_class(*interfaces: Any) -> Any:
     return type("Seam", (Seam, *interfaces), {})
 
 
+@known_arguments
 def crash_everywhere(
     build: Callable[[], Pipeline],
     check: Callable[[Pipeline], None],
@@ -261,6 +263,7 @@ _Result = TypeVar("_Result")
 OPERATIONS_MAX = 100_000
 
 
+@known_arguments
 @dataclass
 class Fault:
     """A fault in one storage operation.
@@ -313,6 +316,7 @@ class Fault:
         raise StorageFailed(where=name, reason=f"a fault {self.struck}", remedy=remedy)
 
 
+@known_arguments
 def every_fault(*moments: Moment) -> Iterator[Fault]:
     """Yield a fault for operation 1, 2, 3 and so on, first as errors and then as crashes.
 
@@ -342,6 +346,7 @@ def every_fault(*moments: Moment) -> Iterator[Fault]:
                     break
 
 
+@known_arguments
 class FaultyStorage(Storage):
     """Wraps a storage and injects a fault. Create it with `Fault.over`.
 
@@ -412,6 +417,7 @@ def oldest(path: str, history: History) -> bytes | None:
     return history[0]
 
 
+@known_arguments
 class ForgetfulStorage(Storage):
     """A storage in memory that can simulate a power loss.
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from windowlog.access.servers import Password, describe_engine, server_engine
 from windowlog.access.urls import engine_for_file, make_engine, naming_argument, shown_place
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, RecordExists, RecordNotFound
 from windowlog.records import check_name
 from windowlog.retry import check_seconds
@@ -95,6 +96,7 @@ def _key_part(argument: str, text: str) -> str:
 _NO_PIPELINE = " none"
 
 
+@known_arguments
 class DatabaseStorage(UrlStorage):
     """Stores records as rows of one table, in which each pipeline has a log of its own.
 

@@ -22,6 +22,7 @@ from windowlog.access.webhdfs import (
     WebHdfs,
     move_surely,
 )
+from windowlog.arguments import known_arguments
 from windowlog.errors import (
     KitError,
     RecordExists,
@@ -153,6 +154,7 @@ _MISSING = "FileNotFoundException"
 _UNSURE = "the response was lost, and too much time has passed to find out the result"
 
 
+@known_arguments
 class HdfsStorage(UrlStorage):
     """Stores records as files in an HDFS folder, through WebHDFS.
 

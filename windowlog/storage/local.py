@@ -10,6 +10,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import (
     BadArgument,
@@ -204,6 +205,7 @@ _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 _TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}\.tmp")
 
 
+@known_arguments
 class LocalStorage(Storage):
     """Stores records as files in a local folder.
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.records import check_name
 
 
+@known_arguments
 class MemoryStorage(Storage):
     """Stores records in memory. Thread-safe.
 

@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import cast
 
 from windowlog import records
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument, RecordNotFound, StorageFailed
 from windowlog.records import check_name, create_exclusively
@@ -340,6 +341,7 @@ def _follows(ours: Pairing, theirs: Pairing) -> bool:
 #     sync                  copy what either side lacks, before it is trusted
 
 
+@known_arguments
 class MirroredStorage(Storage):
     """Stores each record in two storages. `WindowLog(…, mirror=…)` creates one.
 

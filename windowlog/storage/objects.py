@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from windowlog.access.object_store import SCHEMES, ObjectPlace
+from windowlog.arguments import known_arguments
 from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.records import check_name
 from windowlog.storage.by_url import UrlStorage
@@ -19,6 +20,7 @@ T = TypeVar("T")
 _PROBE = ".exclusive"
 
 
+@known_arguments
 class ObjectStorage(UrlStorage):
     """Stores each record as one object, which a conditional PUT creates.
 

@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument
 from windowlog.storage.by_url import storage_for, url_storages
@@ -26,6 +27,7 @@ _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+._-]+):(?:[A-Za-z0-9+.-]+:)?/")
 _WITHOUT_SLASHES = ("jdbc:", "sqlite:", "duckdb:")
 
 
+@known_arguments
 def open_storage(where: Place) -> Storage:
     """Return the storage at a location, without reading or creating anything.
 
@@ -73,6 +75,7 @@ def _unsupported(where: object) -> BadArgument:
     return BadArgument(argument="where", value=shown_place(where), allowed=allowed)
 
 
+@known_arguments
 def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
     """Return the storage of a log, mirrored if `mirror` is given. Does no I/O."""
     if not isinstance(required, bool):

@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from windowlog.arguments import known_arguments
 from windowlog.discovery import module_names
 from windowlog.errors import BadArgument
 
@@ -93,6 +94,7 @@ class Format(ABC):
         return frame
 
 
+@known_arguments
 def find_format(name: object) -> Format:
     """Return the format of this name, or raise BadArgument. Only its own module is imported."""
     package = importlib.import_module(__package__)

@@ -22,6 +22,7 @@ from windowed.testing.services import keeper
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.errors import ServiceUnavailable
 from windowed.testing.services.programs import find_program
+from windowlog.arguments import known_arguments
 
 # ----------------------------------------------------------------------------
 # The folder that belongs to the server
@@ -271,6 +272,7 @@ _POSTGRESQL_FOLDERS = (
 )
 
 
+@known_arguments
 class PostgresService(DatabaseService):
     """A real local PostgreSQL that starts empty and listens only on 127.0.0.1.
 
@@ -335,6 +337,7 @@ _MARIADB_PACKAGES = ("mariadb-server-core", "mariadb-client-core")
 _TLS_ONLY = frozenset({"require_secure_transport", "require-secure-transport"})
 
 
+@known_arguments
 class MariaDbService(DatabaseService):
     """A real local MariaDB or MySQL that starts empty and listens only on 127.0.0.1.
 

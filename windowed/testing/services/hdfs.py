@@ -16,6 +16,7 @@ from xml.sax.saxutils import escape
 
 from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, find_java, free_port
 from windowed.testing.services.errors import ServiceFailed
+from windowlog.arguments import known_arguments
 
 # ----------------------------------------------------------------------------
 # Configuration
@@ -100,6 +101,7 @@ _ANSWER_S_MAX = 10.0
 _ADMIN_S_MAX = 60.0
 
 
+@known_arguments
 class HdfsService(LocalService):
     """A real local HDFS with one name node and one data node.
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, find_java, free_port
 from windowed.testing.services.errors import ServiceFailed
+from windowlog.arguments import known_arguments
 
 # ----------------------------------------------------------------------------
 # Configuration
@@ -116,6 +117,7 @@ _JAVA_OPTIONS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xs
 _FORMAT_S_MAX = 60.0
 
 
+@known_arguments
 class KafkaService(LocalService):
     """A real local Kafka: one process that is both broker and controller.
 

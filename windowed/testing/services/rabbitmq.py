@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.errors import ServiceUnavailable
 from windowed.testing.services.programs import find_program
+from windowlog.arguments import known_arguments
 
 if TYPE_CHECKING:
     from pika.adapters.blocking_connection import BlockingChannel
@@ -29,6 +30,7 @@ _ERLANG_FLAGS = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 _TRANSACTION_MESSAGES = 1000
 
 
+@known_arguments
 class RabbitService(LocalService):
     """A real local RabbitMQ that starts empty and listens only on 127.0.0.1.
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.programs import fetch_program
+from windowlog.arguments import known_arguments
 
 # Versions before September 2024 ignore `If-None-Match: *`.
 _PACKAGE = "minio-server>=2024.12"
@@ -23,6 +24,7 @@ _ANSWER_S_MAX = 10
 _PRIVATE = ("MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off")
 
 
+@known_arguments
 class S3Service(LocalService):
     """A MinIO server on 127.0.0.1 with one empty bucket and random keys.
 

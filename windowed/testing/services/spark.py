@@ -18,6 +18,7 @@ from typing import Any
 from windowed.spark.class_archive import find_archive
 from windowed.spark.session import SHORT_LIVED, quoted
 from windowed.testing.services.daemon import READY_S_MAX, Daemon, LocalService, find_java, free_port
+from windowlog.arguments import known_arguments
 
 _HOST = "127.0.0.1"
 # Spark runs a speculative task only on another host, and tells hosts apart by name.
@@ -111,6 +112,7 @@ class _SparkService(LocalService):
             raise
 
 
+@known_arguments
 class SparkClusterService(_SparkService):
     """A real standalone Spark cluster on this machine: a master and two workers with two cores.
 
@@ -205,6 +207,7 @@ class SparkClusterService(_SparkService):
         return str(answer["submissionId"])
 
 
+@known_arguments
 class SparkConnectService(_SparkService):
     """A real Spark Connect server on this machine, which runs tasks on two local cores.
 
