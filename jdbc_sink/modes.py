@@ -18,6 +18,7 @@ from jdbc_sink.statements import (
     insert_window_sql,
     upsert_statements,
 )
+from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -218,6 +219,7 @@ def _unordered(
 # Public constructors
 
 
+@known_arguments
 def append() -> Mode:
     """Insert every row, including duplicates. This is the default mode.
 
@@ -228,6 +230,7 @@ def append() -> Mode:
     return Mode()
 
 
+@known_arguments
 def upsert(key: Sequence[str], *, order_by: str | None = None, delete: str | None = None) -> Mode:
     """Keep the newest row of each key, or delete the key if that row says so.
 
@@ -259,6 +262,7 @@ def upsert(key: Sequence[str], *, order_by: str | None = None, delete: str | Non
     return Upsert(keys, order, delete)
 
 
+@known_arguments
 def accumulate(
     key: Sequence[str],
     *,
@@ -311,6 +315,7 @@ def accumulate(
     return Accumulate(keys, tuple(combine), order)
 
 
+@known_arguments
 def replace_window(*, column: str = "window_id") -> Mode:
     """Insert every row with its window id, replacing earlier rows that have the same id.
 
@@ -407,6 +412,7 @@ class OwnFunction(Mode):
         return "own function"
 
 
+@known_arguments
 def sql(*statements: str) -> Mode:
     """Run your own statements once per window, in order, in the ledger's transaction.
 
@@ -436,6 +442,7 @@ def sql(*statements: str) -> Mode:
     return OwnStatements((), tuple(statements))
 
 
+@known_arguments
 def call(function: Effect) -> Mode:
     """Call your own function once per window, in the ledger's transaction.
 

@@ -28,6 +28,7 @@ from jdbc_sink.target.table import ADD_COLUMNS, FAIL
 from jdbc_sink.transaction import Committer
 from windowlog.access.hdfs_path import HdfsPlace, parse_folder
 from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
+from windowlog.arguments import known_arguments
 from windowlog.contracts import Sink
 from windowlog.errors import BadArgument, PreviousFailure, SinkNotPicklable, SinkUsedAlone
 from windowlog.sink_place import SinkPlace
@@ -201,6 +202,7 @@ _NOT_PICKLED = (
 )
 
 
+@known_arguments
 class JdbcSink(Sink):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 

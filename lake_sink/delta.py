@@ -11,12 +11,14 @@ from lake_sink.sink import LakeSink, require, text_properties
 from lake_sink.table import Table
 from windowlog.access.object_store import PATIENCE_S, ObjectPlace, is_object_url
 from windowlog.access.urls import naming_argument, shown_place
+from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import BadArgument
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.objects import ObjectStorage
 
 
+@known_arguments
 class DeltaSink(LakeSink):
     """Writes each window to a Delta Lake table in one commit.
 

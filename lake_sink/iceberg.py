@@ -12,6 +12,7 @@ from lake_sink.sink import LakeSink, require, text_properties
 from lake_sink.table import Table
 from windowlog.access.object_store import PATIENCE_S
 from windowlog.access.urls import shown_place
+from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext
 from windowlog.errors import BadArgument, SinkNotPicklable
 
@@ -24,6 +25,7 @@ _BY_TIME = re.compile(r"(?i)(year|month|day|hour)s?\(\s*(.+?)\s*\)")
 _BY_NUMBER = re.compile(r"(?i)(bucket|truncate)\(\s*([1-9]\d{0,8})\s*,\s*(.+?)\s*\)")
 
 
+@known_arguments
 class IcebergSink(LakeSink):
     """Writes each window to an Apache Iceberg table in one commit.
 
