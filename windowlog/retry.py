@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 
+from windowlog.arguments import check_count, known_arguments
 from windowlog.errors import BadArgument, tell
 
 # A wait longer than this is reported, so that the run does not seem to hang.
@@ -20,6 +21,7 @@ _FIRST_REQUEST_PAUSE_S = 0.05
 _MAX_REQUEST_PAUSE_S = 1.0
 
 
+@known_arguments
 @dataclass(frozen=True, kw_only=True)
 class RetryPolicy:
     """How a pipeline retries transient failures, such as a locked database or a broker outage.
@@ -56,14 +58,14 @@ class RetryPolicy:
     max_pause_s: float = 60.0
 
     def __post_init__(self) -> None:
-        _check_attempts("window_attempts", self.window_attempts)
+        check_count("window_attempts", self.window_attempts)
         check_seconds("first_pause_s", self.first_pause_s)
         check_seconds("max_pause_s", self.max_pause_s)
         if self.max_pause_s < self.first_pause_s != RetryPolicy.first_pause_s:
             allowed = f"It exceeds max_pause_s={self.max_pause_s:g}. Lower it, or raise max_pause_s"
             raise BadArgument(argument="first_pause_s", value=self.first_pause_s, allowed=allowed)
         if self.run_attempts is not None:
-            _check_attempts("run_attempts", self.run_attempts)
+            check_count("run_attempts", self.run_attempts)
         if self.request_timeout_s is not None:
             check_seconds("request_timeout_s", self.request_timeout_s)
 
@@ -200,12 +202,6 @@ class Backoff:
 def _doubled(first_s: float, failures: int, limit_s: float) -> float:
     # The exponent is capped so that a long outage cannot overflow a float.
     return float(min(first_s * 2.0 ** min(failures - 1, 64), limit_s))
-
-
-def _check_attempts(argument: str, value: object) -> None:
-    if isinstance(value, bool) or not isinstance(value, int) or value < 1:
-        allowed = "Pass a whole number of 1 or more; 1 means no retry"
-        raise BadArgument(argument=argument, value=value, allowed=allowed)
 
 
 def check_seconds(argument: str, value: object) -> None:

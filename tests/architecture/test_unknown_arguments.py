@@ -37,10 +37,9 @@ def _public():
 
 
 PUBLIC = _public()
-NOT_DECORATED = {"RetryPolicy": pytest.mark.xfail(reason="It lacks @known_arguments.")}
 
 
-@pytest.mark.parametrize("name", [pytest.param(n, marks=NOT_DECORATED.get(n, ())) for n in PUBLIC])
+@pytest.mark.parametrize("name", PUBLIC)
 def test_an_unknown_keyword_is_named_without_its_value(name):
     assert len(PUBLIC) > 60, "the search found almost nothing"
     with pytest.raises(BadArgument, match=rf"^{name}\(\) has no argument pasword=") as refused:
