@@ -12,6 +12,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.rows import pieces_of
+from windowlog.conversion import as_list, first_failing, is_bytes, is_text, shown_value
 
 if TYPE_CHECKING:
     from jdbc_sink.rows import Rows
@@ -65,20 +66,6 @@ def _all(array: pyarrow.Array, *, nested: bool) -> Iterator[tuple[pyarrow.Array,
             yield from _all(part, nested=True)
     elif arrow.is_nested(kind):
         yield from _all(as_list(array).flatten(), nested=True)
-
-
-def as_list(array: pyarrow.Array) -> pyarrow.Array:
-    """A map as a list of its entries, which Arrow can take apart; a list as it is."""
-    kind = array.type
-    if not arrow.is_map(kind):
-        return array
-    entry = pyarrow.struct([kind.key_field, kind.item_field])
-    return array.cast(pyarrow.list_(pyarrow.field("entries", entry, nullable=False)))
-
-
-def is_text(kind: pyarrow.DataType) -> bool:
-    """Return whether this is one of Arrow's string types."""
-    return bool(arrow.is_string(kind) or arrow.is_large_string(kind) or arrow.is_string_view(kind))
 
 
 def per_second(kind: pyarrow.DataType) -> int:
@@ -179,17 +166,6 @@ def _object(entries: list[Any]) -> Any:
     return found if len(found) == len(entries) else entries
 
 
-def is_bytes(kind: pyarrow.DataType) -> bool:
-    """Return whether this is one of Arrow's binary types."""
-    tests = (
-        arrow.is_binary,
-        arrow.is_large_binary,
-        arrow.is_binary_view,
-        arrow.is_fixed_size_binary,
-    )
-    return any(test(kind) for test in tests)
-
-
 def is_name(key: pyarrow.DataType) -> bool:
     """Return whether a map with this key type can become a JSON object."""
     return is_text(key.value_type if arrow.is_dictionary(key) else key)
@@ -197,8 +173,6 @@ def is_name(key: pyarrow.DataType) -> bool:
 
 # ----------------------------------------------------------------------------
 # Finding bad values
-
-_SHOWN_LETTERS = 80
 
 
 def findings_by_column(
@@ -277,17 +251,3 @@ def repeated_key(lists: pyarrow.Array) -> str | None:
     counts = pairs.group_by(["map", "key"]).aggregate([([], "count_all")])
     twice = counts.filter(compute.greater(counts["count_all"], 1))
     return shown_value(twice["key"][0].as_py()) if twice.num_rows else None
-
-
-def first_failing(rows: Any, fails: Callable[[Any], bool]) -> Any:
-    """Find the first failing row by bisection, and return it as a slice."""
-    while len(rows) > 1:
-        half = len(rows) // 2
-        rows = rows.slice(0, half) if fails(rows.slice(0, half)) else rows.slice(half)
-    return rows
-
-
-def shown_value(value: object) -> str:
-    """Format a value for a message, shortened if necessary."""
-    text = repr(value)
-    return text if len(text) <= _SHOWN_LETTERS else f"{text[:_SHOWN_LETTERS]}…"

@@ -33,18 +33,16 @@ from jdbc_sink.databases.guard import Guard
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
-    is_bytes,
     is_name,
-    is_text,
     leaves,
     maps,
     opaque_type,
     per_second,
     repeated_key,
-    shown_value,
     sqlite_values,
 )
 from windowlog.access.embedded.sqlite_engines import sqlite_engine
+from windowlog.conversion import is_bytes, is_text, shown_value
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:

@@ -14,7 +14,8 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.values import first_beyond, is_bytes, is_text, per_second, shown_value
+from jdbc_sink.values import first_beyond, per_second
+from windowlog.conversion import is_bytes, is_text, shown_value
 
 if TYPE_CHECKING:
     from sqlalchemy import Dialect

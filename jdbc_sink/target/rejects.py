@@ -14,7 +14,8 @@ import sqlalchemy as sql
 
 from jdbc_sink.errors import DeadLettersUnsuitable, TooManyRejects
 from jdbc_sink.rows import as_table
-from jdbc_sink.values import is_text, json_values, sqlite_values, to_json
+from jdbc_sink.values import json_values, sqlite_values, to_json
+from windowlog.conversion import is_text
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from jdbc_sink.connections import Connections
-from jdbc_sink.conversion import Changed, convert
 from jdbc_sink.databases.base import execute, quote
 from jdbc_sink.rows import Incomplete
 from jdbc_sink.values import has_null
+from windowlog.conversion import Changed, convert
 from windowlog.errors import NotHeld
 
 if TYPE_CHECKING:

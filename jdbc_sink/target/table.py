@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.conversion import are_related, coarser, completed, shape_of
 from jdbc_sink.databases.base import TableName, execute, fold, quote
 from jdbc_sink.errors import TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, OwnStatements
 from jdbc_sink.statements import RANK, Terms
 from windowlog.access.urls import redacted
+from windowlog.conversion import are_related, coarser, completed, shape_of
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

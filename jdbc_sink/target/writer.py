@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.conversion import Changed, Unrelated, advice, convert
 from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.databases.guard import Aborted, Ended
 from jdbc_sink.errors import AmbiguousKey, BadValue, TransactionEnded
@@ -21,6 +20,7 @@ from jdbc_sink.statements import Terms, repeated_key_sql
 from jdbc_sink.target.server_rows import RowRules, ServerRows
 from jdbc_sink.target.table import Conversion, TargetTable, converted_schema
 from jdbc_sink.values import findings_by_column, has_null
+from windowlog.conversion import Changed, Unrelated, advice, convert
 from windowlog.errors import Choice, pipeline_command
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate, append, upsert
-from jdbc_sink.conversion import Changed, convert
 from jdbc_sink.errors import TargetUnsuitable
 from tests.jdbc_sink.windows import DATABASES, SERVERS, Bench, ask, everywhere
+from windowlog.conversion import Changed, convert
 from windowlog.values import Part, Plan
 
 NANOSECONDS = pyarrow.timestamp("ns")

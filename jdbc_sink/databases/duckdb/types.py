@@ -9,18 +9,16 @@ from typing import Any
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.conversion import inner_types, lacks_type
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
-    first_failing,
     leaves,
     maps,
     opaque_type,
     per_second,
     repeated_key,
-    shown_value,
 )
+from windowlog.conversion import first_failing, inner_types, lacks_type, shown_value
 
 # ----------------------------------------------------------------------------
 # Column types

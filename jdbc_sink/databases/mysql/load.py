@@ -15,7 +15,8 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.values import is_bytes, is_text, sqlite_values
+from jdbc_sink.values import sqlite_values
+from windowlog.conversion import is_bytes, is_text
 
 # The protocol's flag for a client that can answer LOAD DATA LOCAL, and its command for a query.
 _LOCAL_FILES = 128

@@ -13,16 +13,14 @@ import pyarrow.types as arrow
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
-    is_bytes,
     is_name,
-    is_text,
     leaves,
     maps,
     opaque_type,
     per_second,
     repeated_key,
-    shown_value,
 )
+from windowlog.conversion import is_bytes, is_text, shown_value
 
 # (value, reason), or None if all values are good.
 Finding = tuple[str, str] | None

@@ -18,16 +18,14 @@ from jdbc_sink.databases.postgresql.copy import is_json
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
-    is_bytes,
     is_name,
-    is_text,
     leaves,
     maps,
     opaque_type,
     per_second,
     repeated_key,
-    shown_value,
 )
+from windowlog.conversion import is_bytes, is_text, shown_value
 
 # ----------------------------------------------------------------------------
 # Column types

@@ -7,14 +7,14 @@ NULL.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.values import as_list, first_failing, is_bytes, is_text, shown_value
+_SHOWN_LETTERS = 80
 
 
 class Changed(Exception):
@@ -101,6 +101,22 @@ def advice(source: pyarrow.DataType, target: pyarrow.DataType) -> str:
             ' use .cast("timestamp_ntz")'
         )
     return ""
+
+
+def is_text(kind: pyarrow.DataType) -> bool:
+    """Return whether this is one of Arrow's string types."""
+    return bool(arrow.is_string(kind) or arrow.is_large_string(kind) or arrow.is_string_view(kind))
+
+
+def is_bytes(kind: pyarrow.DataType) -> bool:
+    """Return whether this is one of Arrow's binary types."""
+    tests = (
+        arrow.is_binary,
+        arrow.is_large_binary,
+        arrow.is_binary_view,
+        arrow.is_fixed_size_binary,
+    )
+    return any(test(kind) for test in tests)
 
 
 def _is_number(kind: pyarrow.DataType) -> bool:
@@ -201,3 +217,26 @@ def _first_value(array: pyarrow.Array) -> str:
         )
     except (ValueError, OverflowError, pyarrow.ArrowException):
         return "a value"  # Python cannot represent it.
+
+
+def as_list(array: pyarrow.Array) -> pyarrow.Array:
+    """A map as a list of its entries, which Arrow can take apart; a list as it is."""
+    kind = array.type
+    if not arrow.is_map(kind):
+        return array
+    entry = pyarrow.struct([kind.key_field, kind.item_field])
+    return array.cast(pyarrow.list_(pyarrow.field("entries", entry, nullable=False)))
+
+
+def first_failing(rows: Any, fails: Callable[[Any], bool]) -> Any:
+    """Find the first failing row by bisection, and return it as a slice."""
+    while len(rows) > 1:
+        half = len(rows) // 2
+        rows = rows.slice(0, half) if fails(rows.slice(0, half)) else rows.slice(half)
+    return rows
+
+
+def shown_value(value: object) -> str:
+    """Format a value for a message, shortened if necessary."""
+    text = repr(value)
+    return text if len(text) <= _SHOWN_LETTERS else f"{text[:_SHOWN_LETTERS]}…"
