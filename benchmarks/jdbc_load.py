@@ -24,7 +24,7 @@ from benchmarks.jdbc_small import small_windows
 from benchmarks.result import Figure, Grid, Result
 from benchmarks.stats import median
 from jdbc_sink import accumulate, append, upsert
-from jdbc_sink.modes import Mode
+from windowlog.modes import WriteMode
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +119,7 @@ def _races(sizes: Sizes, folder: Path) -> list[Race]:
     ]
 
 
-def _by_key(name: str, mode: Mode, statement: str, sizes: Sizes) -> Race:
+def _by_key(name: str, mode: WriteMode, statement: str, sizes: Sizes) -> Race:
     """Words of which half are in the table."""
     old, new = words(sizes.keyed, seed=1), words(sizes.keyed, seed=2)
     return Race(

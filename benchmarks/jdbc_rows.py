@@ -16,9 +16,9 @@ from jdbc_sink import JdbcSink
 from jdbc_sink.loads import spools
 from jdbc_sink.loads.spool_tasks import SpoolWriter, source_options
 from jdbc_sink.loads.spools import take_files
-from jdbc_sink.modes import Mode
 from jdbc_sink.rows import Rows, Spool
 from windowed.testing.sink_story import Story
+from windowlog.modes import WriteMode
 
 NAME = "loaded"
 # As Spark hands them to its tasks.
@@ -80,7 +80,7 @@ class Loader:
     """Our sink on a new file."""
 
     kind: Literal["duckdb", "sqlite"]
-    mode: Mode
+    mode: WriteMode
 
     def loads(self, rows: Rows, after: pyarrow.Table | None = None) -> Callable[[Path], float]:
         """Time the commit of one window of `rows` and the close, after a warm-up window."""

@@ -16,10 +16,10 @@ from benchmarks.result import Figure, Grid
 from benchmarks.servers import TABLE, ask, check_table, create_table, is_postgresql, orders
 from benchmarks.stats import median
 from jdbc_sink import JdbcSink, append
-from jdbc_sink.modes import Mode
 from windowed import Pipeline
 from windowed.testing.services.daemon import fetch_jars
 from windowlog.access.servers import server_url
+from windowlog.modes import WriteMode
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -82,7 +82,7 @@ class Race:
     url: str
     sizes: Sizes
     folder: Path
-    mode: Mode = field(default_factory=append)
+    mode: WriteMode = field(default_factory=append)
     timings: dict[str, list[Timing]] = field(default_factory=dict)
 
     def ours(self, load: str, rows: int) -> Mapping[str, float]:

@@ -2,8 +2,9 @@
 
 import logging
 
-from jdbc_sink.modes import accumulate, append, call, replace_window, sql, upsert
+from jdbc_sink.modes import call, replace_window, sql
 from jdbc_sink.sink import JdbcSink
+from windowlog.modes import accumulate, append, upsert
 
 __all__ = ["JdbcSink", "accumulate", "append", "call", "replace_window", "sql", "upsert"]
 

@@ -1,10 +1,10 @@
-"""The write modes: append, upsert, accumulate, replace_window, sql and call."""
+"""The SQL of the write modes, and those that only JdbcSink has: replace_window, sql and call."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.base import fold
@@ -20,6 +20,7 @@ from jdbc_sink.statements import (
 )
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
+from windowlog.modes import WriteMode
 
 if TYPE_CHECKING:
     import pyarrow
@@ -33,14 +34,8 @@ if TYPE_CHECKING:
 # Mode classes
 
 
-@dataclass(frozen=True, slots=True)
-class Mode:
-    """How a window's rows change a table. The base class appends them.
-
-    The `key` columns must be unique in the table and never NULL in a frame.
-    """
-
-    key: tuple[str, ...] = ()
+class Mode(WriteMode):
+    """A mode with the checks and statements that apply it. The base class appends."""
 
     @property
     def makes_table(self) -> bool:
@@ -52,16 +47,8 @@ class Mode:
         """The frame's boolean column that marks deletes. The table does not store it."""
         return None
 
-    def describe(self) -> str:
-        """Return the description that the ledger stores and compares. Never reword it."""
-        return "append"
-
     def added(self) -> tuple[str, ...]:
         """Return the columns that the mode adds to the frame's. They hold 64-bit integers."""
-        return ()
-
-    def sums(self) -> tuple[str, ...]:
-        """Return the columns that store sums and need a wider type."""
         return ()
 
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
@@ -88,23 +75,13 @@ class Mode:
         return [insert_sql(terms)]
 
 
-@dataclass(frozen=True, slots=True)
 class Upsert(Mode):
     """Keeps the newest row of each key, or deletes the key if that row's `delete` is true."""
-
-    order_by: str | None = None
-    delete: str | None = None
 
     @property
     def flag(self) -> str | None:
         """The column given in `delete`."""
         return self.delete
-
-    def describe(self) -> str:
-        """Return the description that the ledger stores."""
-        order = "" if self.order_by is None else f", the greatest {self.order_by}"
-        delete = "" if self.delete is None else f", delete if {self.delete}"
-        return f"upsert by {', '.join(self.key)}{order}{delete}"
 
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
         """Report columns that are missing or cannot be ordered."""
@@ -126,22 +103,8 @@ class Upsert(Mode):
         return upsert_statements(terms, self.key, self.order_by, self.delete)
 
 
-@dataclass(frozen=True, slots=True)
 class Accumulate(Mode):
-    """Aggregates by key. `combine` pairs each other column with "sum", "min", "max" or "last"."""
-
-    combine: tuple[tuple[str, str], ...] = ()
-    order_by: str | None = None
-
-    def describe(self) -> str:
-        """Return the description that the ledger stores."""
-        columns = [f"{how} {column}" for column, how in sorted(self.combine)]
-        order = "" if self.order_by is None else f", the last by {self.order_by}"
-        return f"accumulate by {', '.join(self.key)}: {', '.join(columns)}{order}"
-
-    def sums(self) -> tuple[str, ...]:
-        """Return the columns given in `add`."""
-        return tuple(column for column, how in self.combine if how == "sum")
+    """Aggregates by key."""
 
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
         """Report columns that are missing, unused, or of the wrong type."""
@@ -197,6 +160,14 @@ class ReplaceWindow(Mode):
         return [insert_window_sql(terms, self.column)]
 
 
+def with_statements(mode: WriteMode) -> Mode:
+    """Return the same mode as the class that has its SQL."""
+    if isinstance(mode, Mode):
+        return mode
+    kind = {"append": Mode, "upsert": Upsert, "accumulate": Accumulate}[mode.name]
+    return kind(*astuple(mode))
+
+
 def _given(name: str | None) -> tuple[str, ...]:
     return () if name is None else (name,)
 
@@ -220,102 +191,6 @@ def _unordered(
 
 
 @known_arguments
-def append() -> Mode:
-    """Insert every row, including duplicates. This is the default mode.
-
-    Example:
-        >>> append().describe()
-        'append'
-    """
-    return Mode()
-
-
-@known_arguments
-def upsert(key: Sequence[str], *, order_by: str | None = None, delete: str | None = None) -> Mode:
-    """Keep the newest row of each key, or delete the key if that row says so.
-
-    Identical rows count as one. A window fails with AmbiguousKey if different rows tie for the
-    newest of a key, and with BadValue if a key is NULL.
-
-    Args:
-        key: The key columns.
-        order_by: The column whose greatest value marks the newest row, within and across windows.
-            NULL is the smallest value. On a tie, and by default, the later window wins.
-        delete: A boolean column of the frame, which the table does not store. A row in which it is
-            true deletes its key, and needs no values besides the key and `order_by`. NULL counts
-            as false. Default: no row deletes.
-
-    Raises:
-        BadArgument: `key` is not a list of columns, or the arguments name a column twice.
-
-    Example:
-        >>> upsert(["account"], order_by="changed_at").describe()
-        'upsert by account, the greatest changed_at'
-        >>> upsert(["id"], order_by="version", delete="deleted").describe()
-        'upsert by id, the greatest version, delete if deleted'
-    """
-    keys = _keys(key)
-    order = _order(order_by, keys)
-    if delete is not None and not _is_other_column(delete, (*keys, *_given(order))):
-        allowed = "Pass the name of a boolean column that is not in key= or order_by=, or None"
-        raise BadArgument(argument="delete", value=delete, allowed=allowed)
-    return Upsert(keys, order, delete)
-
-
-@known_arguments
-def accumulate(
-    key: Sequence[str],
-    *,
-    add: Sequence[str] = (),
-    min: Sequence[str] = (),  # noqa: A002 (named as in SQL)
-    max: Sequence[str] = (),  # noqa: A002
-    last: Sequence[str] = (),
-    order_by: str | None = None,
-) -> Mode:
-    """Keep one row of running aggregates for each key.
-
-    `add`, `min` and `max` ignore NULL. A NULL key or a sum that overflows fails the window.
-
-    Args:
-        key: The key columns.
-        add: Columns to sum.
-        min: Columns that keep their smallest value.
-        max: Columns that keep their greatest value.
-        last: Columns that keep the value of the newest row.
-        order_by: Decides which row is the newest, as in `upsert`. Its maximum is stored.
-
-    Raises:
-        BadArgument: No column is aggregated, one is named twice, or `order_by` lacks `last`.
-
-    Example:
-        >>> accumulate(["word"], add=["n"], max=["seen_at"]).describe()
-        'accumulate by word: sum n, max seen_at'
-    """
-    keys = _keys(key)
-    combine: list[tuple[str, str]] = []
-    hows = (("add", add, "sum"), ("min", min, "min"), ("max", max, "max"), ("last", last, "last"))
-    for argument, columns, how in hows:
-        combine += [(column, how) for column in _names(argument, columns)]
-    if not combine:
-        raise BadArgument(
-            argument="add",
-            value=add,
-            allowed="Name at least one column in add=, min=, max= or last=",
-        )
-    order = _order(order_by, keys)
-    if order is not None and not last:
-        allowed = "It applies only to columns in last=. Pass last=, or remove order_by="
-        raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
-    if order is not None and order not in max:
-        combine.append((order, "max"))
-    named = [*keys, *(column for column, _ in combine)]
-    if len({fold(name) for name in named}) < len(named):
-        allowed = "Name each column only once across key, add, min, max, last and order_by"
-        raise BadArgument(argument="accumulate", value=named, allowed=allowed)
-    return Accumulate(keys, tuple(combine), order)
-
-
-@known_arguments
 def replace_window(*, column: str = "window_id") -> Mode:
     """Insert every row with its window id, replacing earlier rows that have the same id.
 
@@ -332,33 +207,7 @@ def replace_window(*, column: str = "window_id") -> Mode:
     given: Any = column
     if not isinstance(given, str) or not given.strip():
         raise BadArgument(argument="column", value=column, allowed="Pass a column name")
-    return ReplaceWindow((), column)
-
-
-def _keys(key: Sequence[str]) -> tuple[str, ...]:
-    keys = _names("key", key)
-    if not keys or len({fold(name) for name in keys}) < len(keys):
-        allowed = "Pass a list of at least one column, each named once"
-        raise BadArgument(argument="key", value=key, allowed=allowed)
-    return keys
-
-
-def _names(argument: str, columns: Sequence[str]) -> tuple[str, ...]:
-    given: Any = columns
-    if isinstance(given, str) or not all(isinstance(name, str) and name for name in given):
-        raise BadArgument(argument=argument, value=columns, allowed="Pass a list of column names")
-    return tuple(columns)
-
-
-def _order(order_by: str | None, keys: tuple[str, ...]) -> str | None:
-    if order_by is not None and not _is_other_column(order_by, keys):
-        allowed = "Pass the name of a column that is not in the key, or None"
-        raise BadArgument(argument="order_by", value=order_by, allowed=allowed)
-    return order_by
-
-
-def _is_other_column(name: object, taken: Sequence[str]) -> bool:
-    return isinstance(name, str) and bool(name) and fold(name) not in map(fold, taken)
+    return ReplaceWindow("replace_window", column=column)
 
 
 # ----------------------------------------------------------------------------
@@ -439,7 +288,7 @@ def sql(*statements: str) -> Mode:
     if not any(ROWS in text for text in statements):
         allowed = "At least one statement must read the window's rows from {rows}"
         raise BadArgument(argument="statements", value=statements, allowed=allowed)
-    return OwnStatements((), tuple(statements))
+    return OwnStatements("sql", texts=statements)
 
 
 @known_arguments
@@ -467,7 +316,7 @@ def call(function: Effect) -> Mode:
         )
     if any(defers(function) for defers in _DEFERRED):
         raise _deferred_error(function)
-    return OwnFunction((), function)
+    return OwnFunction("call", function=function)
 
 
 def check_done(function: Effect, result: object) -> None:

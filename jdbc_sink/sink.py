@@ -21,7 +21,7 @@ from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.spools import database_file, folder_beside
 from jdbc_sink.loads.staging_tables import StagingTables
-from jdbc_sink.modes import Mode, append
+from jdbc_sink.modes import Mode, with_statements
 from jdbc_sink.tables import ONLY, Ready, Tables
 from jdbc_sink.target.rejects import DeadLetters, Staged
 from jdbc_sink.target.table import ADD_COLUMNS, FAIL
@@ -31,6 +31,7 @@ from windowlog.access.urls import naming_argument, refuse_bare_address, shown_pl
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Sink
 from windowlog.errors import BadArgument, PreviousFailure, SinkNotPicklable, SinkUsedAlone
+from windowlog.modes import MODE_NAMES, Columns, WriteMode, checked_mode
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 # Argument validation
 
 _CHOICES = {"evolve": (FAIL, ADD_COLUMNS), "load": ("auto", "driver", "executors")}
+_MODE_OPTIONS = ("key", "order_by", "delete", "add", "min", "max", "last")
 
 
 def checked_table_name(argument: str, value: Any) -> TableName:
@@ -59,10 +61,10 @@ def checked_table_name(argument: str, value: Any) -> TableName:
 
 
 def checked_table_modes(
-    table: Any, mode: Any, tables: Any, ledger: TableName
+    table: Any, mode: Any, tables: Any, ledger: TableName, options: Mapping[str, Any]
 ) -> dict[str, tuple[TableName, Mode]]:
     """Return each table and its mode by the name of its frame, which is ONLY for `table=`."""
-    found = _table_modes(table, mode, tables)
+    found = _table_modes(table, mode, tables, options)
     for name, _ in found.values():
         if fold(str(name)) == fold(str(ledger)):
             allowed = f"The ledger is stored in {ledger}. Choose another table or ledger_table="
@@ -70,14 +72,16 @@ def checked_table_modes(
     return found
 
 
-def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableName, Mode]]:
+def _table_modes(
+    table: Any, mode: Any, tables: Any, options: Mapping[str, Any]
+) -> dict[str, tuple[TableName, Mode]]:
     if tables is None:
-        return {
-            ONLY: (
-                checked_table_name("table", table),
-                _mode("mode", append() if mode is None else mode),
-            )
-        }
+        only = checked_table_name("table", table)
+        return {ONLY: (only, _mode("mode", "append" if mode is None else mode, options))}
+    for option, value in options.items():
+        if value:
+            allowed = "With tables=, each mode has its own options, as in {'words': upsert('word')}"
+            raise BadArgument(argument=option, value=value, allowed=allowed)
     if table is not None or mode is not None:
         allowed = "Pass either tables=, or table= and mode=, but not both"
         name = "table" if table is not None else "mode"
@@ -86,7 +90,7 @@ def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableNam
         allowed = "Pass a dict of table names and modes, such as {'words': append()}"
         raise BadArgument(argument="tables", value=tables, allowed=allowed)
     found = {
-        key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key]))
+        key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key], {}))
         for key in tables
     }
     if len({fold(str(name)) for name, _ in found.values()}) < len(found):
@@ -98,11 +102,14 @@ def _table_modes(table: Any, mode: Any, tables: Any) -> dict[str, tuple[TableNam
     return found
 
 
-def _mode(argument: str, mode: Any) -> Mode:
-    if not isinstance(mode, Mode):
-        allowed = "Pass append(), upsert(…), accumulate(…), replace_window(), sql(…) or call(…)"
+def _mode(argument: str, mode: Any, options: Mapping[str, Any]) -> Mode:
+    # In tables=, a name has no options beside it.
+    names = MODE_NAMES if options else ("append",)
+    if not isinstance(mode, WriteMode) and mode not in names:
+        functions = "append(), upsert(…), accumulate(…), replace_window(), sql(…) or call(…)"
+        allowed = f"Pass {', '.join(map(repr, names))}, {functions}"
         raise BadArgument(argument=argument, value=mode, allowed=allowed)
-    return mode
+    return with_statements(checked_mode(mode, **options))
 
 
 def dead_letter_table(
@@ -216,7 +223,10 @@ class JdbcSink(Sink):
         password: A server's password, or a function that returns it for each new connection.
         table: The target, as `name` or `schema.name`. It is created if it does not exist.
         mode: How rows change the table: `append()` (the default), `upsert`, `accumulate`,
-            `replace_window`, `sql` or `call`.
+            `replace_window`, `sql` or `call`. The first three may also be given by name, such as
+            "upsert", with their options as arguments of the sink.
+        key, order_by, delete, add, min, max, last: The options of a mode that is given by name.
+            See `upsert` and `accumulate`.
         tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
             returns a dict with a frame for each. All are written in one transaction.
         evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
@@ -262,8 +272,15 @@ class JdbcSink(Sink):
         *,
         password: Password = None,
         table: str | None = None,
-        mode: Mode | None = None,
-        tables: Mapping[str, Mode] | None = None,
+        mode: str | WriteMode | None = None,
+        key: Columns = (),
+        order_by: str | None = None,
+        delete: str | None = None,
+        add: Columns = (),
+        min: Columns = (),  # noqa: A002 (named as in SQL)
+        max: Columns = (),  # noqa: A002
+        last: Columns = (),
+        tables: Mapping[str, str | WriteMode] | None = None,
         evolve: str = "fail",
         load: str = "auto",
         spool: str | PathLike[str] | HdfsPlace | None = None,
@@ -276,23 +293,27 @@ class JdbcSink(Sink):
     ) -> None:
         self._arguments = {name: value for name, value in locals().items() if name != "self"}
         self._ledger_name = checked_table_name("ledger_table", ledger_table)
-        modes = checked_table_modes(table, mode, tables, self._ledger_name)
+        options = {name: self._arguments[name] for name in _MODE_OPTIONS}
+        modes = checked_table_modes(table, mode, tables, self._ledger_name, options)
         check_options(evolve=evolve, load=load, release_s=release_s, lock_wait_s=lock_wait_s)
         check_options(rows_per_statement=rows_per_statement, max_rejects=max_rejects)
-        self._database, engine, keep = database_of(database, password)
-        letters = dead_letter_table(dead_letters, self._ledger_name, modes)
+        self._build(modes, self._arguments)
+
+    def _build(self, modes: dict[str, tuple[TableName, Mode]], given: Mapping[str, Any]) -> None:
+        self._database, engine, keep = database_of(given["database"], given["password"])
+        database = self._database
+        letters = dead_letter_table(given["dead_letters"], self._ledger_name, modes)
         schemas = schemas_of(self._ledger_name, modes, letters)
-        self._connections = Connections(
-            engine, self._database, schemas, release_s=release_s, lock_wait_s=lock_wait_s, keep=keep
-        )
+        waits = {name: given[name] for name in ("release_s", "lock_wait_s")}
+        self._connections = Connections(engine, database, schemas, keep=keep, **waits)
         self._tables = Tables(
-            modes, self._database, evolve=evolve, rows_per_statement=rows_per_statement
+            modes, database, evolve=given["evolve"], rows_per_statement=given["rows_per_statement"]
         )
         self.tables = self._tables.names
         self._letters = (
-            None if letters is None else DeadLetters(letters, max_rejects, self._database)
+            None if letters is None else DeadLetters(letters, given["max_rejects"], database)
         )
-        self._loads = self._make_loads(load, spool, engine, keep=keep)
+        self._loads = self._make_loads(given["load"], given["spool"], engine, keep=keep)
         self._url = None if keep else engine.url
 
     def _make_loads(self, load: str, spool: Any, engine: Engine, *, keep: bool) -> Loads:

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 
-from lake_sink.modes import Mode, column_names
+from lake_sink.modes import Mode
 from lake_sink.sink import LakeSink, require, text_properties
 from lake_sink.table import Table
 from windowlog.access.object_store import PATIENCE_S, ObjectPlace, is_object_url
@@ -14,6 +14,7 @@ from windowlog.access.urls import naming_argument, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import BadArgument
+from windowlog.modes import Columns, WriteMode, column_names
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.objects import ObjectStorage
 
@@ -30,8 +31,9 @@ class DeltaSink(LakeSink):
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, and
-            "accumulate" adds to its sums.
-        key: The columns that identify a row, for "upsert" and "accumulate".
+            "accumulate" adds to its sums. `append()`, `upsert(…)` and `accumulate(…)` mean the
+            same, and take the next three arguments themselves.
+        key: The column or columns that identify a row, for "upsert" and "accumulate".
         order_by: For "upsert", the column whose greatest value wins. Default: the later window.
         add: For "accumulate", the columns to add up.
         partition_by: The partition columns of a new table. Default: none.
@@ -61,11 +63,11 @@ class DeltaSink(LakeSink):
         self,
         path: str | os.PathLike[str],
         *,
-        mode: str = "append",
-        key: Sequence[str] = (),
+        mode: str | WriteMode = "append",
+        key: Columns = (),
         order_by: str | None = None,
-        add: Sequence[str] = (),
-        partition_by: Sequence[str] = (),
+        add: Columns = (),
+        partition_by: Columns = (),
         properties: Mapping[str, object] | None = None,
         load: str = "auto",
         storage_options: Mapping[str, object] | None = None,
@@ -73,7 +75,7 @@ class DeltaSink(LakeSink):
     ) -> None:
         self._url = _location(path, storage_options)
         name = f"Delta table {self._url.rpartition('/')[2]}"
-        checked = Mode.from_arguments(mode, key=key, order_by=order_by, add=add)
+        checked = Mode.from_arguments("DeltaSink", mode, key=key, order_by=order_by, add=add)
         super().__init__(name, f"Delta table {self._url}", checked, load, patience_s)
         self._partition_by = column_names("partition_by", partition_by)
         self._properties = text_properties("properties", properties)

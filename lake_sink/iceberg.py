@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from lake_sink.modes import Mode, column_names
+from lake_sink.modes import Mode
 from lake_sink.sink import LakeSink, require, text_properties
 from lake_sink.table import Table
 from windowlog.access.object_store import PATIENCE_S
@@ -15,6 +15,7 @@ from windowlog.access.urls import shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext
 from windowlog.errors import BadArgument, SinkNotPicklable
+from windowlog.modes import Columns, WriteMode, column_names
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog
@@ -39,8 +40,9 @@ class IcebergSink(LakeSink):
             configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
         table: The name with its namespace, such as "shop.orders".
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, and
-            "accumulate" adds to its sums.
-        key: The columns that identify a row, for "upsert" and "accumulate".
+            "accumulate" adds to its sums. `append()`, `upsert(…)` and `accumulate(…)` mean the
+            same, and take the next three arguments themselves.
+        key: The column or columns that identify a row, for "upsert" and "accumulate".
         order_by: For "upsert", the column whose greatest value wins. Default: the later window.
         add: For "accumulate", the columns to add up.
         partition_by: The partitioning of a new table, as columns or transforms such as "day(at)"
@@ -70,11 +72,11 @@ class IcebergSink(LakeSink):
         catalog: Mapping[str, object] | str | Catalog,
         *,
         table: str,
-        mode: str = "append",
-        key: Sequence[str] = (),
+        mode: str | WriteMode = "append",
+        key: Columns = (),
         order_by: str | None = None,
-        add: Sequence[str] = (),
-        partition_by: Sequence[str] = (),
+        add: Columns = (),
+        partition_by: Columns = (),
         properties: Mapping[str, object] | None = None,
         load: str = "auto",
         keep_snapshots: int | None = KEEP_SNAPSHOTS,
@@ -84,7 +86,7 @@ class IcebergSink(LakeSink):
         if keep_snapshots is not None and (type(keep_snapshots) is not int or keep_snapshots < 1):
             allowed = "Pass a whole number of 1 or more, or None to keep all"
             raise BadArgument(argument="keep_snapshots", value=keep_snapshots, allowed=allowed)
-        checked = Mode.from_arguments(mode, key=key, order_by=order_by, add=add)
+        checked = Mode.from_arguments("IcebergSink", mode, key=key, order_by=order_by, add=add)
         name = f"Iceberg table {table}"
         super().__init__(name, name, checked, load, patience_s)
         self._catalog = _checked_catalog(catalog)

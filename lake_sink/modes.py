@@ -11,24 +11,7 @@ from pyarrow import types
 
 from lake_sink.columns import DECIMAL_DIGITS_MAX, BadRowsError, cast, find_field, stored_type
 from windowlog.errors import BadArgument
-
-APPEND, UPSERT, ACCUMULATE = "append", "upsert", "accumulate"
-# The arguments that each mode needs, and those that it allows.
-_ARGUMENTS = {
-    APPEND: ((), ()),
-    UPSERT: (("key",), ("key", "order_by")),
-    ACCUMULATE: (("key", "add"), ("key", "add")),
-}
-
-
-def column_names(argument: str, value: object) -> tuple[str, ...]:
-    """Check a list of column names. One name may stand alone."""
-    names = [value] if isinstance(value, str) else [] if value is None else value
-    if not isinstance(names, Sequence) or not all(isinstance(name, str) and name for name in names):
-        raise BadArgument(argument=argument, value=value, allowed='Pass names, such as ["id"]')
-    if len({name.lower() for name in names}) < len(names):
-        raise BadArgument(argument=argument, value=value, allowed="Name each column only once")
-    return tuple(names)
+from windowlog.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,26 +24,20 @@ class Mode:
     add: tuple[str, ...] = ()
 
     @classmethod
-    def from_arguments(cls, mode: object, **given: object) -> Mode:
-        """Check a sink's arguments."""
-        if not isinstance(mode, str) or mode not in _ARGUMENTS:
-            allowed = f"Pass one of {', '.join(map(repr, _ARGUMENTS))}, and the columns in key="
-            raise BadArgument(argument="mode", value=mode, allowed=allowed)
-        columns = {argument: column_names(argument, value) for argument, value in given.items()}
-        needed, accepted = _ARGUMENTS[mode]
-        for argument, names in columns.items():
-            if argument in needed and not names:
-                allowed = f"Name at least one column, which mode={mode!r} needs"
-            elif names and argument not in accepted:
-                allowed = f"mode={mode!r} does not use it. Remove it, or choose another mode"
-            elif argument == "order_by" and len(names) > 1:
-                allowed = "Pass the name of one column"
-            elif argument != "key" and {*map(str.lower, names)} & {*map(str.lower, columns["key"])}:
-                allowed = "Name columns that are not in key="
-            else:
-                continue
-            raise BadArgument(argument=argument, value=given[argument], allowed=allowed)
-        return cls(mode, **columns)
+    def from_arguments(cls, sink: str, given: str | WriteMode, **options: object) -> Mode:
+        """Check a sink's arguments, and refuse the options that lake tables do not have."""
+        check_supported(given, sink, MODE_NAMES)
+        mode = checked_mode(given, **options)
+        hows = {"delete": mode.delete} | {how: name for name, how in mode.combine}
+        for option in ("delete", "last", "min", "max"):
+            if column := hows.get(option):
+                allowed = f"{sink} does not support {option}=. Remove it, or use JdbcSink"
+                raise BadArgument(argument=option, value=column, allowed=allowed)
+        order_by = () if mode.order_by is None else (mode.order_by,)
+        named = [*mode.key, *order_by, *mode.sums()]
+        if len({name.lower() for name in named}) < len(named):  # unlike in SQL, É is also é
+            raise BadArgument(argument=mode.name, value=named, allowed="Name each column only once")
+        return cls(mode.name, mode.key, order_by, mode.sums())
 
     def describe(self) -> str:
         """Return the description that the ledger stores and compares. Never reword it."""

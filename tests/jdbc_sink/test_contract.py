@@ -167,7 +167,7 @@ class TestServers(SinkContract):
 
     @pytest.fixture(params=windows.SERVERS)
     def place(self, request, tmp_path, mode):
-        if not mode.makes_table:
+        if mode.name in ("sql", "call"):
             windows.ask(tmp_path, request.param, "CREATE TABLE words (word TEXT, n BIGINT)")
         return tmp_path, request.param, mode
 

@@ -228,9 +228,9 @@ def test_null_in_a_key_is_refused_before_anything_is_written(tmp_path: Path, dat
     ("arguments", "argument"),
     [
         ({"key": [], "add": ["n"]}, "key"),
-        ({"key": "word", "add": ["n"]}, "key"),
+        ({"key": 7, "add": ["n"]}, "key"),
         ({"key": ["word"]}, "add"),
-        ({"key": ["word"], "add": "n"}, "add"),
+        ({"key": ["word"], "add": ""}, "add"),
         ({"key": ["word"], "min": [1]}, "min"),
         ({"key": ["word"], "max": [""]}, "max"),
         ({"key": ["n"], "add": ["N"]}, "accumulate"),
@@ -249,12 +249,12 @@ def test_wrong_arguments_of_accumulate_are_named(arguments: dict[str, Any], argu
 @pytest.mark.parametrize(
     ("make", "argument"),
     [
-        (lambda: upsert("word"), "key"),
+        (lambda: upsert(""), "key"),
         (lambda: upsert([]), "key"),
         (lambda: upsert(["word", "Word"]), "key"),
         (lambda: upsert(["word"], order_by="word"), "order_by"),
         (lambda: upsert(["word"], order_by="Word"), "order_by"),
-        (lambda: upsert(["word"], order_by=["ts"]), "order_by"),  # type: ignore[arg-type]
+        (lambda: upsert(["word"], order_by=["a", "b"]), "order_by"),  # type: ignore[arg-type]
         (lambda: replace_window(column=""), "column"),
         (lambda: replace_window(column=None), "column"),  # type: ignore[arg-type]
     ],

@@ -6,7 +6,6 @@ import secrets
 import pytest
 
 from connectors import FileInput
-from jdbc_sink import upsert
 from lake_sink import DeltaSink, IcebergSink
 from windowed import Pipeline
 from windowlog.errors import BadArgument, SinkNotPicklable, SinkUsedAlone
@@ -15,15 +14,15 @@ from windowlog.errors import BadArgument, SinkNotPicklable, SinkUsedAlone
 @pytest.mark.parametrize(
     ("options", "remedy"),
     [
-        ({"mode": "overwrite"}, "Pass one of 'append', 'upsert', 'accumulate'"),
-        ({"mode": upsert(key=["id"])}, "the columns in key="),
+        ({"mode": "overwrite"}, "supports 'append', 'upsert', 'accumulate'"),
         ({"mode": "upsert"}, "key=.* Name at least one column"),
         ({"mode": "accumulate", "key": ["id"]}, "add=.* Name at least one column"),
         ({"key": ["id"]}, "mode='append' does not use it"),
         ({"mode": "upsert", "key": ["id", "ID"]}, "only once"),
         ({"mode": "upsert", "key": [1]}, "Pass names"),
         ({"mode": "upsert", "key": "id", "order_by": ["a", "b"]}, "one column"),
-        ({"mode": "accumulate", "key": "id", "add": "ID"}, "not in key="),
+        ({"mode": "accumulate", "key": "id", "add": "ID"}, "only once"),
+        ({"mode": "accumulate", "key": "é", "add": "É"}, "only once"),
         ({"mode": "upsert", "key": "id", "load": "executors"}, "Remove load="),
         ({"load": "tasks"}, "'executors'"),
         ({"patience_s": -1}, "seconds"),

@@ -47,7 +47,7 @@ def insert(connection, rows, window):
     ids=["append", "replace_window", "upsert", "accumulate", "sql", "call"],
 )
 def test_each_mode_takes_only_the_rows_of_the_winning_attempts(server_url, start, mode, expected):
-    if not mode.makes_table:
+    if mode.name in ("sql", "call"):
         ask(server_url, "CREATE TABLE words (word TEXT, n BIGINT)")
     driver = start(server_url, load="executors", mode=mode)
     for rows in (three(attempts=2), Tasks(frame()), Tasks(frame(("a", 5)), frame(("a", 5)))):
