@@ -8,12 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from types import FunctionType
 from typing import Any
 
 import pyarrow
 from pyarrow.compute import if_else
 
 from lake_sink.columns import BadRowsError
+
+# The functions through which pyiceberg reaches ArrowProjectionVisitor.
+_CALLERS = (
+    "_dataframe_to_data_files",
+    "write_file",
+    "_task_to_record_batches",
+    "_to_requested_schema",
+)
 
 
 @dataclass(frozen=True)
@@ -26,29 +35,39 @@ class IcebergFiles:
     def __call__(self, rows: pyarrow.Table) -> list[Any]:
         """Write files with random names, and return pyiceberg's description of each."""
         from pyiceberg.io import load_file_io
-        from pyiceberg.io.pyarrow import _dataframe_to_data_files
         from pyiceberg.table.metadata import TableMetadataUtil
 
-        keep_null_collections()
         metadata = TableMetadataUtil.parse_raw(self.metadata)
         io = load_file_io(dict(self.io_properties), metadata.location)
-        files = list(_dataframe_to_data_files(metadata, rows, io))
+        files = list(corrected_io()["_dataframe_to_data_files"](metadata, rows, io))
         if (written := sum(file.record_count for file in files)) != len(rows):
             raise BadRowsError(f"pyiceberg made {written:,} rows out of {len(rows):,}")
         return files
 
 
-def keep_null_collections() -> None:
-    """Correct pyiceberg 0.12, which reads and writes a NULL list or map of structs as empty.
+def corrected_io() -> dict[str, Any]:
+    """Return a private copy of the names in `pyiceberg.io.pyarrow`, with one fault corrected.
 
-    It has no hook for this, so its two methods are wrapped for the whole process.
+    pyiceberg 0.12 reads and writes a NULL list or map of structs as empty, and has no hook for
+    this. The copied functions find a corrected subclass, and pyiceberg itself stays unchanged.
     """
-    from pyiceberg.io.pyarrow import ArrowProjectionVisitor
+    from pyiceberg.io import pyarrow as original
 
-    for name in ("list", "map"):
-        method = getattr(ArrowProjectionVisitor, name)
-        if not hasattr(method, "keeps_nulls"):
-            setattr(ArrowProjectionVisitor, name, _keeping_nulls(method))
+    names = dict(vars(original))
+
+    def copied(function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return the same function, with `names` as its globals."""
+        return FunctionType(function.__code__, names, None, function.__defaults__)
+
+    def override(name: str, change: Callable[[Any], Any], *methods: str) -> None:
+        """Replace a class in `names` with a subclass whose methods are changed."""
+        base = names[name]
+        names[name] = type(name, (base,), {each: change(getattr(base, each)) for each in methods})
+
+    names |= {name: copied(names[name]) for name in _CALLERS}
+    override("ArrowProjectionVisitor", _keeping_nulls, "list", "map")
+    override("ArrowScan", copied, "_record_batches_from_scan_tasks_and_deletes")
+    return names
 
 
 def _keeping_nulls(method: Callable[..., Any]) -> Callable[..., Any]:
@@ -58,5 +77,4 @@ def _keeping_nulls(method: Callable[..., Any]) -> Callable[..., Any]:
             return made
         return made.take(if_else(given.is_valid(), pyarrow.array(range(len(made))), None))
 
-    vars(corrected)["keeps_nulls"] = True
     return corrected

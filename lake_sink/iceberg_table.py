@@ -26,7 +26,7 @@ from pyiceberg.expressions import (
     Reference,
 )
 from pyiceberg.expressions.literals import literal
-from pyiceberg.io.pyarrow import ArrowScan, schema_to_pyarrow
+from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 from pyiceberg.table.metadata import TableMetadata
@@ -35,7 +35,7 @@ from pyiceberg.table.update import AssertRefSnapshotId, AssertTableUUID, RemoveS
 
 from lake_sink.columns import conform, find_field, stored_type
 from lake_sink.errors import TableUnavailable, TableUnsuitable
-from lake_sink.iceberg_files import IcebergFiles, keep_null_collections
+from lake_sink.iceberg_files import IcebergFiles, corrected_io
 from lake_sink.ledger import Entry
 from lake_sink.modes import Mode, without
 from lake_sink.table import Change, FileWriter, Table
@@ -236,9 +236,9 @@ class Iceberg(Table):
         assert columns is not None
         mode, schema = self.mode.spelled_as_in(columns), table.schema()
         found = [pyarrow.array([], pyarrow.int64())]
-        keep_null_collections()
-        keys = ArrowScan(table.metadata, table.io, schema.select(*mode.key), AlwaysTrue())
-        whole = ArrowScan(table.metadata, table.io, schema, AlwaysTrue())
+        scan = corrected_io()["ArrowScan"]
+        keys = scan(table.metadata, table.io, schema.select(*mode.key), AlwaysTrue())
+        whole = scan(table.metadata, table.io, schema, AlwaysTrue())
         for task in table.scan(_key_range(rows, mode.key)).plan_files():
             if len(mode.matches(keys.to_table([task]), rows)):
                 stored = conform(whole.to_table([task]), columns)

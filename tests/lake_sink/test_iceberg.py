@@ -3,10 +3,13 @@
 import shutil
 from datetime import UTC, datetime
 
+import pyarrow
+import pyarrow.parquet
 import pytest
 import sqlalchemy
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.io import pyarrow as arrow_io
 
 from lake_sink import IcebergSink
 from lake_sink.errors import TableUnsuitable
@@ -175,3 +178,24 @@ def test_an_upsert_rewrites_files_of_a_partitioning_that_was_dropped(iceberg):
         table.update_spec().remove_field("p").commit()
     iceberg.write({"id": [1], "n": [1]}, mode="upsert", key="id")
     assert iceberg.rows() == [(1, 1, "a")]
+
+
+def test_null_collections_are_kept_and_pyiceberg_stays_unchanged(iceberg):
+    def names():
+        owners = (arrow_io, arrow_io.ArrowProjectionVisitor, arrow_io.ArrowScan)
+        return [{k: v for k, v in vars(owner).items() if callable(v)} for owner in owners]
+
+    before, point = names(), pyarrow.struct({"x": "int64"})
+    kinds = {"id": "int64", "list": pyarrow.list_(point), "map": pyarrow.map_("string", point)}
+    rows = pyarrow.table([[1, 2], [None, []], [None, []]], schema=pyarrow.schema(kinds))
+    for window in (rows, rows[1:]):  # the second reads the first row, and writes it again
+        iceberg.write(window, mode="upsert", key="id")
+    with iceberg.table() as table:
+        [task] = table.scan().plan_files()
+    assert pyarrow.parquet.read_table(task.file.file_path).sort_by("id").to_pylist() == [
+        {"id": 1, "list": None, "map": None},
+        {"id": 2, "list": [], "map": []},
+    ]
+    assert names() == before
+    # An earlier test may have used the sink, so `before` alone proves too little.
+    assert not [v for found in before for v in found.values() if "lake_sink" in str(v.__module__)]
