@@ -1,22 +1,29 @@
-"""Converts a frame to other column types, and fails instead of changing a value."""
+"""Converts a frame to other column types by the rule of windowlog/conversion.py.
+
+A Spark frame gets that rule as SQL expressions, so that its executors need neither Python nor
+pandas. tests/windowlog/test_conversion.py runs one table of cases through both forms.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial, reduce
+from operator import or_
 from typing import TYPE_CHECKING
 
+import pyarrow
+from pyarrow import types
+
 from file_sink.writers import quoted
+from windowlog.conversion import Changed, are_related, convert, inner_types, integer_limit, shape_of
 
 if TYPE_CHECKING:
-    import pyarrow
     from pyspark.sql import Column, DataFrame
+    from pyspark.sql.types import DataType
 
 
 def normalized(kind: pyarrow.DataType, null: pyarrow.DataType | None = None) -> pyarrow.DataType:
     """Return the type without differences that only exist in memory. `null` replaces that type."""
-    import pyarrow
-    from pyarrow import types
-
     if types.is_dictionary(kind):
         return normalized(kind.value_type, null)
     if types.is_struct(kind):
@@ -40,75 +47,21 @@ def leaves(kind: pyarrow.DataType) -> Iterator[pyarrow.DataType]:
         yield from leaves(kind.field(at).type)
 
 
-def _related(source: pyarrow.DataType, target: pyarrow.DataType, *, by_name: bool) -> bool:
-    """Return whether a cast keeps the meaning. 1 and "1" survive a round trip, but differ.
-
-    pyarrow casts the fields of a struct by name, and Spark by position.
-    """
-    from pyarrow import types
-
-    both = (source, target)
-    if source == target or types.is_null(source):
-        return True
-    if all(map(types.is_struct, both)):
-        ours, theirs = ({field.name: field.type for field in kind} for kind in both)
-        named = ours.keys() <= theirs.keys() if by_name else list(ours) == list(theirs)
-        return named and all(_related(ours[n], theirs[n], by_name=by_name) for n in ours)
-    if all(map(types.is_list, both)) or all(map(types.is_map, both)):
-        return _related(source.field(0).type, target.field(0).type, by_name=by_name)
-    if all(map(types.is_timestamp, both)):
-        return (source.tz is None) == (target.tz is None)
-    numbers = (types.is_floating, types.is_decimal)
-    if any(all(types.is_integer(kind) or is_one(kind) for kind in both) for is_one in numbers):
-        return True
-    return any(
-        all(map(is_one, both)) for is_one in (types.is_date, types.is_time, types.is_duration)
-    )
-
-
 def cast_array(
     column: pyarrow.ChunkedArray, target: pyarrow.DataType
 ) -> pyarrow.ChunkedArray | None:
     """Return the same values in the target type, or None if it cannot hold them all."""
-    import pyarrow
-
-    if column.type == target:
-        return column
-    if column.null_count == len(column):
-        return pyarrow.chunked_array([pyarrow.nulls(len(column), target)])
-    source, plain = normalized(column.type), normalized(target)
-    if not _related(source, plain, by_name=True):
-        return None
+    plain = normalized(target)
     try:
-        if source == plain:
-            return _recoded(column, target)
-        if pyarrow.types.is_integer(source) and pyarrow.types.is_decimal(plain):
-            # From an integer, pyarrow demands room for the type's largest value.
-            column = column.cast(pyarrow.decimal128(20, 0))
-        converted = column.cast(target)
-    except pyarrow.ArrowException:
+        if normalized(column.type) != plain:
+            column = convert(column, plain)
+    except Changed:
         return None
-    # pyarrow's safe cast checks everything except the rounding to a narrower float.
-    narrow = any(kind in (pyarrow.float16(), pyarrow.float32()) for kind in leaves(plain))
-    return None if narrow and not _same(column.to_pylist(), converted.to_pylist()) else converted
-
-
-def _recoded(column: pyarrow.ChunkedArray, target: pyarrow.DataType) -> pyarrow.ChunkedArray:
-    import pyarrow
-
     try:
         return column.cast(target)
     except pyarrow.ArrowException:
         # More than 2 GiB of large_string, for example, which files store like string.
         return column
-
-
-def _same(before: object, after: object) -> bool:
-    if isinstance(before, dict) and isinstance(after, dict):
-        return all(_same(value, after[name]) for name, value in before.items())
-    if isinstance(before, list | tuple) and isinstance(after, list | tuple):
-        return all(map(_same, before, after))
-    return before == after or repr(before) == repr(after) == "nan"
 
 
 def cast_frame(
@@ -119,36 +72,91 @@ def cast_frame(
     `findings` has the columns that differ. They are checked in the job that writes them, because
     a second job could see other rows.
     """
-    import pyarrow
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
-    from pyspark.sql.pandas.types import from_arrow_type
 
     columns = {name: F.col(quoted(name)) for name in source.names}
     lost = {name: columns[name].isNotNull() for name in findings}
     for field in target:
         name = field.name
-        if name in columns and name not in findings and field.type != pyarrow.null():
-            continue
-        # Most of Spark's writers refuse the null type.
-        wanted, given = normalized(field.type, pyarrow.string()), columns.get(name)
-        kind = from_arrow_type(wanted, prefer_timestamp_ntz=True)
-        columns[name] = F.lit(None).cast(kind)
-        if given is not None and _related(
-            normalized(source.field(name).type), wanted, by_name=False
-        ):
-            columns[name] = given.try_cast(kind)
-            if name in findings:
-                lost[name] = _differs(given, columns[name], source.field(name).type)
+        if name in findings:
+            kinds = normalized(source.field(name).type), normalized(field.type)
+            columns[name], lost[name] = _converted(columns[name], *kinds)
+        elif name not in columns or field.type == pyarrow.null():
+            columns[name] = F.lit(None).cast(_spark_type(field.type))
     first = target.names[0]
     for name, condition in lost.items():
         columns[first] = F.when(condition, F.raise_error(findings[name])).otherwise(columns[first])
     return frame.select(*(columns[name].alias(name) for name in target.names))
 
 
-def _differs(given: Column, converted: Column, source: pyarrow.DataType) -> Column:
-    import pyarrow
+def _spark_type(kind: pyarrow.DataType) -> DataType:
     from pyspark.sql.pandas.types import from_arrow_type
 
-    # Spark can neither cast to the null type nor compare maps.
-    kind = from_arrow_type(normalized(source, pyarrow.string()), prefer_timestamp_ntz=True)
-    return ~converted.try_cast(kind).cast("string").eqNullSafe(given.cast("string"))
+    # Most of Spark's writers refuse the null type.
+    return from_arrow_type(normalized(kind, pyarrow.string()), prefer_timestamp_ntz=True)
+
+
+def _converted(
+    given: Column, source: pyarrow.DataType, target: pyarrow.DataType
+) -> tuple[Column, Column]:
+    """Return the values in the target type, and the condition under which one has changed."""
+    from pyspark.sql import functions as F  # noqa: N812
+
+    if source == target and pyarrow.null() not in leaves(target):
+        return given, F.lit(False)
+    if shape_of(source) and shape_of(source) == shape_of(target):
+        return _nested(given, inner_types(source), inner_types(target), shape_of(target))
+    if not are_related(source, target):
+        return F.lit(None).cast(_spark_type(target)), given.isNotNull()
+    if types.is_fixed_size_binary(target):
+        return given, F.length(given) != target.byte_width
+    result = _cast(given, source, target)
+    return result, ~_cast(result, target, source).eqNullSafe(given)
+
+
+def _nested(
+    given: Column,
+    ours: Mapping[str, pyarrow.DataType],
+    theirs: Mapping[str, pyarrow.DataType],
+    shape: str,
+) -> tuple[Column, Column]:
+    from pyspark.sql import functions as F  # noqa: N812
+
+    def each(values: Column, name: str) -> tuple[Column, Column]:
+        step = partial(_converted, source=ours[name], target=theirs[name])
+        return F.transform(values, lambda x: step(x)[0]), F.exists(values, lambda x: step(x)[1])
+
+    if shape == "list":
+        return each(given, "item")
+    if shape == "map":
+        keys, values = each(F.map_keys(given), "key"), each(F.map_values(given), "value")
+        return F.map_from_arrays(keys[0], values[0]), keys[1] | values[1]
+    # Spark's own cast would match the fields by position.
+    parts = {
+        name: _converted(given[name], ours[name], theirs.get(name, pyarrow.null())) for name in ours
+    }
+    fields = [
+        (parts[name][0] if name in parts else F.lit(None).cast(_spark_type(kind))).alias(name)
+        for name, kind in theirs.items()
+    ]
+    lost = reduce(or_, (changed for _, changed in parts.values()), F.lit(False))
+    return F.when(given.isNotNull(), F.struct(*fields)), lost
+
+
+def _cast(given: Column, source: pyarrow.DataType, target: pyarrow.DataType) -> Column:
+    """Cast one value. The result may be rounded, and is NULL if it is out of range."""
+    from pyspark.sql import functions as F  # noqa: N812
+
+    kind = _spark_type(target)
+    if types.is_floating(source) and types.is_integer(target):
+        # Spark makes the greatest bigint of 2.0**63, and the cast back hides that.
+        return F.when(given < integer_limit(target), given.try_cast(kind))
+    if types.is_floating(source) and types.is_decimal(target):
+        # A fraction means its printed digits. A whole number means all of its digits, so it is
+        # split into a bigint and two powers of two, whose product is exact.
+        shift = F.greatest(F.ceil((F.log2(F.least(F.abs(given), F.lit(1e39))) - 60) / 2), F.lit(0))
+        power = F.pow(2.0, shift).cast("bigint")
+        whole = (given / power / power).try_cast("bigint").cast("decimal(38,0)")
+        whole = F.try_multiply(F.try_multiply(whole, power), power).try_cast(kind)
+        return F.when(F.rint(given) == given, whole).otherwise(given.cast("string").try_cast(kind))
+    return given.try_cast(kind)

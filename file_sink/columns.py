@@ -13,6 +13,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+import pyarrow
+from pyarrow import types
+
 from file_sink.casts import cast_array, cast_frame, leaves, normalized
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
 from file_sink.layout import FILES, join_path, published_file
@@ -22,8 +25,6 @@ from file_sink.writers import TIMESTAMP_TYPE, misread_in_orc
 from windowlog.errors import KitError, RecordNotFound, warn
 
 if TYPE_CHECKING:
-    import pyarrow
-
     from file_sink.settings import Settings
     from file_sink.tree import Tree
     from windowlog.contracts import Frame
@@ -45,8 +46,6 @@ class FolderColumns:
     @classmethod
     def from_json(cls, body: Any) -> FolderColumns:
         """Parse a manifest's entry."""
-        import pyarrow
-
         data = pyarrow.py_buffer(base64.b64decode(body["schema"]))
         return cls(pyarrow.ipc.read_schema(data) if data.size else None, body["options"])
 
@@ -96,8 +95,6 @@ def _sample(tree: Tree, path: str, settings: Settings) -> list[str]:
 
 def _inspect(tree: Tree, path: str, settings: Settings) -> FolderColumns:
     """Read a footer or a header. A file that is damaged or was just deleted tells nothing."""
-    import pyarrow
-
     headed = path.endswith(".csv") and settings.is_enabled("header") and not other_lines(settings)
     if settings.format not in COUNTED and not headed:
         return FolderColumns()
@@ -113,8 +110,6 @@ def _inspect(tree: Tree, path: str, settings: Settings) -> FolderColumns:
 
 
 def _header(stream: BinaryIO, settings: Settings) -> FolderColumns:
-    import pyarrow
-
     separator = settings.option("sep") or settings.option("delimiter") or ","
     if len(separator) != 1 or settings.option("quote") is not None:
         return FolderColumns()
@@ -123,20 +118,17 @@ def _header(stream: BinaryIO, settings: Settings) -> FolderColumns:
 
 
 def _footer(stream: BinaryIO, settings: Settings) -> FolderColumns:
-    import pyarrow.orc
-    import pyarrow.parquet
+    from pyarrow import orc, parquet
 
     if settings.format == "orc":
-        return FolderColumns(pyarrow.orc.ORCFile(stream).schema)
-    file = pyarrow.parquet.ParquetFile(stream)
+        return FolderColumns(orc.ORCFile(stream).schema)
+    file = parquet.ParquetFile(stream)
     int96 = any(column.physical_type == "INT96" for column in file.schema)
     return FolderColumns(file.schema_arrow, {TIMESTAMP_TYPE: "INT96"} if int96 else {})
 
 
 def _merged(schemas: list[pyarrow.Schema], given: pyarrow.Schema) -> pyarrow.Schema:
     """Return the widest columns of these files, or the last file's if they conflict."""
-    import pyarrow
-
     try:
         merged = pyarrow.unify_schemas(schemas[::-1], promote_options="permissive")
     except pyarrow.ArrowException:
@@ -191,13 +183,13 @@ class Conforming:
 
         Raises FrameUnsuitable if a value would be changed or lost.
         """
-        import pyarrow
-
         settings = self._settings
         empty = isinstance(frame, pyarrow.Table) and not frame.num_rows
         if empty or settings.format == "text" or settings.evolve == ANY:
             yield frame, None
             return
+        if published is not None and (settings.format != "json" or settings.evolve == FAIL):
+            frame, schema = self._respelled(frame, schema, published)
         given = _kinds(schema)
         folders = {name: given.pop(name) for name in settings.partition_by}
         kinds = self._target(given, None if published is None else _kinds(published))
@@ -222,12 +214,24 @@ class Conforming:
                 raise
             raise self._refused(raised) from error
 
+    def _respelled(
+        self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema
+    ) -> tuple[Frame, pyarrow.Schema]:
+        """Give a column the published name if the two differ only in letter case."""
+        kept = {*published.names, *self._settings.partition_by, *self._settings.sort_by}
+        free = {name.lower(): name for name in published.names if name not in schema.names}
+        names = [name if name in kept else free.pop(name.lower(), name) for name in schema.names]
+        if names == schema.names:
+            return frame, schema
+        schema = pyarrow.schema(map(pyarrow.Field.with_name, schema, names))
+        if isinstance(frame, pyarrow.Table):
+            return pyarrow.table(frame.columns, schema=schema), schema
+        return frame.toDF(*names), schema
+
     def _target(
         self, given: dict[str, pyarrow.DataType], published: dict[str, pyarrow.DataType] | None
     ) -> dict[str, pyarrow.DataType]:
         """Return the published columns in their order, followed by those that may be added."""
-        import pyarrow
-
         kinds = dict(published or {})
         adds = not kinds or self._settings.evolve != FAIL
         for name, kind in given.items():
@@ -245,8 +249,6 @@ class Conforming:
         return kinds
 
     def _stored_type(self, name: str, kind: pyarrow.DataType) -> pyarrow.DataType:
-        import pyarrow
-
         if self._settings.format in ("csv", "json"):
             return normalized(kind)
         if pyarrow.null() in leaves(kind):
@@ -266,8 +268,6 @@ class Conforming:
     def _table(
         self, table: pyarrow.Table, target: pyarrow.Schema, findings: Mapping[str, str]
     ) -> pyarrow.Table:
-        import pyarrow
-
         kinds = _kinds(target)
         if list(_kinds(table.schema).items()) == list(kinds.items()):
             return table
@@ -287,8 +287,6 @@ class Conforming:
         self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
     ) -> None:
         """JSON has each value with its name and type, so a change of type loses nothing."""
-        import pyarrow
-
         for name in _findings(given, kinds):
             if name in kinds and pyarrow.null() not in leaves(given[name]):
                 self._warn(
@@ -308,7 +306,6 @@ class Conforming:
 
 def _fits_csv(given: pyarrow.DataType, published: pyarrow.DataType) -> bool:
     """Return whether no cast is needed. CSV readers infer text, integers or fractions, no width."""
-    from pyarrow import types
 
     def is_whole(kind: pyarrow.DataType) -> bool:
         return bool(types.is_integer(kind) or (types.is_decimal(kind) and kind.scale == 0))
@@ -326,12 +323,10 @@ def _findings(
     given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
 ) -> dict[str, str]:
     """Return the columns that differ, each with what to report if it cannot be converted."""
-    found, spellings = {}, {name.lower(): name for name in kinds}
+    found = {}
     for name, kind in given.items():
-        if name.lower() not in spellings:
+        if name not in kinds:
             found[name] = _NEW.format(name=name)
-        elif name not in kinds:
-            found[name] = f"column {name} is spelled {spellings[name.lower()]} in published files"
         elif normalized(kind) != normalized(kinds[name]):
             found[name] = _OTHER_TYPE.format(name=name, given=kind, published=kinds[name])
     return found

@@ -7,9 +7,21 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from typing import Any
 
 import pyarrow
 from pyarrow import types
+
+from windowlog.conversion import (
+    Changed,
+    Unrelated,
+    advice,
+    are_related,
+    convert,
+    inner_types,
+    nulls,
+    shape_of,
+)
 
 DECIMAL_DIGITS_MAX = 38
 _INTEGERS = {8: pyarrow.int8(), 16: pyarrow.int16(), 32: pyarrow.int32(), 64: pyarrow.int64()}
@@ -29,6 +41,10 @@ class BadRowsError(ValueError):
     """Rows have values that the table cannot take. The message names them."""
 
 
+class BadTypeError(BadRowsError):
+    """A column has values of a type that the table's column cannot take at all."""
+
+
 def stored_type(kind: pyarrow.DataType, smallest_bits: int = 8) -> pyarrow.DataType:
     """Return the type in which a table stores these values. Raises TypeError if there is none."""
     if kind in _SIMPLE:
@@ -42,8 +58,8 @@ def stored_type(kind: pyarrow.DataType, smallest_bits: int = 8) -> pyarrow.DataT
         return pyarrow.decimal128(kind.precision, kind.scale)
     if types.is_dictionary(kind):
         return stored_type(kind.value_type, smallest_bits)
-    inner = [stored_type(each, smallest_bits) for each in _inner_types(kind)]
-    if _is_list(kind):
+    inner = [stored_type(each, smallest_bits) for each in inner_types(kind).values()]
+    if types.is_list(kind) or types.is_large_list(kind) or types.is_fixed_size_list(kind):
         return pyarrow.list_(*inner)
     if types.is_map(kind):
         return pyarrow.map_(*inner)
@@ -51,29 +67,6 @@ def stored_type(kind: pyarrow.DataType, smallest_bits: int = 8) -> pyarrow.DataT
     if types.is_struct(kind) and inner and not any(b"variant" in (f.metadata or {}) for f in kind):
         return pyarrow.struct(zip(kind.names, inner, strict=True))
     raise TypeError(kind)
-
-
-def _is_list(kind: pyarrow.DataType) -> bool:
-    return bool(types.is_list(kind) or types.is_large_list(kind) or types.is_fixed_size_list(kind))
-
-
-def _inner_types(kind: pyarrow.DataType) -> list[pyarrow.DataType]:
-    if types.is_map(kind):
-        return [kind.key_type, kind.item_type]
-    return [kind.field(number).type for number in range(kind.num_fields)]
-
-
-def _fits(ours: pyarrow.DataType, theirs: pyarrow.DataType) -> bool:
-    """Tell whether every value of one stored type is also a value of the other."""
-    if types.is_integer(ours) and types.is_integer(theirs):
-        return True  # Spark makes a bigint of most numbers, so `conform` checks the values instead
-    if types.is_decimal(ours) and types.is_decimal(theirs):
-        return bool(ours.scale <= theirs.scale)  # likewise: a sum adds ten digits to its type
-    if types.is_nested(ours) and ours.id == theirs.id:
-        if types.is_struct(ours) and ours.names != theirs.names:
-            return False
-        return all(map(_fits, _inner_types(ours), _inner_types(theirs)))
-    return bool(ours == theirs) or (ours, theirs) == (pyarrow.float32(), pyarrow.float64())
 
 
 def find_field(schema: pyarrow.Schema, name: str) -> pyarrow.Field | None:
@@ -100,44 +93,52 @@ def _column_findings(ours: pyarrow.Field, table: pyarrow.Schema | None) -> Itera
     theirs = None if table is None else find_field(table, ours.name)
     if table is not None and theirs is None:
         yield f"the table has no column {ours.name!r}"
-    elif theirs is None:
+    elif theirs is None or ours.type != theirs.type:
         try:
             stored_type(ours.type)
-        except TypeError:
-            yield f"column {ours.name!r} has the unsupported type {ours.type}"
-    elif not (ours.type == theirs.type or types.is_null(ours.type) or _converts(ours, theirs)):
-        yield f"column {ours.name!r} is {ours.type} in the frame, but {theirs.type} in the table"
+        except TypeError as error:
+            # Values decide for an existing column, but a variant would pass for a struct.
+            if theirs is None or types.is_struct(error.args[0]):
+                yield f"column {ours.name!r} has the unsupported type {ours.type}"
 
 
-def _converts(ours: pyarrow.Field, theirs: pyarrow.Field) -> bool:
-    try:
-        return _fits(stored_type(ours.type), stored_type(theirs.type))
-    except TypeError:
-        return False
+def type_remarks(frame: pyarrow.Schema, table: pyarrow.Schema | None) -> Iterator[str]:
+    """Yield the columns that can only take NULL, for a refusal that names every problem."""
+    for ours, theirs in zip(frame, as_in_table(frame, table), strict=True):
+        kind = ours.type.value_type if types.is_dictionary(ours.type) else ours.type
+        nested = shape_of(kind) and shape_of(kind) == shape_of(theirs.type)
+        same = ours.type == theirs.type or kind in ("null", theirs.type)
+        if not (same or nested or are_related(kind, theirs.type)):
+            yield _difference(ours, theirs)
+
+
+def as_in_table(frame: pyarrow.Schema, table: pyarrow.Schema | None) -> pyarrow.Schema:
+    """Return the frame's columns with the types that they have in the table."""
+    found = (None if table is None else find_field(table, field.name) for field in frame)
+    pairs = zip(frame, found, strict=True)
+    return pyarrow.schema(ours.with_type((theirs or ours).type) for ours, theirs in pairs)
+
+
+def _difference(ours: pyarrow.Field, theirs: pyarrow.Field) -> str:
+    return f"column {ours.name!r} is {ours.type} in the frame, but {theirs.type} in the table"
 
 
 def conform(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     """Return the rows with exactly these columns; missing ones are NULL. No value changes."""
-    converted = []
+    converted, findings, error = [], [], BadRowsError
     for field in columns:
-        found = find_field(rows.schema, field.name)
-        values = _nulls(len(rows), field.type) if found is None else cast(rows[found.name], field)
-        if values.null_count and not field.nullable:
-            reason = f"the NOT NULL column {field.name!r} is NULL in {values.null_count:,} row(s)"
-            raise BadRowsError(reason)
-        converted.append(values)
+        ours: Any = find_field(rows.schema, field.name)
+        try:
+            values = convert(rows[ours.name], field.type) if ours else nulls(len(rows), field.type)
+        except Unrelated:
+            findings.append(_difference(ours, field) + advice(ours.type, field.type))
+            error = BadTypeError
+        except Changed as value:
+            findings.append(f"{value} does not fit column {field.name!r} of type {field.type}")
+        else:
+            converted.append(values)
+            if (count := values.null_count) and not field.nullable:
+                findings.append(f"the NOT NULL column {field.name!r} is NULL in {count:,} row(s)")
+    if findings:
+        raise error("; ".join(findings))
     return pyarrow.table(converted, schema=columns)
-
-
-def _nulls(count: int, kind: pyarrow.DataType) -> pyarrow.Array:
-    """Make NULLs whose children, unlike those of `pyarrow.nulls`, suit NOT NULL fields."""
-    return pyarrow.array([None] * count, kind) if kind.num_fields else pyarrow.nulls(count, kind)
-
-
-def cast(values: pyarrow.ChunkedArray, field: pyarrow.Field) -> pyarrow.ChunkedArray:
-    """Convert values to a column's type, or raise BadRowsError if one would change."""
-    try:
-        return values.cast(field.type)
-    except pyarrow.ArrowInvalid as error:
-        reason = f"a value does not fit column {field.name!r} of type {field.type} ({error})"
-        raise BadRowsError(reason) from None

@@ -9,7 +9,7 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from lake_sink.columns import DECIMAL_DIGITS_MAX, BadRowsError, cast, find_field, stored_type
+from lake_sink.columns import DECIMAL_DIGITS_MAX, BadRowsError, as_in_table, find_field, stored_type
 from windowlog.errors import BadArgument
 from windowlog.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
 
@@ -54,14 +54,17 @@ class Mode:
         key, order_by, add = map(spelled, (self.key, self.order_by, self.add))
         return replace(self, key=key, order_by=order_by, add=add)
 
-    def findings(self, frame: pyarrow.Schema) -> Iterator[str]:
-        """Yield the reasons why a frame with these columns does not suit the mode."""
+    def findings(self, frame: pyarrow.Schema, table: pyarrow.Schema | None) -> Iterator[str]:
+        """Yield the reasons why a frame does not suit the mode once it has the table's types."""
+        converted = as_in_table(frame, table)
         for name in (*self.key, *self.order_by, *self.add):
-            field = find_field(frame, name)
+            field = find_field(converted, name)
             if field is None:
                 yield f"the frame lacks the column {name!r}, which mode={self.name!r} uses"
             elif name in self.add and _sum_type(field.type) is None:
                 yield f"column {name!r} in add= is {field.type}, not a number"
+            elif name in self.add and field.type == "float32" and field != find_field(frame, name):
+                yield f"column {name!r} is a 32-bit float, which would round sums of another type"
             elif types.is_nested(field.type) or (
                 name in self.key and types.is_floating(field.type)
             ):
@@ -95,7 +98,7 @@ class Mode:
         sums = numbered.group_by(keys, use_threads=False).aggregate([(n, "sum") for n in terms])
         found = [sums[name] for name in (*keys, *(f"{term}_sum" for term in terms))]
         named = dict(zip((*self.key, *self.add), found, strict=True))
-        return pyarrow.table([cast(named[f.name], f) for f in rows.schema], schema=rows.schema)
+        return pyarrow.table([_narrow(named[f.name], f) for f in rows.schema], schema=rows.schema)
 
     def _newest(self, rows: pyarrow.Table) -> pyarrow.Table:
         ranked = _numbered([rows[name] for name in (*self.key, *self.order_by)])
@@ -138,7 +141,7 @@ class Mode:
         for name in self.add:
             ours, theirs = _wide(new[name]), _wide(old[name])
             total = compute.coalesce(compute.add(ours, theirs), ours, theirs)
-            changed[name] = cast(total, stored.schema.field(name))
+            changed[name] = _narrow(total, stored.schema.field(name))
         columns = [changed.get(name, old[name]) for name in stored.schema.names]
         updated = pyarrow.table(columns, schema=stored.schema)
         return pyarrow.concat_tables([without(stored, pairs["stored"]), updated])
@@ -163,6 +166,15 @@ def _wide(values: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
         return values
     scale = values.type.scale if types.is_decimal(values.type) else 0
     return values.cast(pyarrow.decimal256(DECIMAL_DIGITS_MAX + 20, scale))
+
+
+def _narrow(sums: pyarrow.ChunkedArray, field: pyarrow.Field) -> pyarrow.ChunkedArray:
+    """Give sums their column's type. Floats are rounded, as in any addition."""
+    try:
+        return sums.cast(field.type)
+    except pyarrow.ArrowInvalid as error:
+        reason = f"a value does not fit column {field.name!r} of type {field.type} ({error})"
+        raise BadRowsError(reason) from None
 
 
 def _numbered(columns: Sequence[pyarrow.ChunkedArray]) -> pyarrow.Table:

@@ -18,7 +18,14 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import pyarrow
 
-from lake_sink.columns import BadRowsError, conform, find_field, frame_findings
+from lake_sink.columns import (
+    BadRowsError,
+    BadTypeError,
+    conform,
+    find_field,
+    frame_findings,
+    type_remarks,
+)
 from lake_sink.errors import RowsUnsuitable, TableRolledBack, TableUnsuitable
 from lake_sink.ledger import Entry
 from lake_sink.modes import Mode
@@ -283,11 +290,11 @@ class _Run:
         table = self.table
         findings = [
             *frame_findings(schema, table.columns),
-            *table.mode.findings(schema),
+            *table.mode.findings(schema, table.columns),
             *table.findings(schema),
         ]
         if findings:
-            reason = "; ".join(findings)
+            reason = "; ".join([*findings, *type_remarks(schema, table.columns)])
             raise TableUnsuitable(table=self._where, reason=reason, remedy=_FIT_COLUMNS)
 
     # ------------------------------------------------------------------------
@@ -329,6 +336,10 @@ class _Run:
         except (BadRowsError, TaskError) as error:
             cause = error.__cause__ if isinstance(error, TaskError) else error
             assert isinstance(cause, Exception)
+            if isinstance(cause, BadTypeError):
+                raise TableUnsuitable(
+                    table=self._where, reason=cause, remedy=_FIT_COLUMNS
+                ) from None
             if isinstance(cause, BadRowsError):
                 raise RowsUnsuitable(table=self._where, window_id=window.id, reason=cause) from None
             if isinstance(cause, ImportError):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from lake_sink.columns import BadRowsError, conform
+from lake_sink.columns import BadRowsError, BadTypeError, conform
 from windowlog.access.shipping import shipped
 from windowlog.access.spark import without_jvm_logs
 
@@ -26,8 +26,9 @@ if TYPE_CHECKING:
 # Rows of this size in memory go into one data file. A task needs about twice as much memory.
 FILE_BYTES = 256 * 2**20
 # Spark returns a task's error only as text.
-_FAILURE = re.compile(r"<lake_sink (rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
-_ERRORS: dict[str, Callable[[str], Exception]] = {
+_FAILURE = re.compile(r"<lake_sink (type|rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
+_ERRORS: dict[str, type[Exception]] = {
+    "type": BadTypeError,
     "rows": BadRowsError,
     "module": ImportError,
     "files": OSError,
@@ -88,6 +89,5 @@ def _reporting(step: Callable[..., Any], *arguments: object) -> Any:
     try:
         return step(*arguments)
     except (BadRowsError, ImportError, OSError) as error:
-        kind = "rows" if isinstance(error, BadRowsError) else "files"
-        kind = "module" if isinstance(error, ImportError) else kind
+        kind = next(name for name, known in _ERRORS.items() if isinstance(error, known))
         raise RuntimeError(f"<lake_sink {kind}>{error}</lake_sink>") from None

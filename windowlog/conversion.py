@@ -1,8 +1,8 @@
-"""Converts a frame's columns to the types of a table, without changing any value.
+"""The rule by which every sink decides whether a value fits a column: it must not change.
 
 Arrow and pandas infer types from values, so a column's type can differ from window to window.
 Numbers convert to other numbers, and times to other units. Anything else converts only if it is
-NULL.
+NULL. docs/column_types.md describes the rule, and file_sink/casts.py repeats it in Spark's SQL.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 _SHOWN_LETTERS = 80
+# The precision of Arrow's widest decimal.
+_DIGITS_MAX = 76
 
 
 class Changed(Exception):
@@ -103,6 +105,11 @@ def advice(source: pyarrow.DataType, target: pyarrow.DataType) -> str:
     return ""
 
 
+def integer_limit(kind: pyarrow.DataType) -> float:
+    """Return the first positive number that is too large for this integer type."""
+    return float(2 ** (kind.bit_width - arrow.is_signed_integer(kind)))
+
+
 def is_text(kind: pyarrow.DataType) -> bool:
     """Return whether this is one of Arrow's string types."""
     return bool(arrow.is_string(kind) or arrow.is_large_string(kind) or arrow.is_string_view(kind))
@@ -136,11 +143,14 @@ def _convert(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
     if array.type == target:
         return array
     if array.null_count == len(array):
-        return pyarrow.nulls(len(array), target)
+        return nulls(len(array), target)
     if arrow.is_dictionary(array.type):
         return _convert(array.dictionary_decode(), target)
     if shape_of(target) and shape_of(target) == shape_of(array.type):
-        return _struct(array, target) if arrow.is_struct(target) else _list(array, target)
+        try:
+            return _struct(array, target) if arrow.is_struct(target) else _list(array, target)
+        except (pyarrow.ArrowInvalid, pyarrow.ArrowNotImplementedError):
+            raise Changed(_first_value(array)) from None  # a list of another fixed size
     if not are_related(array.type, target):
         raise Unrelated(_first_value(array))
     result = _cast_exactly(array, target)
@@ -150,6 +160,18 @@ def _convert(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
     return result
 
 
+def nulls(count: int, kind: pyarrow.DataType) -> pyarrow.Array:
+    """Make NULLs whose children, unlike those of `pyarrow.nulls`, suit NOT NULL fields."""
+    return (
+        pyarrow.array([None] * count, kind) if _has_required(kind) else pyarrow.nulls(count, kind)
+    )
+
+
+def _has_required(kind: pyarrow.DataType) -> bool:
+    fields = map(kind.field, range(kind.num_fields))
+    return any(not field.nullable or _has_required(field.type) for field in fields)
+
+
 def _struct(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
     """Match fields by name. A field that only one side has must be NULL."""
     wanted, found = inner_types(target), {}
@@ -157,10 +179,13 @@ def _struct(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
         if field.name in found:
             raise Unrelated(f"a second field {field.name}")
         found[field.name] = _convert(values, wanted.get(field.name, pyarrow.null()))
-    parts = [
-        found[name] if name in found else pyarrow.nulls(len(array), kind)
-        for name, kind in wanted.items()
-    ]
+    parts = []
+    for field in target:
+        values = found[field.name] if field.name in found else nulls(len(array), field.type)
+        if _checked(values, field, array.null_count).null_count and not field.nullable:
+            # Parquet wants a value here even where the whole struct is NULL.
+            values = compute.coalesce(values, nulls(1, pyarrow.struct([field])).field(0)[0])
+        parts.append(values)
     return pyarrow.StructArray.from_arrays(parts, fields=list(target), mask=array.is_null())
 
 
@@ -171,37 +196,78 @@ def _list(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
     # A NULL offset makes its list NULL.
     offsets = pyarrow.concat_arrays([compute.subtract(ends, lengths), ends[-1:]])
     if not arrow.is_map(target):
-        return pyarrow.ListArray.from_arrays(offsets, _convert(lists.flatten(), target.value_type))
+        items = _checked(_convert(lists.flatten(), target.value_type), target.value_field)
+        kind = pyarrow.list_(target.value_field)
+        return pyarrow.ListArray.from_arrays(offsets, items, kind).cast(target)
     keys, items = lists.flatten().flatten()
-    return pyarrow.MapArray.from_arrays(
-        offsets, _convert(keys, target.key_type), _convert(items, target.item_type)
-    )
+    items = _checked(_convert(items, target.item_type), target.item_field)
+    return pyarrow.MapArray.from_arrays(offsets, _convert(keys, target.key_type), items, target)
+
+
+def _checked(values: pyarrow.Array, field: pyarrow.Field, parent_nulls: int = 0) -> pyarrow.Array:
+    if not field.nullable and values.null_count > parent_nulls:
+        raise Changed(f"NULL in the NOT NULL field {field.name}")
+    return values
 
 
 def _cast_exactly(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array | None:
-    """Cast, or return None. Arrow's checked cast still rounds floats, so numbers are cast back."""
+    """Cast, or return None. Arrow's checked cast still rounds floats, so numbers are compared."""
     try:
+        if array.type == pyarrow.float16():
+            array = array.cast(pyarrow.float32())  # Arrow cannot compute with half floats.
+        if target == pyarrow.float16():
+            wide = _cast_exactly(array, pyarrow.float32())
+            fits = wide is not None and _same(wide.cast(target).cast(wide.type), wide)
+            return compute.cast(wide, target) if fits else None
         result = _cast(array, target)
-        if not _is_number(target):
+        if not _is_number(target) or (arrow.is_integer(array.type) and arrow.is_integer(target)):
             return result
-        same = compute.equal(_cast(result, array.type), array)
-        if arrow.is_floating(target):
-            same = compute.or_(same, compute.is_nan(result))
-        if not compute.all(same, min_count=0).as_py():
+        if not arrow.is_floating(array.type) and not arrow.is_floating(target):
+            # Arrow fails to scale some decimals back down, so both sides are scaled up.
+            scale = max(0, _scale(array.type), _scale(target))
+            return result if _same(_scaled_up(result, scale), _scaled_up(array, scale)) else None
+        if not _same(_cast(result, array.type), array):
             return None
         if arrow.is_floating(array.type) and arrow.is_decimal(target):
             # With 18 places, the direct cast turns 19.99 into 19.989999999999998437.
-            printed = _cast(array.cast(pyarrow.string()), target)
-            return compute.if_else(compute.equal(compute.floor(array), array), result, printed)
+            fractions = compute.if_else(compute.equal(compute.floor(array), array), None, array)
+            printed = _cast(fractions.cast(pyarrow.string()), target)
+            return compute.coalesce(printed, result).cast(target)
     except (pyarrow.ArrowInvalid, pyarrow.ArrowNotImplementedError):
         return None
     return result
 
 
+def _scaled_up(array: pyarrow.Array, scale: int) -> pyarrow.Array:
+    """Add decimal places. Arrow would overflow silently, so the middle step checks for room."""
+    own = _scale(array.type)
+    for kind in ((_DIGITS_MAX, own), (_DIGITS_MAX - scale + own, own), (_DIGITS_MAX, scale)):
+        array = array.cast(pyarrow.decimal256(*kind))
+    return array
+
+
+def _scale(kind: pyarrow.DataType) -> int:
+    return int(kind.scale) if arrow.is_decimal(kind) else 0
+
+
+def _same(ours: pyarrow.Array, theirs: pyarrow.Array) -> bool:
+    same = compute.equal(ours, theirs)
+    if arrow.is_floating(ours.type):
+        same = compute.or_(same, compute.is_nan(theirs))
+    return bool(compute.all(same, min_count=0).as_py())
+
+
 def _cast(array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
-    if arrow.is_decimal(target) and not arrow.is_floating(array.type):
+    if arrow.is_integer(array.type) and arrow.is_floating(target):
+        return array.cast(target, safe=False)  # The check refuses 2**60, which a double holds.
+    to_integer = arrow.is_floating(array.type) and arrow.is_integer(target)
+    if to_integer and (compute.max(array).as_py() or 0) >= integer_limit(target):
+        # Some processors make the greatest bigint of 2.0**63, and the cast back hides that.
+        raise pyarrow.ArrowInvalid
+    scales_down = _scale(array.type) > _scale(target) and target.bit_width == array.type.bit_width
+    if arrow.is_decimal(target) and not arrow.is_floating(array.type) and not scales_down:
         # Arrow demands room for the type's largest integer, and rescaling can overflow 128 bits.
-        array = array.cast(pyarrow.decimal256(76, target.scale))
+        array = array.cast(pyarrow.decimal256(_DIGITS_MAX, target.scale))
     elif arrow.is_decimal(array.type) and arrow.is_floating(target):
         array = array.cast(pyarrow.string())  # The direct cast can miss the nearest float.
     return array.cast(target)

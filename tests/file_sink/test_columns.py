@@ -9,6 +9,7 @@ import pyarrow.parquet
 import pytest
 
 from file_sink import FileSink, manifests
+from file_sink.casts import cast_array
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import asked_of_duckdb, rows_by_duckdb, rows_by_pyarrow
@@ -132,6 +133,13 @@ def test_a_first_column_without_a_type_becomes_text(tmp_path):
     assert read(bench) == [None, "late"]
 
 
+def test_half_floats_are_converted_in_both_directions():
+    half = pa.chunked_array([[2.0]], pa.float32()).cast(pa.float16())
+    assert cast_array(half, pa.int64()).to_pylist() == [2]
+    assert cast_array(pa.chunked_array([[2]]), pa.float16()) == half
+    assert cast_array(pa.chunked_array([[2049]]), pa.float16()) is None
+
+
 def test_categories_may_grow(tmp_path):
     bench, many = Bench(tmp_path / "out"), [str(number) for number in range(200)]
     for values, index in ((["a"], pa.int8()), (many, pa.int16())):
@@ -145,8 +153,6 @@ def test_columns_are_added_on_request(tmp_path):
         bench.publish(frame)
     query = f"SELECT v, w FROM read_parquet('{bench.path}/*/*', union_by_name=true)"
     assert asked_of_duckdb(query) == [(1, None), (2, None), (3, 0.5)]
-    with pytest.raises(FrameUnsuitable, match="column V is spelled v"):
-        bench.publish(row(V=4))
     with pytest.raises(BadArgument, match="'add_columns'"):
         FileSink("out", evolve="add")
 

@@ -50,8 +50,8 @@ def test_all_differences_from_the_table_are_named_at_once(lake):
     fields = [pyarrow.field("id", "int64", nullable=False), ("n", "int64"), ("at", "timestamp[us]")]
     lake.create(pyarrow.schema(fields))
     with pytest.raises(TableUnsuitable) as caught:
-        lake.write({"n": [1.5], "at": [MOMENT], "new": [1]})
-    for part in ("NOT NULL column 'id'", "'n' is double", "'at' is timestamp", "no column 'new'"):
+        lake.write({"n": ["1"], "at": [MOMENT], "new": [1]})
+    for part in ("NOT NULL column 'id'", "'n' is string", "'at' is timestamp", "no column 'new'"):
         assert part in str(caught.value)
 
 
@@ -109,3 +109,38 @@ def test_a_missing_struct_with_a_required_field_is_null(lake, options):
     lake.create(pyarrow.schema({"id": "int64", "s": required}))
     lake.write({"id": [1]}, **options)
     assert lake.rows() == [(1, None)]
+
+
+def test_a_struct_with_required_fields_may_be_null_but_its_fields_may_not(lake):
+    required = pyarrow.struct([pyarrow.field("a", "int64", nullable=False)])
+    lake.create(pyarrow.schema({"s": required}))
+    lake.write({"s": [{"a": 1.0}, None]})
+    with pytest.raises(RowsUnsuitable, match="NULL in the NOT NULL field a"):
+        lake.write({"s": [{"a": 1.0}, {"a": None}]})
+    assert lake.rows() == [(None,), ({"a": 1},)]
+
+
+def test_an_unrelated_type_is_the_tables_fault_and_not_the_rows(lake):
+    lake.write({"n": [1]})
+    with pytest.raises(TableUnsuitable, match="'n' is string in the frame, but int64"):
+        lake.write({"n": ["1"]})
+
+
+def test_keys_and_sums_are_converted_before_they_are_merged(lake):
+    lake.create(pyarrow.schema({"id": "int32", "n": pyarrow.decimal128(12, 2)}))
+    for _ in range(2):
+        lake.write({"id": [1.0, 1.0], "n": [19.99, 0.1]}, mode="accumulate", key="id", add="n")
+    assert lake.rows() == [(1, Decimal("40.18"))]
+
+
+@pytest.mark.parametrize(
+    ("columns", "message"),
+    [
+        ({"id": "int64", "n": "float32"}, "would round sums"),
+        ({"id": "float64", "n": "int64"}, "cannot identify"),
+    ],
+)
+def test_a_mode_is_checked_against_the_tables_types(lake, columns, message):
+    lake.create(pyarrow.schema(columns))
+    with pytest.raises(TableUnsuitable, match=message):
+        lake.write({"id": [1, 1], "n": [2**24, 1]}, mode="accumulate", key="id", add="n")

@@ -4,6 +4,7 @@ import pickle
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
+import pyarrow
 import pytest
 
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
@@ -81,3 +82,12 @@ def test_a_stream_skips_the_batch_that_spark_repeats(spark, lake, tmp_path):
     run("b")
     run("c")
     assert lake.rows() == [("a",), ("b",), ("c",)]
+
+
+def test_tasks_convert_values_and_report_an_unrelated_type(spark, lake):
+    lake.create(pyarrow.schema({"price": pyarrow.decimal128(12, 2)}))
+    one = spark.range(0, 1, numPartitions=1)
+    lake.write(one.selectExpr("CAST(19.99 AS decimal(38, 9)) AS price"), load="executors")
+    with pytest.raises(TableUnsuitable, match="'price' is string in the frame"):
+        lake.write(one.selectExpr("'1' AS price"), load="executors")
+    assert lake.rows() == [(Decimal("19.99"),)]
