@@ -51,6 +51,7 @@ from windowlog.errors import (
     RecordTorn,
     SinkUsedAlone,
 )
+from windowlog.modes import WriteMode, check_supported
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
@@ -537,6 +538,7 @@ class FileSink(Sink):
             with a warning, "add_columns" adds them, and "fail" refuses them. Other columns are
             converted to their published types, or refused if that would change a value. "any"
             writes every window as it is.
+        mode: "append" (default) or `append()`. The sink has no other mode.
 
     Raises:
         BadArgument: An argument is invalid, or the path is on an object store.
@@ -573,7 +575,9 @@ class FileSink(Sink):
         rollup: int | None = None,
         storage: Tree | str | None = None,
         evolve: str = "warn",
+        mode: str | WriteMode = "append",
     ) -> None:
+        check_supported(mode, "FileSink", ("append",))
         self._path, self._tree = tree_of(path, storage)
         self._settings = checked_settings(
             format=format,

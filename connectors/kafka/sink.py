@@ -33,6 +33,7 @@ from connectors.kafka.writing.transaction import Move, Transactions
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone
+from windowlog.modes import WriteMode, check_supported
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
@@ -88,6 +89,7 @@ class KafkaSink(Sink):
         stall_timeout_s: Seconds without an answer before a call fails. Default: 60.
         ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
             Default: "windowed".
+        mode: "append" (default) or `append()`. The sink has no other mode.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -113,7 +115,9 @@ class KafkaSink(Sink):
         transaction_timeout_s: float | None = None,
         stall_timeout_s: float = 60,
         ledger_prefix: str = "windowed",
+        mode: str | WriteMode = "append",
     ) -> None:
+        check_supported(mode, "KafkaSink", ("append",))
         settings = connection_settings(bootstrap_servers, client, stall_timeout_s)
         if compression is not None:
             check_choice("compression", compression, ("gzip", "snappy", "lz4", "zstd"))

@@ -1,12 +1,16 @@
 """Every sink takes a mode as a name with options and as a value, and stores the same identity."""
 
 import pickle
+from functools import partial
 
 import pyarrow
 import pytest
 
 import lake_sink
+from connectors import KafkaSink
+from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
+from tests.file_sink.readers import rows_by_pyarrow
 from tests.jdbc_sink.windows import ask
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from windowed.testing.sink_story import Story
@@ -140,3 +144,23 @@ def test_the_modes_of_tables_have_their_own_options(tmp_path, options, message):
 def test_a_lake_names_what_it_does_not_support(tmp_path, kind, mode, named):
     with pytest.raises(BadArgument, match=f"^{named}.*JdbcSink"):
         kind(tmp_path).sink(mode=mode)
+
+
+def test_a_folder_may_switch_the_spelling(tmp_path):
+    spellings = ({}, {"mode": "append"}, {"mode": append()})
+    hold_one_window_each([FileSink(tmp_path / "out", **given) for given in spellings])
+    assert rows_by_pyarrow(tmp_path / "out", ("n",)) == [(1,), (2,), (3,)]
+
+
+@pytest.mark.parametrize(
+    "make",
+    [partial(FileSink, "out"), partial(KafkaSink, "127.0.0.1:9", "t")],
+    ids=["file", "kafka"],
+)
+def test_files_and_topics_only_append(make):
+    assert make().identity() == make(mode="append").identity() == make(mode=append()).identity()
+    for mode in ("upsert", upsert("id"), accumulate("id", add="n"), replace_window()):
+        with pytest.raises(BadArgument, match=r"^mode=.*supports 'append'\..*JdbcSink"):
+            make(mode=mode)
+    with pytest.raises(BadArgument, match=r"^mode='overwrite'.*supports 'append'"):
+        make(mode="overwrite")
