@@ -13,8 +13,8 @@ PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 # The Python for new environments: make PYTHON=/path/to/python3.12 test. The default is the newest one installed.
 export PYTHON ?=
 
-.PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount demo test cover check \
-	kill bench oldest spark-versions server-versions mysql soak services services-stop wheel clean
+.PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount demo test test-rest test-all \
+	cover check kill bench oldest spark-versions server-versions mysql soak services services-stop wheel clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -22,7 +22,9 @@ help:
 	@echo "make kafka-wordcount       run the same demo with input from a local Kafka broker"
 	@echo "make postgresql-wordcount  run the same demo with the counts in a local PostgreSQL"
 	@echo "make lake-wordcount        run the same demo with a Delta table and the log in a local S3 server"
-	@echo "make test                  run the tests: WORKERS=$(WORKERS)"
+	@echo "make test                  run the quick tests, which need only Python and Java: WORKERS=$(WORKERS)"
+	@echo "make test-all              also run the slow tests, and those on real servers, which it installs"
+	@echo "make test-rest             run only what test-all adds to test"
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
 	@echo "make kill                  kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
@@ -54,6 +56,12 @@ lake-wordcount: .venv/ready
 	@$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server s3
 
 test: .venv/ready
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) -m "not soak and not (server or slow)"
+
+test-rest: .venv/ready
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) -m "not soak and (server or slow)"
+
+test-all: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL)
 
 cover: .venv/ready
@@ -81,10 +89,13 @@ oldest:
 spark-versions: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark "$(SPARK)"
 
+spark-4.%: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark 4.$*
+
 server-versions: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.server_versions -m "soak or not soak" --timeout 3600 $(PARALLEL)
 
-# `make test` has MariaDB, which accepts statements that MySQL refuses.
+# `make test-all` has MariaDB, which accepts statements that MySQL refuses.
 mysql: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.server_versions --only mysql-server=8.4 tests/connectors/table
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import servers, speed
+from tests import servers, speed, tiers
 from tests.machine import absent, need_java, on_ci
 
 if TYPE_CHECKING:
@@ -77,7 +77,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep the tests of one Spark session or server on one worker, and start long groups first."""
+    """Mark the tiers, keep each Spark session or server on one worker, and start long groups."""
+    for item in items:
+        tiers.mark(item)
     if server := config.getoption("--server"):
         items[:] = [item for item in items if _uses(item, server)]
     if not hasattr(config, "workerinput"):
@@ -99,13 +101,20 @@ def _uses(item: pytest.Item, server: str) -> bool:
 def _group(item: pytest.Item) -> str:
     if item.path.parent.name == "secured":
         return "secured"
-    fixtures = getattr(item, "fixturenames", [])
-    if {"spark_cluster", "spark_connect"} & set(fixtures):
+    fixtures = tiers.fixtures_of(item)
+    if {"spark_cluster", "spark_connect"} & fixtures:
         return "cluster"
     # Each server starts once. Its group has its own Spark session, which spreads the Spark tests.
     # Database servers start in a second or two, so each worker has its own and they need no group.
     shared = (name for name in ("hdfs", "kafka", "rabbitmq", "spark") if name in fixtures)
     return next(shared, item.nodeid.partition("::")[0])
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Keep servers out of `make test`."""
+    with tiers.refusing_servers(item):
+        return (yield)
 
 
 def pytest_collection_finish() -> None:
@@ -168,6 +177,12 @@ def spark_jars() -> str:
 def windowed_spark(spark: SparkSession) -> SparkSession:
     """Let examples from the manual, which use the kit's fixture, run on the shared session."""
     return spark
+
+
+@pytest.fixture(scope="session")
+def outside() -> None:
+    """Use this in a test or fixture that starts its own server, downloads or installs something,
+    or needs a system program. It keeps the test out of `make test`."""
 
 
 @pytest.fixture(scope="session")

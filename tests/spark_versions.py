@@ -27,7 +27,7 @@ _CORE = {
     "connectors/files/reading/test_local_copy.py": [],
     "connectors/files/reading/test_readers.py": [],
     "connectors/files/reading/test_record_count.py": [],
-    "connectors/decoding/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
+    "windowlog/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
     "windowed/spark/test_frames.py": [],
     "windowed/spark/test_session.py": [
         "test_the_active_session_takes_sql_settings_and_warns_of_the_others",

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import re
 
+import pytest
+
 from tests.architecture.source import (
     ROOT,
     Source,
@@ -20,6 +22,7 @@ COLUMNS_MAX = 100
 MARKS = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
 
 
+@pytest.mark.slow
 def test_functions_are_short() -> None:
     """At most 40 lines, the docstring apart."""
     lengths = {

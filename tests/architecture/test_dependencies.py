@@ -6,6 +6,7 @@ import re
 import sys
 from importlib import metadata
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -83,6 +84,7 @@ def test_packages_with_private_calls_are_bounded_by_their_next_minor_version():
     assert sorted(names) == sorted(bounded)
 
 
+@pytest.mark.slow
 def test_dev_installs_every_package_that_is_imported():
     declared = installed_with("dev")
     # test_firebird.py installs that driver for a process of its own.

@@ -17,6 +17,8 @@ import pytest
 from tests.architecture.source import PRODUCT, ROOT, files
 from tests.machine import need_java
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 # A test environment borrows our packages, except the kit and those that it must work without.
 NOT_BORROWED = re.compile("windowed|pandas|polars|numpy|hypothesis|__pycache__")
 

@@ -6,6 +6,7 @@ from benchmarks import csv_small_windows, csv_throughput
 from benchmarks.against_stream import Sizes
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize(
     ("module", "sizes", "limits"),

@@ -69,6 +69,7 @@ def _check(found: Result, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None
     assert said == len(promised) > 0
 
 
+@pytest.mark.slow
 def test_overhead_without_spark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both jobs without Spark; every window counts its steps."""
     monkeypatch.setattr(overhead, "WARM_UP", 2)
@@ -92,6 +93,7 @@ def test_overhead_with_spark(
     assert [row[0] for row in found.grids[0].rows] == ["memory", "files", "spark"]
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_small_windows(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -143,6 +145,7 @@ def test_log_on_hdfs(hdfs: HdfsService, tmp_path: Path, monkeypatch: pytest.Monk
     assert [row[0] for row in found.grids[0].rows] == ["log append", "write and rename by hand"]
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_file_sink(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both rivals write every row, and a window's steps are told."""

@@ -34,7 +34,7 @@ def test_each_option_stands_there() -> None:
 def test_every_case_names_a_test() -> None:
     """The last cell of each row."""
     named = re.findall(r"\| `([a-z_]{15,})` \|$", TEXT, re.MULTILINE)
-    places = ("**/test_hdfs*.py", "jdbc_sink/spool/test_folders.py")
+    places = ("**/test_hdfs*.py", "jdbc_sink/loads/spool/test_folders.py")
     code = "".join(path.read_text() for place in places for path in TESTS.glob(place))
     assert len(named) > 26
     assert [name for name in named if f"def test_{name}(" not in code] == []

@@ -10,14 +10,14 @@ import pytest
 from connectors.kafka.cluster.security import PROTOCOLS, security_protocol
 from tests.docs.blocks import DOCS, module_of
 
-TESTS = [DOCS.parent / "tests" / folder for folder in ("connectors/kafka", "kill")]
+TESTS = [DOCS.parent / "tests" / folder for folder in ("connectors", "kill", "windowlog")]
 
 
 def test_every_case_names_a_test_that_is_there() -> None:
     """The last column of the tables."""
     rows = [line for line in (DOCS / "kafka.md").read_text().splitlines() if line[:2] == "| "]
     named = set(re.findall(r"`(\w+)` \|$", "\n".join(rows), re.MULTILINE))
-    text = "".join(path.read_text() for folder in TESTS for path in folder.glob("test_*.py"))
+    text = "".join(path.read_text() for folder in TESTS for path in folder.rglob("test_*.py"))
     there = set(re.findall(r"^def test_(\w+)\(", text, re.MULTILINE))
     assert len(named) > 40
     assert sorted(named - there) == []

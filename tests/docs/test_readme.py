@@ -85,6 +85,7 @@ def test_the_existing_jobs_write_their_rows_once(spark, folder):
         assert connection.sql("FROM orders ORDER BY 1").fetchall() == [("nightly",), ("streamed",)]
 
 
+@pytest.mark.slow
 def test_a_command_that_imports_the_example_runs_nothing(folder: Path) -> None:
     """Nothing is made by looking."""
     command = [sys.executable, "-m", "windowed", "show", f"{PROGRAM}:pipeline"]

@@ -50,6 +50,7 @@ def test_each_refusal_has_a_section_and_is_found_by_its_code(letter: str) -> Non
     assert re.search(rf"^\| {code} \| .* \| \[{letter}\]\(#{anchor}\) \|$", TEXT, re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ONE_EACH, ids=lambda case: case.name)
 def test_a_message_is_found_by_its_words(case: Case, tmp_path: Path) -> None:
     """The first table has them, with … for what differs from time to time."""

@@ -30,6 +30,7 @@ def run(name: str, sinks: dict[str, JdbcSink], windows: int) -> None:
     ).run(None, progress=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", DATABASES)
 @pytest.mark.parametrize("schema", ["", "main."])
 def test_one_ledger_of_many_pipelines_and_sinks_is_read_in_plain_sql(

@@ -37,6 +37,7 @@ def offset(layout: str, after: bool = False) -> int:
     return 2 * list(LAYOUTS).index(layout) + after
 
 
+@pytest.mark.slow
 @variants(
     ("windows", False, 9),
     ("files", True, 9),

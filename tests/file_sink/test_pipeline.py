@@ -22,6 +22,7 @@ WINDOWS = [[("a", 1), ("b", 2)], [], [("b", 4), ("a", 3)]]
 ROWS = Counter(row for window in WINDOWS for row in window)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_fsync")
 @variants("windows", layout=["windows", "files"])
 def test_a_pipeline_may_be_killed_everywhere(quick_folder: Path, layout: str) -> None:
@@ -63,6 +64,7 @@ def test_files_and_a_table_hold_the_same(tmp_path: Path) -> None:
     assert Counter(rows_by_duckdb(tmp_path / "out")) == ROWS
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_fsync")
 @pytest.mark.parametrize("count", [110, pytest.param(100_000, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("layout", ["windows", "files"])

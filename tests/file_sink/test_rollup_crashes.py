@@ -51,6 +51,7 @@ def check_end(world: World) -> None:
     world.check_end()
 
 
+@pytest.mark.slow
 @variants(("windows", False, 9), ("partitions", True, 9), layout=LAYOUTS, after=SIDES, step=STEPS)
 def test_a_roll_up_may_die_at_every_step(
     quick_folder: Path, layout: str, after: bool, step: int
@@ -100,6 +101,7 @@ def test_every_step_of_a_roll_up_may_fail_once(
     assert each(fails, step, offset(layout, after)) > 60
 
 
+@pytest.mark.slow
 @variants(("partitions", 9), layout=LAYOUTS, step=STEPS)
 def test_a_roll_up_may_pause_at_every_step(quick_folder: Path, layout: str, step: int) -> None:
     """Meanwhile a driver publishes more, and another roll-up joins all. ‡"""

@@ -27,6 +27,7 @@ def world_of(base: Path, layout: str) -> World:
     return World(base, LAYOUTS[layout], [*SMALL], LocalStorage(base / "log"))
 
 
+@pytest.mark.slow
 @variants(
     ("windows", "only removals reached the disk", 9), layout=LAYOUTS, choice=CHOICES, step=STEPS
 )
@@ -59,6 +60,7 @@ def test_a_power_cut_before_any_system_call_of_a_roll_up_loses_no_row(
     assert each(cuts, 4 * step, list(LAYOUTS).index(layout)) > 150
 
 
+@pytest.mark.slow
 @variants("files", layout=LAYOUTS)
 def test_a_kill_and_later_a_power_cut_lose_no_row(quick_folder: Path, layout: str) -> None:
     """What a killed roll-up did shows, and is not durable: a driver must not build on it. ‡"""

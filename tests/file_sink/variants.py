@@ -1,4 +1,4 @@
-"""Which variants of a slow test run in `make test`. All others run in `make soak`."""
+"""Which variants of a slow test run in `make test-all`. All others run in `make soak`."""
 
 import functools
 import itertools
@@ -10,7 +10,7 @@ def variants(*quick, **values):
     """Parametrize with every combination of `values`, and mark all but the `quick` ones soak."""
     cases = list(itertools.product(*values.values()))
     chosen = [case if isinstance(case, tuple) else (case,) for case in quick]
-    assert chosen, "every test has a variant in `make test`"
+    assert chosen, "every test has a variant in `make test-all`"
     assert all(case in cases for case in chosen), chosen
     marked = [pytest.param(*case) if case in chosen else soak(*case) for case in cases]
     return pytest.mark.parametrize(tuple(values), marked)

@@ -36,6 +36,7 @@ def test_null_of_any_type_fits_every_column(tmp_path, database, kind):
     assert bench.ask("SELECT * FROM words") == [(None,) * 4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "declared", "good", "stored", "bad"),
     [
@@ -89,6 +90,7 @@ def test_only_a_value_that_would_change_is_refused(tmp_path, database, declared,
     assert bench.ask("SELECT x FROM words") == [(value,) for value in stored]
 
 
+@pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(
     ("mode", "expected"),
@@ -192,6 +194,7 @@ def test_records_of_unknown_size_are_spooled_and_converted_there(tmp_path, spark
     assert bench.ask("SELECT * FROM words") == [(0.0, None), (1.0, None), (2.0, None)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["duckdb", "postgresql"])
 @pytest.mark.parametrize(
     ("mode", "constraint", "expected"),

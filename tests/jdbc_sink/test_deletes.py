@@ -97,6 +97,7 @@ def random_window(chance, number):
     return rows if number % 2 else rows + chance.sample(rows, 3)
 
 
+@pytest.mark.slow
 @every_load
 @pytest.mark.parametrize("seed", [1, *map(soak, range(2, 4))])
 def test_random_changes_give_the_rows_of_a_dict(table, seed):
@@ -148,6 +149,7 @@ def test_a_new_key_takes_over_the_unique_value_of_a_deleted_one(table):
     assert table.rows() == [(1, 2, "a"), (2, 2, "b"), (3, 2, "c")]
 
 
+@pytest.mark.slow
 @every_load
 def test_only_the_bad_changes_become_dead_letters(table):
     table.ask(STRICT)

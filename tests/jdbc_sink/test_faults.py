@@ -192,6 +192,7 @@ RUNS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("database", "effect", "after"), RUNS)
 def test_each_statement_may_fail_and_each_row_takes_effect_once(
     quick_folder: Path,
@@ -223,6 +224,7 @@ def test_each_statement_may_fail_and_each_row_takes_effect_once(
     assert at > 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "effect"),
     [

@@ -21,6 +21,7 @@ from windowlog.wiring import Held
 HOSTILE = ("it's", 'say "no"', "back\\slash", "100 %s", ":name $1 ?", "'; DROP TABLE x; --", "é\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", HOSTILE)
 @everywhere
 def test_names_and_positions_come_back_as_they_were(

@@ -32,6 +32,7 @@ def run(name: str, sinks: dict[str, JdbcSink], log: WindowLog, words: str = "ab"
     ).run(None, progress=False)
 
 
+@pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(
     "arguments",

@@ -58,6 +58,7 @@ def test_a_pipeline_fills_several_tables(tmp_path: Path, database: str) -> None:
     ]
 
 
+@pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize("gone", ["words", "log"])
 def test_a_table_that_is_gone_is_missed_at_the_next_start(

@@ -42,6 +42,7 @@ def check(tmp_path: Path, database: str, case: Case, expected: Any) -> None:
     assert repr(given(bench, "x", case.kind)) == repr([None, expected, None])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["duckdb", *SERVERS])
 @pytest.mark.parametrize("mode", ["append", "upsert", "last"])
 def test_each_mode_gives_back_what_was_given(tmp_path, database, mode):
@@ -78,12 +79,14 @@ def test_what_a_server_would_change_is_refused(tmp_path, database, case):
     check(tmp_path, database, case, getattr(case, database))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_sqlite_gives_back_what_was_given(tmp_path: Path, case: Case) -> None:
     """By Python's own driver: in one form for each type."""
     check(tmp_path, "sqlite", case, case.sqlite)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "kind", "value", "shown"),
     [

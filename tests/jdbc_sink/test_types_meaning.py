@@ -131,6 +131,7 @@ def test_intervals_add_up_and_compare_as_numbers_do(tmp_path: Path, database: st
     assert bench.ask("SELECT total, low, high FROM words") == expected
 
 
+@pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(
     ("mode", "expected"),

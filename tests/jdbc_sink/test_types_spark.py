@@ -36,6 +36,7 @@ def stage(bench: Bench, frame: DataFrame) -> None:
     bench.sink.hold(window)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("load", ["driver", "executors"])
 @everywhere

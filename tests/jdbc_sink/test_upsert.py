@@ -82,6 +82,7 @@ def test_the_newest_row_of_a_key_stays(
     assert stored(bench) == expected
 
 
+@pytest.mark.slow
 @with_statement_sizes(1, soaked=[2])
 @pytest.mark.parametrize(
     ("mode", "window"),
@@ -105,6 +106,7 @@ def test_different_rows_none_of_which_is_the_newest_are_refused(
     assert bench.ask("SELECT window_id FROM window_ledger") == [(1,)]
 
 
+@pytest.mark.slow
 @everywhere
 def test_where_windows_end_makes_no_difference(tmp_path: Path, database: str) -> None:
     """The same rows in one window, in two and each in its own."""

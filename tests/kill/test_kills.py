@@ -43,6 +43,7 @@ def test_a_spark_driver_killed_leaves_exactly_the_plans_it_held(tmp_path: Path) 
     assert tally.windows > 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", [pytest.param("duckdb", marks=pytest.mark.soak), "sqlite"])
 @pytest.mark.parametrize("mode", sorted(MODES))
 def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> None:
@@ -76,6 +77,7 @@ def test_a_spark_driver_is_killed_and_another_session_finishes(tmp_path, spark):
     checker.finished()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_files_survive_kills(quick_folder: Path, layout: str) -> None:
     """Each layout: what is visible after each kill are whole windows (files, where they appear one
@@ -95,6 +97,7 @@ def test_files_that_spark_wrote_survive_kills(quick_folder: Path, layout: str) -
     assert spark_gear.run(world, rounds=1).windows > 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", [name for name in LAYOUTS if name != "rolled"])
 def test_the_check_notices_files_that_are_lost_or_doubled(quick_folder: Path, layout: str) -> None:
     """And such as are none of the sink's."""
@@ -116,6 +119,7 @@ def test_the_check_notices_files_that_are_lost_or_doubled(quick_folder: Path, la
         checker.check()
 
 
+@pytest.mark.slow
 def test_the_check_notices_a_lost_row_and_a_doubled_one(tmp_path: Path) -> None:
     """The check is no rubber stamp: a count changed by hand is a violation."""
     world = World(tmp_path / "world", plain_gear.new_rng(7))

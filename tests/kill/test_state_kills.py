@@ -25,6 +25,7 @@ def made(folder: Path, web: str = "here", hdfs: str = "here") -> World:
     return World(folder / "world", plain_gear.new_rng(23), variant)
 
 
+@pytest.mark.slow
 def test_totals_survive_kills(quick_folder: Path) -> None:
     """Each moment of a state and of its sink, and some at random."""
     world = made(quick_folder)
@@ -50,6 +51,7 @@ def test_a_kill_while_the_state_is_rebuilt_changes_nothing(quick_folder: Path) -
     checker.finished()
 
 
+@pytest.mark.slow
 def test_checkpoints_of_drivers_killed_in_a_row_are_deleted(quick_folder: Path) -> None:
     world = made(quick_folder)
     checker, tally = Checker(world), Tally()

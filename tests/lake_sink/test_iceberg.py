@@ -27,6 +27,7 @@ def hold_windows(sink, count):
     sink.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, SUMS], ids=["append", "accumulate"])
 def test_snapshots_and_manifests_do_not_pile_up(iceberg, options):
     hold_windows(iceberg.sink(keep_snapshots=3, **options), 25)

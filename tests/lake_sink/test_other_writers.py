@@ -59,6 +59,7 @@ def test_a_window_is_committed_on_top_of_another_programs_rows(lake, begin, opti
     assert lake.rows() == [("a", 1), *([("b", 6)] if options else [("b", 2), ("b", 4)])]
 
 
+@pytest.mark.slow
 @BOTH_MODES
 def test_of_drivers_that_commit_one_window_together_exactly_one_wins(lake, begin, options):
     story = begin(**options)
@@ -119,6 +120,7 @@ def test_abandoned_files_are_deleted(lake, begin):
 # Rollbacks
 
 
+@pytest.mark.slow
 @BOTH_MODES
 def test_the_next_start_replays_the_windows_that_were_rolled_back(lake, tmp_path, options, caplog):
     run(lake, tmp_path, 1, **options)

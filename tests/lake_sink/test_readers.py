@@ -25,6 +25,7 @@ from windowed.recovery.refusals import LogMismatch
 from windowed.testing.services import ServiceUnavailable
 
 pytestmark = [
+    pytest.mark.usefixtures("outside"),
     pytest.mark.spark,
     # Many pipelines here start on a table that Spark has filled.
     pytest.mark.filterwarnings("ignore::windowed.errors.TargetNotEmpty"),

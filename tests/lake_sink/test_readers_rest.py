@@ -12,7 +12,7 @@ from tests.machine import need_java
 from windowed.testing import SinkContract
 
 # The catalog is a JVM of its own.
-pytestmark = pytest.mark.soak
+pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("outside")]
 
 
 @pytest.fixture(scope="module")

@@ -44,6 +44,7 @@ def test_tasks_write_to_s3(spark, lake_on_s3):
     assert lake_on_s3.rows() == [(0,), (1,), (2,), (3,)]
 
 
+@pytest.mark.slow
 def test_a_task_reports_bad_rows_and_no_other_tasks_files_are_committed(spark, lake):
     lake.write(spark.range(1).selectExpr("CAST(id AS int) AS n"), load="driver")
     frame = spark.range(0, 2, numPartitions=2).selectExpr("id * 4294967296 AS n")
@@ -65,6 +66,7 @@ def test_a_variant_is_refused_instead_of_stored_as_bytes(spark, delta):
         delta.write(spark.sql("SELECT parse_json('{}') AS v"))
 
 
+@pytest.mark.slow
 def test_a_stream_skips_the_batch_that_spark_repeats(spark, lake, tmp_path):
     source, checkpoint = tmp_path / "in", tmp_path / "checkpoint"
     source.mkdir()

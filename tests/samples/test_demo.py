@@ -33,6 +33,7 @@ pipeline.run(None, listeners=[Stall()])
 """
 
 
+@pytest.mark.slow
 @pytest.mark.kill
 @pytest.mark.parametrize("database", ["duckdb", "postgresql"])
 def test_the_demo_kills_restarts_and_compares(tmp_path, monkeypatch, capsys, request, database):

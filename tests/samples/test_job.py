@@ -39,6 +39,7 @@ def _counted(spark: SparkSession, lines: list[str]) -> dict[str, int]:
     return {row["word"]: row["count"] for row in count_words(frame).collect()}
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("line", CASES)
 def test_a_word_is_a_run_of_ascii_letters_digits_and_underscores(

@@ -14,10 +14,11 @@ SAMPLE = ROOT / "samples/orders"
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("on_server", [False, True], ids=["duckdb", "postgresql"])
-def test_orders_are_added_up_or_rejected_once(on_server, spark, request, tmp_path, monkeypatch):
+@pytest.mark.parametrize("kind", ["duckdb", "postgresql"])
+def test_orders_are_added_up_or_rejected_once(kind, spark, request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("ORDERS_DATABASE", raising=False)
+    on_server = kind == "postgresql"
     if on_server:
         url = request.getfixturevalue("postgresql_url")
         monkeypatch.setenv("ORDERS_DATABASE", url)

@@ -117,6 +117,7 @@ def test_what_is_added_is_counted_by_the_next_run(place: Place, one_session: Non
     assert words_in_database(place.database) == words_in_files(place.texts)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_counts_of_each_window_are_written_as_files_too(
     place: Place, one_session: None, capsys: pytest.CaptureFixture[str]
@@ -292,6 +293,7 @@ def test_follow_counts_what_comes_until_it_is_told_to_stop(place: Place) -> None
     assert words_in_database(place.database) == words_in_files(place.texts)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_a_signal_for_the_whole_group_lets_the_window_finish(
     place: Place, one_session: None

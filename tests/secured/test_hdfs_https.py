@@ -25,6 +25,8 @@ from windowlog.access.hdfs_path import parse_place
 from windowlog.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 
 @pytest.fixture
 def other(tmp_path: Path) -> str:

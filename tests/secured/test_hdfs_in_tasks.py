@@ -20,6 +20,8 @@ from windowlog.storage import HdfsStorage
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 
 @pytest.mark.spark
 @pytest.mark.soak

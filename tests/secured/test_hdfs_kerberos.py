@@ -6,7 +6,7 @@
 | none, or ended | StorageUnsuitable at once, with what to do |
 | ended in a run | the run goes on while the name node's cookie is good; a new ticket is taken up |
 
-Not in `make test`: the extra `kerberos` is built from source, with the system's libkrb5-dev.
+Not in `make test-all`: the extra `kerberos` is built from source, with the system's libkrb5-dev.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from windowlog.access.hdfs_path import name_nodes
 from windowlog.errors import BadArgument, StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
-pytestmark = pytest.mark.soak
+pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("outside")]
 
 # How long a name node believes its cookie; 10 hours unless said.
 COOKIE_S = 3

@@ -25,6 +25,8 @@ from tests.secured.world import SecuredHdfs, secured_hdfs
 from windowlog.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 # Long enough for two windows on a busy machine.
 TOKEN_S = 30
 

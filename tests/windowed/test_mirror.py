@@ -193,6 +193,7 @@ def test_an_input_reads_neither_side(tmp_path: Path) -> None:
             )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("required", [True, False])
 def test_a_driver_may_die_anywhere(required: bool) -> None:
     """Before and after everything it does; the sink has each row once."""

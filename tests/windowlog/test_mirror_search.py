@@ -38,6 +38,7 @@ def _name(setting: Setting) -> str:
     return f"{setting}".partition("(")[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setting",
     [*SETTINGS, *(pytest.param(setting, marks=pytest.mark.soak) for setting in LARGE)],
@@ -135,6 +136,7 @@ class NeverLevel(MirroredStorage):
         """Nothing is brought."""
 
 
+@pytest.mark.slow
 def test_a_folder_that_is_not_filled_loses_windows_with_the_mirror() -> None:
     """The next machine counts what only the mirror has."""
     found = Search(Setting((ONE, TWO), kind=NeverLevel)).explore()

@@ -98,6 +98,7 @@ def test_a_plan_without_parts_is_empty() -> None:
     assert not Plan((Part("a", {}),), 3, records=0).empty
 
 
+@pytest.mark.slow
 def test_time_is_written_in_utc_with_microseconds() -> None:
     """Wherever it was taken; and comes back as the same moment."""
     cet = timezone(timedelta(hours=1))

@@ -99,6 +99,7 @@ def test_a_decimal_is_the_same_number_or_none(
         assert len(found["a"].as_tuple().digits) <= digits
 
 
+@pytest.mark.slow
 def test_a_task_needs_nothing_of_ours(tmp_path: Path) -> None:
     """It decodes in a process that cannot import this package, as it does here."""
     sent = pickled(DECODER)

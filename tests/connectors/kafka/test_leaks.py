@@ -146,6 +146,7 @@ def test_no_secret_is_in_python_logs_plans_or_files(
     assert not found_in(output.encode() + files, words)
 
 
+@pytest.mark.usefixtures("outside")
 @pytest.mark.spark
 @pytest.mark.usefixtures("spark_jars")
 def test_spark_redacts_the_secrets_in_its_options(listeners, spark):

@@ -121,6 +121,8 @@ def test_the_sink_and_the_log_may_share_the_database(postgresql_url, tmp_path):
     assert ask(postgresql_url, "TABLE copied") == ask(postgresql_url, "TABLE orders")
 
 
+@pytest.mark.usefixtures("outside")
+@pytest.mark.slow
 def test_prepared_transactions_and_a_standby(tmp_path):
     """Both need a server of their own."""
     settings = servers.QUICK_POSTGRESQL | {"max_prepared_transactions": "2"}

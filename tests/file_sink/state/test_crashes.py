@@ -23,6 +23,7 @@ STEPS_MIN = 100
 STEPS = (13, 1)
 
 
+@pytest.mark.slow
 @variants((False, 1, 13), (True, 3, 13), after=[False, True], every=[1, 3], step=STEPS)
 def test_a_driver_may_die_at_every_step(
     tmp_path: Path, no_fsync: None, after: bool, every: int, step: int
@@ -67,6 +68,7 @@ def test_every_step_may_fail_once(tmp_path: Path, no_fsync: None, after: bool, s
     assert at > STEPS_MIN
 
 
+@pytest.mark.slow
 @variants(13, step=STEPS)
 def test_a_second_driver_at_every_step(tmp_path: Path, no_fsync: None, step: int) -> None:
     """It drains while the first one pauses; the first one is fenced, or does no harm; a third one

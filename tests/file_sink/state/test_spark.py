@@ -50,7 +50,7 @@ def test_an_undisturbed_next_run_replays_nothing(tmp_path: Path, spark: SparkSes
     assert held(sink) == expected(WINDOWS[:2])
 
 
-# `make test` has one such crash with Spark below, and many without Spark in test_crashes.py.
+# `make test-all` has one such crash with Spark below, and many without Spark in test_crashes.py.
 @pytest.mark.soak
 def test_a_driver_dies_and_the_next_goes_on(tmp_path: Path, spark: SparkSession) -> None:
     """Before and after what it does: the totals are those of every word once."""
@@ -67,6 +67,7 @@ def test_a_driver_dies_and_the_next_goes_on(tmp_path: Path, spark: SparkSession)
                 return
 
 
+@pytest.mark.slow
 def test_a_replay_begins_at_the_newest_checkpoint(tmp_path: Path, spark: SparkSession) -> None:
     """A driver that dies in window 4 leaves checkpoint 2: windows 3 and 4 are run again, and the
     sink, which holds 3, gets nothing of that twice."""
@@ -85,6 +86,7 @@ def test_a_replay_begins_at_the_newest_checkpoint(tmp_path: Path, spark: SparkSe
     assert held(sink) == expected(WINDOWS[:4])
 
 
+@pytest.mark.slow
 def test_an_unchanged_state_is_written_for_its_checkpoints(
     tmp_path: Path, spark: SparkSession
 ) -> None:
@@ -144,6 +146,7 @@ def test_outputs_and_state_are_computed_once(tmp_path: Path, spark: SparkSession
             assert kept == {(r["word"], r["n"]) for r in sink.store.windows[window.id]}
 
 
+@pytest.mark.slow
 def test_a_folder_of_any_name(tmp_path: Path, spark: SparkSession) -> None:
     """Spark's reader would take some signs for a pattern."""
     sink, name = ListSink(), r"a{b,c}[d]*?back\slash-per%20cent#x"

@@ -42,6 +42,7 @@ EVERY = [
 ]
 
 
+@pytest.mark.slow
 def test_every_type_is_kept(tmp_path: Path, spark: SparkSession) -> None:
     """Two rows, one of NULLs: carried through windows and a restart."""
     seen: list[list[Any]] = []

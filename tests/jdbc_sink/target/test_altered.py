@@ -19,6 +19,7 @@ def rows(word: str, n: float) -> pyarrow.Table:
     return pyarrow.table({"word": [word], "n": [n]})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "columns", "mode", "finding"),
     [

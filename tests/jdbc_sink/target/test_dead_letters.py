@@ -259,6 +259,7 @@ def test_odd_names_and_long_rows_are_kept(place):
     assert json.loads(row) == {"word": word, "n": 100}
 
 
+@pytest.mark.usefixtures("postgresql")
 @pytest.mark.parametrize("parents", ["words", "others"])
 def test_a_deferred_key_of_postgresql_rejects_only_rows_without_a_parent(tmp_path, parents):
     tables = {"words": append(), "others": append()}

@@ -17,6 +17,7 @@ from windowlog.errors import BadArgument
 FRAME = pyarrow.table({"word": ["a"], "n": [1], "new": [2], 'la"ter': [3]})
 
 
+@pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(
     ("mode", "columns", "expected"),

@@ -70,6 +70,7 @@ def test_a_new_pipeline_may_start_behind_what_is_there(
     assert fresh.world.counts() == counted("extra1", MORE, *LINES, MORE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
 def test_killed_at_any_change_it_was_not_done_or_done(quick_folder: Path, after: bool) -> None:
     """A run reads all or what comes from then on, and the same command, said again, finishes. ‡"""

@@ -123,6 +123,7 @@ def test_of_sinks_that_differ_the_furthest_says_which_state() -> None:
     assert (world.seen("one"), world.seen("late")) == ([*BEFORE, (4, 3)], [(4, 3)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "after", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["before", "after"]
 )

@@ -119,6 +119,7 @@ def _planned_early(world: FileWorld) -> None:
     path.write_bytes(codec.encode("window", 7, body))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "finding"),
     [

@@ -31,6 +31,8 @@ from windowlog.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.wiring import TargetState
 
+pytestmark = pytest.mark.slow
+
 SINKS = ("one", "two")
 TAKES = st.integers(1, 4)
 # More moments than one run has in it: some runs come through.

@@ -46,6 +46,7 @@ def crash():
     raise Crash
 
 
+@pytest.mark.slow
 @on(*KINDS)
 def test_runs_come_in_any_order_and_are_skipped_or_replaced(place, capsys):
     assert str(write(place, "b", [1, 2])) == "job, run b: wrote 2 rows to out"
@@ -92,6 +93,7 @@ def test_bad_arguments_are_named(argument, value):
         write_once(**{**good, argument: value})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after", [False, True])
 def test_a_crash_at_any_call_of_a_sink_is_completed(after, tmp_path):
     for moment in itertools.count(1):
@@ -108,6 +110,7 @@ def test_a_crash_at_any_call_of_a_sink_is_completed(after, tmp_path):
     assert moment > 20
 
 
+@pytest.mark.slow
 @on("files", "duckdb", "postgresql")
 def test_a_run_that_is_overtaken_keeps_its_staged_rows(place):
     slow = sink_at(place)
@@ -135,6 +138,7 @@ def test_a_sink_for_the_released_contract_outlasts_a_lost_race(place):
     assert numbers(place) == [1, 2]
 
 
+@pytest.mark.slow
 @on("duckdb")
 @pytest.mark.parametrize("shared", [False, True])
 def test_threads_write_to_one_file(place, shared):

@@ -69,6 +69,7 @@ def test_every_kind_of_sink_gets_each_batch_once(query, tmp_path, postgresql_url
     assert published(tmp_path / "files/window_id=00000003") == [3]
 
 
+@pytest.mark.slow
 def test_deleted_and_restored_checkpoints_are_refused(query):
     query.write(1)
     restore_old = query.back_up(query.checkpoint)
@@ -87,6 +88,7 @@ def test_deleted_and_restored_checkpoints_are_refused(query):
     assert query.stored() == [1, 2, 2, 3, 3]
 
 
+@pytest.mark.slow
 def test_a_changed_query_continues_and_does_not_rewrite_its_last_batch(query):
     query.write(1)
     query.forget_last_commit()
@@ -96,6 +98,7 @@ def test_a_changed_query_continues_and_does_not_rewrite_its_last_batch(query):
     assert query.stored() == [1, 20]
 
 
+@pytest.mark.slow
 def test_a_second_query_needs_its_own_name_and_checkpoint(query, tmp_path, spark):
     write, second = query.writer(), SparkQuery(tmp_path / "second", spark)
     query.run(write, 1)
@@ -109,6 +112,7 @@ def test_a_second_query_needs_its_own_name_and_checkpoint(query, tmp_path, spark
     assert query.stored() == [1, 2]
 
 
+@pytest.mark.slow
 def test_several_queries_at_once_share_a_database_and_even_a_sink(query, tmp_path, spark):
     url = f"duckdb:///{tmp_path}/x.duckdb"
     shared, together, running = JdbcSink(url, table="a"), threading.Barrier(3), []
@@ -135,6 +139,7 @@ def process(running, *, batches):
         running.processAllAvailable()
 
 
+@pytest.mark.slow
 def test_state_survives_batches_that_are_adopted_or_skipped(counting):
     counting.run(lambda frame, _: frame.collect(), *range(8))
     counting.refused(errors.NotAdopted, *range(8))
@@ -145,6 +150,7 @@ def test_state_survives_batches_that_are_adopted_or_skipped(counting):
     assert counting.ask("SELECT count, count(*) FROM out GROUP BY 1") == [(3, 8), (4, 8)]
 
 
+@pytest.mark.slow
 def test_state_survives_batches_that_are_partly_used(counting, spark):
     uses = [
         lambda rows: rows.limit(1),
@@ -161,6 +167,7 @@ def test_state_survives_batches_that_are_partly_used(counting, spark):
     assert counts(counting) == dict.fromkeys(range(8), len(uses))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "transform", [None, lambda rows: rows.where("n > 0"), lambda rows: rows.limit(1)]
 )
@@ -181,6 +188,7 @@ def test_a_join_of_streams_survives_a_replay(query):
     assert query.stored() == [1, 2]
 
 
+@pytest.mark.slow
 def test_repartitioning_the_state_leaves_no_gap(counting, spark):
     counting.mode = "complete"
     key = "spark.sql.streaming.stateStore.providerClass"
@@ -197,6 +205,7 @@ def test_repartitioning_the_state_leaves_no_gap(counting, spark):
     assert counting.ask("SELECT window_id FROM window_ledger") == [(4,)]
 
 
+@pytest.mark.slow
 def test_a_batch_without_input_that_closes_an_event_time_window_is_no_gap_to_jump(query):
     def per_ten(stream):
         timed = stream.select(functions.timestamp_seconds("n").alias("at"))
@@ -231,6 +240,7 @@ def test_a_plain_batch_costs_one_job_and_no_new_connection(query, postgresql_url
     assert servers.ask(postgresql_url, "SELECT count(*), count(DISTINCT pid) FROM t") == [(2, 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["sqlite", "postgresql"])
 def test_a_batch_of_unknown_size_is_not_collected_unseen(query, database, request, monkeypatch):
     collected, receive, done = [], arrivals.receive, threading.Event()
@@ -267,6 +277,7 @@ def test_sinks_are_closed_when_the_query_ends(query):
     assert closed.wait(HANG_S)
 
 
+@pytest.mark.slow
 def test_a_stop_ends_the_pause_between_attempts_and_the_batch_is_replayed(query):
     pausing = threading.Event()
 
@@ -298,6 +309,7 @@ def test_a_second_hold_of_one_batch_is_an_error_and_the_users_cache_stays(query)
     assert cached == [True]
 
 
+@pytest.mark.slow
 def test_a_second_writer_in_one_query_needs_its_own_name(query):
     def halves(*names):
         writers = list(enumerate(map(query.writer, names)))
@@ -336,6 +348,7 @@ def test_a_checkpoint_on_hdfs(query, hdfs, has_jvm, monkeypatch):
     assert query.stored() == [1, 2]
 
 
+@pytest.mark.slow
 def test_a_checkpoint_is_found_under_any_name_and_asked_for_without_a_jvm(query, monkeypatch):
     query.checkpoint = query.folder / "_state 100% é"
     query.write(1)

@@ -175,6 +175,7 @@ def test_a_password_in_the_locator_reaches_neither_errors_nor_the_page(emptied, 
     assert password not in show(locator=locator, status=3 if kind is Refused else 0).text
 
 
+@pytest.mark.usefixtures("outside")
 def test_names_and_messages_stay_text_in_a_browser(tmp_path):
     try:
         chromium = find_program("chromium", packages=["chromium"])

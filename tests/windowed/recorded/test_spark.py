@@ -47,6 +47,7 @@ def published(spark, folder):
     return sorted(spark.read.parquet(str(folder)).drop("window_id").collect())
 
 
+@pytest.mark.slow
 def test_files_from_a_recording_equal_those_written_directly(spark, tmp_path):
     def typed(rows):
         return rows.selectExpr("n", *TYPES)
@@ -86,6 +87,7 @@ def test_outputs_of_one_frame_share_its_values(spark, tmp_path):
     assert spark._jsparkSession.sharedState().cacheManager().isEmpty()
 
 
+@pytest.mark.slow
 def test_the_state_is_rebuilt_with_the_tickets_that_the_sink_has(spark, tmp_path):
     def remember(rows, state):
         made = rows.selectExpr("n", "uuid() AS ticket")
@@ -104,6 +106,7 @@ def test_the_state_is_rebuilt_with_the_tickets_that_the_sink_has(spark, tmp_path
     assert len(stored) == 4
 
 
+@pytest.mark.slow
 def test_a_stateful_stream_continues_after_a_replay_from_the_recording(spark, tmp_path):
     query, sinks = SparkQuery(tmp_path, spark), {"a": ListSink(), "b": Refusing()}
     query.shape = lambda stream: stream.dropDuplicates(["n"]).selectExpr("n", "uuid() AS ticket")
@@ -152,6 +155,7 @@ def test_a_random_state_warns(spark, tmp_path):
         pipeline(tmp_path, remember, {"a": ListSink()}, deterministic=True, **options).run(spark)
 
 
+@pytest.mark.slow
 def test_jobs_warn_too(spark, tmp_path):
     with pytest.warns(NotDeterministic):
         write_once(spark.range(1).selectExpr("uuid() AS x"), uuid4().hex, run=1, sinks=two_sinks())

@@ -35,6 +35,7 @@ def _after_power_cuts() -> list[World]:
     return first.worlds_after_power_cuts()
 
 
+@pytest.mark.slow
 def test_a_ledger_that_ignores_the_old_digest_takes_a_paused_drivers_rows() -> None:
     """A backup gave it the right number back, with other rows behind it."""
     problem = _restored(weakened.AnyDigest)
@@ -57,6 +58,7 @@ def test_manifests_that_ignore_the_old_digest_take_a_paused_drivers_rows_too() -
     assert "it has [0, 1, 1]" in problem
 
 
+@pytest.mark.slow
 def test_files_that_are_not_compared_with_their_manifest_are_lost_with_a_backup() -> None:
     """A driver that was paused while it published shows its own, or its own are gone."""
     problem = _restored(weakened.ShownUnseen, 1)
@@ -108,6 +110,7 @@ def test_a_second_reading_that_keeps_its_own_header_is_a_false_refusal() -> None
     assert "LogUnusable" in problem or "LogMismatch" in problem
 
 
+@pytest.mark.slow
 def test_a_torn_record_set_aside_by_rename_takes_a_good_one_away() -> None:
     """Two drivers saw it; the first has written its plan when the second one renames."""
     setting = replace(LEDGER, log=weakened.TornSetAside)
@@ -146,6 +149,7 @@ def test_the_second_of_two_purges_to_one_mark_must_leave_it() -> None:
     assert "RecordNotFound" in problem
 
 
+@pytest.mark.slow
 def test_manifests_purged_without_a_mark_let_a_zombie_publish_again() -> None:
     """Its manifest can be created a second time, once readers have taken the first rows away."""
     setting = replace(FILES, sinks={"files": weakened.NoMark})

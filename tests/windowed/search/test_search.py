@@ -53,12 +53,14 @@ def test_two_drivers_and_a_ledger(capsys: pytest.CaptureFixture[str]) -> None:
     _holds("two drivers, ledger", search.explore(), capsys)
 
 
+@pytest.mark.slow
 def test_two_drivers_that_crash_and_start_again(capsys: pytest.CaptureFixture[str]) -> None:
     """Either of them, before any of its steps, also after its end."""
     search = Search(Setting(2, LEDGER), [Driver("A", 1, 2), Driver("B", 2, 2)], power=True)
     _holds("two drivers restarted", search.explore(), capsys)
 
 
+@pytest.mark.slow
 def test_two_drivers_and_two_ledgers(capsys: pytest.CaptureFixture[str]) -> None:
     """One ledger may hold a window that the other lacks."""
     search = Search(Setting(2, TWO_LEDGERS), TWO_DRIVERS, power=True)
@@ -72,6 +74,7 @@ def test_two_drivers_and_files(count: int, capsys: pytest.CaptureFixture[str]) -
     _holds("two drivers, files", search.explore(), capsys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, pytest.param(4, marks=pytest.mark.soak)])
 def test_two_drivers_and_an_input_that_remembers(
     count: int, capsys: pytest.CaptureFixture[str]
@@ -82,6 +85,7 @@ def test_two_drivers_and_an_input_that_remembers(
     _holds("two drivers, memory", search.explore(), capsys)
 
 
+@pytest.mark.slow
 def test_two_drivers_after_a_power_cut(capsys: pytest.CaptureFixture[str]) -> None:
     """They start from all that a first driver can have left, torn plans among it."""
     first = Search(Setting(2, LEDGER), [Driver("Z", 1, 2)], power=True)
@@ -90,6 +94,7 @@ def test_two_drivers_after_a_power_cut(capsys: pytest.CaptureFixture[str]) -> No
     _holds("after the power cut", then.explore(first.worlds_after_power_cuts()), capsys)
 
 
+@pytest.mark.slow
 def test_a_backup_restored_under_a_paused_driver(capsys: pytest.CaptureFixture[str]) -> None:
     """The log and the database of any earlier moment; rows stay right, a refusal may follow."""
     search = Search(Setting(3, LEDGER), TWO_DRIVERS, rows_only=True)
@@ -105,6 +110,7 @@ def test_a_backup_restored_under_a_paused_driver_of_files(
     _holds("backup restored, files", search.explore_restored(), capsys)
 
 
+@pytest.mark.slow
 def test_a_new_window_is_told_once_at_the_most(capsys: pytest.CaptureFixture[str]) -> None:
     """Listeners hear planned(…, replay=False) from one driver only, a zombie included."""
     search = Search(Setting(3, LEDGER, listens=True), TWO_DRIVERS)

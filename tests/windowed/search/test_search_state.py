@@ -47,6 +47,7 @@ def _restored(setting: Setting) -> Found:
     return Search(setting, TWO_DRIVERS, rows_only=True).explore_restored()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.soak), 2])
 def test_one_driver_with_state_that_crashes_before_every_step(
     every: int, capsys: pytest.CaptureFixture[str]
@@ -57,6 +58,7 @@ def test_one_driver_with_state_that_crashes_before_every_step(
     _holds(f"state, one driver, each {every}", search.explore(), capsys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.soak)])
 def test_two_drivers_with_state(count: int, capsys: pytest.CaptureFixture[str]) -> None:
     """Up to `count` windows, with a checkpoint and a purge after each."""

@@ -86,6 +86,7 @@ def test_only_a_frame_that_several_sinks_use_is_kept() -> None:
     assert heard[2:] == ["persist twice", "unpersist twice"]
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_a_frame_that_two_sinks_use_is_computed_once(spark: SparkSession, tmp_path: Path) -> None:
     """A frame of its own for each sink is computed for each."""
@@ -114,6 +115,7 @@ def test_a_frame_that_two_sinks_use_is_computed_once(spark: SparkSession, tmp_pa
     assert not spark.catalog.listTables()
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize(("setting", "partitions"), [(None, 1), ("false", 7)])
 def test_a_shared_frame_has_few_partitions_unless_the_user_says_no(spark, setting, partitions):

@@ -160,6 +160,7 @@ def test_a_state_that_becomes_empty_is_saved() -> None:
     world.is_right()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [1, 3, 10])
 def test_nothing_grows(every: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """After 200 windows there is what there was after a few: two checkpoints and their rows, the

@@ -14,6 +14,7 @@ from windowed.testing.fakes import CRASH
 from windowed.testing.faults import crash_everywhere
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "every", [pytest.param(1, marks=pytest.mark.soak), 2, pytest.param(3, marks=pytest.mark.soak)]
 )
@@ -44,6 +45,7 @@ def test_a_crash_at_any_moment_is_healed(
     assert moments > 150
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [1, 2])
 def test_a_crash_at_any_moment_of_a_replay_is_healed(every: int) -> None:
     """The driver before died too, one window past a checkpoint."""

@@ -32,6 +32,7 @@ def _disturbed(world: World, fault: Fault, every: int) -> None:
         world.run(every, log=WindowLog(fault.over(world.log)), state=faulty)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "every", [1, pytest.param(2, marks=pytest.mark.soak), pytest.param(3, marks=pytest.mark.soak)]
 )
@@ -50,6 +51,7 @@ def test_a_fault_at_every_operation_is_healed_by_the_next_start(every: int) -> N
     assert tried > 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.soak), 2])
 def test_a_fault_at_every_operation_of_a_replay_is_healed(every: int) -> None:
     """The start goes on from a checkpoint, and has windows to replay."""
@@ -61,6 +63,7 @@ def test_a_fault_at_every_operation_of_a_replay_is_healed(every: int) -> None:
         world.is_right()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [1, 2])
 def test_a_power_cut_at_every_operation_loses_nothing(every: int) -> None:
     """In the middle of it: all that is not durable is lost, or any part of it. The state and the

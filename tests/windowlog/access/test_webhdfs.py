@@ -280,6 +280,7 @@ def test_nothing_of_the_client_is_loaded_before_it_is_used() -> None:
     assert done.stdout == "set()\n"
 
 
+@pytest.mark.usefixtures("outside")
 def test_https_asks_for_a_certificate_that_is_known(tmp_path: Path) -> None:
     """One that nobody vouches for is refused in words; `ca_file` names who vouches for it."""
     openssl = shutil.which("openssl") or absent("openssl")

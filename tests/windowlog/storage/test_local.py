@@ -234,6 +234,7 @@ def test_an_interrupted_rename_is_finished_by_its_repetition(tmp_path: Path) -> 
         storage.create("target", b"")
 
 
+@pytest.mark.slow
 def test_of_many_processes_exactly_one_creates_a_record_and_nobody_sees_a_part(
     quick_folder: Path,
 ) -> None:

@@ -56,6 +56,7 @@ def interrupted(fake: WatchedOs, base: Path, last: int) -> tuple[Promises, int] 
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("choice", CASES)
 def test_a_power_cut_before_any_system_call_breaks_no_promise(
     quick_folder: Path, choice: str
@@ -78,6 +79,7 @@ def test_a_power_cut_before_any_system_call_breaks_no_promise(
     assert cuts > 80
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("choice", CASES)
 def test_a_kill_and_later_a_power_cut_break_no_promise(quick_folder: Path, choice: str) -> None:
     """What a killed driver did shows, and is not durable: the next one must not build on it. ‡"""
@@ -152,6 +154,7 @@ def test_what_lies_above_a_mount_point_is_not_synced(
     assert folders == {f"{base}/state", f"{base}/state/log"}
 
 
+@pytest.mark.slow
 def test_a_kill_before_any_system_call_breaks_no_promise(quick_folder: Path) -> None:
     """Real processes and SIGKILL; so each creation and rename is killed in its middle, too."""
     module = "tests.windowlog.storage.kill_each_call"

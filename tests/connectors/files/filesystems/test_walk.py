@@ -223,6 +223,7 @@ with locator.open("caf\u00e9.txt", FileId.parse(sys.argv[2]), None) as file:
 """
 
 
+@pytest.mark.slow
 def test_a_planned_name_is_found_under_another_locale(tmp_path: Path) -> None:
     """The plan was made where `é` can be written, and is replayed where it cannot: the file is
     known by its id."""

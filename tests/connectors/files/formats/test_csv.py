@@ -310,6 +310,7 @@ values = st.text('x ,;"\n\r\\\0é😀\u0a0a\u0100\u2200', max_size=5)
 encodings = st.sampled_from(["utf-8", "utf-16-le", "utf-16-be"])
 
 
+@pytest.mark.slow
 @seeded
 @given(
     st.lists(st.tuples(values, values).filter(lambda row: "".join(row).strip()), max_size=6),
@@ -329,6 +330,7 @@ def test_what_python_writes_is_read_back(rows, sep, quoting, encoding, block_byt
         assert file.decode() == ([(a or None, b or None) for a, b in rows], ends[:-1], [])
 
 
+@pytest.mark.slow
 @seeded
 @given(
     st.lists(st.sampled_from([*'x,"\n\r \\#é\ufeff', ',"', '"\n', "x,y\n"]), min_size=5).map(
@@ -348,6 +350,7 @@ def test_damaged_text_gives_one_result_for_all_cuts_and_both_parsers(text, optio
         assert file.decode(map(file.last_end, range(1, file.size, step))) == expected
 
 
+@pytest.mark.slow
 @seeded
 @given(
     st.lists(st.sampled_from([*'x,"\n\r \\#é', '"x"\n', ',"\nx\n', "x,y\r\n"]), min_size=8),

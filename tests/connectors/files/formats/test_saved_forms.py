@@ -151,6 +151,7 @@ def typed(rows):
     return [{name.lower(): (type(cell), cell) for name, cell in row.items()} for row in rows]
 
 
+@pytest.mark.slow
 @each_form
 def test_each_form_gives_the_clean_rows_without_a_schema(make_world, kind, form):
     world = make_world(**arguments(kind))
@@ -158,6 +159,7 @@ def test_each_form_gives_the_clean_rows_without_a_schema(make_world, kind, form)
     assert typed(world.run.drain()) == typed(ROWS)
 
 
+@pytest.mark.slow
 @each_form
 def test_the_rows_do_not_depend_on_where_windows_end(make_world, kind, form):
     world = make_world(schema=SCHEMA, max_bytes_per_window=1, **arguments(kind))
@@ -165,6 +167,7 @@ def test_the_rows_do_not_depend_on_where_windows_end(make_world, kind, form):
     assert world.run.drain() == ROWS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("schema", [SCHEMA, None], ids=["given", "inferred"])
 def test_all_forms_can_be_in_one_folder(make_world, kind, schema):

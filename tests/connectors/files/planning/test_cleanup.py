@@ -309,7 +309,7 @@ def test_files_on_hdfs_are_removed(on_hdfs, moves):
 @pytest.mark.parametrize(
     ("path", "value", "message"),
     [
-        *(("in", value, "Supported values") for value in ("move", "move:", "archive", None)),
+        *(("in", value, "Supported values") for value in ("move", "move:", "archive", False)),
         ("in", "move:in", "still be in the input's folder"),
         ("in", "move:in/done", "still be in the input's folder"),
         ("in", "move:s3://bucket/done", "local folder"),

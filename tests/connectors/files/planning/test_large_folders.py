@@ -154,6 +154,7 @@ def test_an_index_without_its_packed_entries_is_damage(world):
         Index.decode(saved(world)[:-8], NAME)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::connectors.files.errors.FileIncomplete")
 @pytest.mark.filterwarnings("ignore::connectors.files.errors.FileInDoubt")
 @pytest.mark.parametrize(
@@ -177,6 +178,7 @@ def test_a_long_listing_shows_its_progress(world, tmp_path, monkeypatch, capsys)
     assert expected in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "folders"),
     [

@@ -129,6 +129,7 @@ def collect_until(spark, scratch, files):
         time.sleep(0.3)
 
 
+@pytest.mark.slow
 def test_a_copy_stays_as_long_as_something_can_read_it(session, world, scratch):
     kept = []
     uses = [

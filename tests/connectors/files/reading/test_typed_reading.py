@@ -105,7 +105,7 @@ def logged_first(monkeypatch):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"options": {"delimeter": ";"}}, r"options\['delimeter'\]=';'.*Did you mean 'sep'"),
+        ({"options": {"delimeter": ";"}}, r"options\['delimeter'\]='…'.*Did you mean 'sep'"),
         ({"options": {"SEP": ";", "delimiter": ","}}, "'sep' is given twice"),
         ({"options": {"header": "perhaps"}}, "'perhaps'.*True or False"),
         ({"options": {"mode": "DROPMALFORMED"}}, "on_bad_record"),
@@ -128,6 +128,7 @@ def test_a_wrong_argument_is_refused_with_a_remedy(arguments, message):
         FileInput("in", **{"format": "csv"} | arguments)
 
 
+@pytest.mark.slow
 def test_rows_and_rejects_come_with_their_places(job, session):
     job.write("Day=2026-12-24/a.csv", FAULTY)
     job.write("day=__HIVE_DEFAULT_PARTITION__/b.csv.gz", gzip.compress(b"name;id\nEd;5\nFy;?\n"))
@@ -199,6 +200,7 @@ def test_a_folder_without_a_usable_value_is_refused(job, folder):
         job.run(schema=f"{SCHEMA}, day date not null", on_bad_record="set_aside")
 
 
+@pytest.mark.slow
 def test_an_ambiguous_file_is_read_once_an_option_decides(job, session):
     job.write("a.csv", "id,day\n1,01/02/2026\n")
     arguments = {"schema": "id int, day date", "on_bad_record": "set_aside"}
@@ -233,6 +235,7 @@ def test_the_faulty_rest_of_a_growing_file_can_be_skipped(job):
     assert job.ids() == [1, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("logged_first")
 def test_one_bad_record_of_a_logged_window_can_be_skipped(job, session):
     job.write("a b.csv", "id,name\n1,Al\nx,Bo\n3,Cy\n")
@@ -326,6 +329,7 @@ def test_a_footer_or_row_of_units_is_pointed_out_with_a_remedy(job, capsys, text
     assert advised.ids() == [1, 2]
 
 
+@pytest.mark.slow
 def test_executors_decode_without_the_kit():
 
     from connectors.files.reading.executors_source import source_for
@@ -347,6 +351,7 @@ for file_format, data in zip(formats, files):
     assert found.split() == [b"2026-12-24"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("reader", ["driver", "executors"])
 def test_spark_gets_the_declared_types_in_any_session_zone(job, spark, reader):

@@ -58,6 +58,7 @@ def two_records(one: bytes, other: bytes) -> bytearray:
     return data
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("codec", CODECS)
 @given(records=_records.filter(bool))
 def test_all_records_are_there_as_kafka_python_has_them(codec: str, records: Any) -> None:

@@ -57,7 +57,7 @@ from windowlog.values import Bounds
 
 
 @pytest.fixture(scope="module")
-def own(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaService]:
+def own(outside: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaService]:
     """A broker of this file: it is killed, paused and replaced."""
     need_java()
     with KafkaService(tmp_path_factory.mktemp("own")) as service:
@@ -348,6 +348,7 @@ def test_another_cluster_at_the_same_address_is_an_error(own: KafkaService, mine
     replaced.close()
 
 
+@pytest.mark.slow
 def test_without_kafka_python_it_says_what_to_install(tmp_path: Path) -> None:
     """In a process that has none."""
     (tmp_path / "kafka").mkdir()

@@ -39,7 +39,7 @@ class CommitProxy(Proxy):
 
 
 @pytest.fixture(scope="module")
-def own(tmp_path_factory):
+def own(outside, tmp_path_factory):
     """A broker with a second listener that can only be reached through `own.proxy`."""
     need_java()
     with CommitProxy(f"kafka://127.0.0.1:{free_port()}") as proxy:

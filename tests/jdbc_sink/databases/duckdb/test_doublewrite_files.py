@@ -45,6 +45,7 @@ def test_nothing_is_put_back_into_another_database_of_the_same_header(tmp_path: 
     assert path.read_bytes() == other
 
 
+@pytest.mark.slow
 def test_the_copy_is_beside_the_file_and_not_beside_a_link(tmp_path: Path) -> None:
     """Where DuckDB has its log, too: whoever opens the file by its own name finds it."""
     (tmp_path / "moment").mkdir()

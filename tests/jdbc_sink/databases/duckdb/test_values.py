@@ -76,6 +76,7 @@ def held(own: duckdb.DuckDBPyConnection, rows: pyarrow.Table) -> pyarrow.Table:
     return own.execute("SELECT * FROM kept").to_arrow_table()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "values"), VALUES, ids=lambda part: str(part)[:30])
 def test_values_come_back_as_they_were(
     own: duckdb.DuckDBPyConnection, kind: pyarrow.DataType, values: list[Any]
@@ -91,6 +92,7 @@ def test_minus_zero_stays_minus_zero(own: duckdb.DuckDBPyConnection) -> None:
     assert str(held(own, rows).to_pydict()["x"]) == "[-0.0, nan]"
 
 
+@pytest.mark.slow
 @FEWER_EXAMPLES
 @given(some.lists(some.text(some.characters(exclude_categories=["Cs"])), max_size=20))
 def test_any_text_comes_back(words: list[str]) -> None:
@@ -131,6 +133,7 @@ NUMBERS = some.none() | some.integers(-1000, 1000)
 ROWS = some.lists(some.tuples(some.sampled_from(["a", "A", "", "á"]), NUMBERS), max_size=12)
 
 
+@pytest.mark.slow
 @FEWER_EXAMPLES
 @given(some.lists(ROWS, max_size=4), some.sampled_from([1, 5, 1_000_000]))
 def test_accumulate_does_what_a_dictionary_does(

@@ -36,6 +36,7 @@ def opened(path: Path, *statements: str) -> str:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("journal", ["delete", "truncate", "persist", "wal"])
 @pytest.mark.parametrize("lock", ["IMMEDIATE", "EXCLUSIVE"])
 def test_a_lock_error_says_who_holds_the_file(

@@ -80,6 +80,7 @@ def kind(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str
     return str(request.param)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [soak(1), 2, 1000])
 @pytest.mark.parametrize(
     ("mode", "expected"),
@@ -164,6 +165,7 @@ def test_what_a_kill_left_of_a_window_goes_in_the_run_that_holds_it(
     assert killed.rows() == [("a", 1), ("b", 2), ("c", 3)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [soak("duckdb"), "sqlite"], indirect=True)
 def test_each_step_of_a_spool_may_fail_and_each_row_takes_effect_once(
     tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch

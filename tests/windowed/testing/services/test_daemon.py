@@ -16,6 +16,8 @@ import pytest
 from windowed.testing.services import ServiceFailed
 from windowed.testing.services.daemon import Daemon, free_port, running_daemons
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 # A daemon in five lines: says that it is there by a file, and writes its id.
 PROGRAM = """
 import os, pathlib, sys, time

@@ -91,6 +91,7 @@ def installer(folder, code):
     (folder / "mamba").chmod(0o755)
 
 
+@pytest.mark.usefixtures("outside")
 def test_a_machine_without_an_installer_is_told_what_to_do(bare):
     with pytest.raises(ServiceUnavailable, match=r"no micromamba.*Put `minio` on the path"):
         S3Service().start()

@@ -12,6 +12,8 @@ from windowed.testing.services import ServiceFailed, standing
 from windowed.testing.services.__main__ import main
 from windowed.testing.services.daemon import running_daemons
 
+pytestmark = pytest.mark.usefixtures("outside")
+
 
 class Sleeper:
     """A service of one daemon, quick to start."""
