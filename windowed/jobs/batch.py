@@ -252,7 +252,7 @@ class _Call:
         self._window_ids: dict[str, int] = {}
         self._written: dict[str, int | None] = {}
         self._replaced: list[str] = []
-        self._unconfirmed: set[str] = set()
+        self._unconfirmed: dict[str, Window] = {}
         self._has_staged = False
         self._has_looked = False
         self._made: dict[str, Output] = {}
@@ -354,12 +354,17 @@ class _Call:
             run.check(self._runs, self._adopt if self._adopt in (KEEP_RUNS, FORGET_RUNS) else None)
         found = {name: run.find() for name, run in self._each(self._runs)}
         self._window_ids = {name: held for name, held in found.items() if held is not None}
-        # A commit of this call whose answer was lost must not be reported as an earlier one.
-        self._written |= dict.fromkeys(
-            self._window_ids.keys() & self._unconfirmed - {*self._written}
-        )
+        self._confirm()
         again = found.keys() - self._written.keys() if self._redo else ()
         return [name for name, held in found.items() if held is None or name in again]
+
+    def _confirm(self) -> None:
+        """Count the commits of this call that took effect, although their answer was lost."""
+        for name, run in self._each(self._unconfirmed.keys() & self._window_ids.keys()):
+            window = self._unconfirmed.pop(name)
+            if not run.is_overtaken(window):
+                self._written[name] = None
+                self._listener.held(window, name)
 
     def _outputs(self) -> dict[str, Output]:
         # Not a cached_property, which on Python 3.11 makes all threads' transforms take turns.
@@ -413,7 +418,7 @@ class _Call:
             try:
                 sink.hold(window)
             except CommitUnknown:
-                self._unconfirmed.add(name)
+                self._unconfirmed[name] = window
                 raise
         self._written[name], self._window_ids[name] = sink.held_row_count(), window.id
         self._listener.held(window, name)

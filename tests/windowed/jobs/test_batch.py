@@ -390,3 +390,19 @@ def test_a_commit_whose_answer_was_lost_counts_as_written_by_this_call(capsys):
     result = write(sink, "day", [1], retry=AT_ONCE)
     assert (result.written, result.skipped, len(sink.rows)) == ({"out": None}, (), 1)
     assert "written before" not in capsys.readouterr().err
+
+
+@on("sqlite")
+@pytest.mark.parametrize("redo", [False, True])
+def test_a_rivals_commit_is_not_taken_for_one_whose_answer_was_lost(place, redo):
+    def lose_the_commit():
+        raise CommitUnknown(sink="out", window_id=1, reason="no answer")
+
+    class Rival(Listener):
+        def retrying(self, *_):
+            write(place, "day", [7])
+
+    sink = sink_at(place)
+    before_first(sink, "hold", lose_the_commit)
+    result = write(sink, "day", [1], redo=redo, retry=AT_ONCE, listeners=[Rival()])
+    assert (numbers(place), result.skipped) == (([1], ()) if redo else ([7], ("out",)))
