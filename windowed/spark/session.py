@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -42,7 +42,7 @@ _OF_THE_DEPLOYMENT = re.compile(
     r"spark\.(master|remote|jars|(submit|driver|executor|dynamicAllocation|yarn|kubernetes)\.)"
 )
 # Copies its input, except for Java's warnings about options that Spark's launcher always adds.
-_WITHOUT_BANNER = """exec 3<&0; { while IFS= read -r line; do case $line in
+_WITHOUT_BANNER = """exec 3<&0; { while IFS= read -r line || [ -n "$line" ]; do case $line in
     "WARNING: Using incubator modules"* | "WARNING: package sun."*) ;;
     *"Picked up "*) printf '%s\\n' "$line" ;;
     *) printf '%s\\n' "$line"; break ;;
@@ -119,6 +119,8 @@ def _open(
 
     with suppress(PySparkRuntimeError):
         return SparkSession.active(), list(given)
+    if getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None):
+        return _create(given, [key for key in given if not key.startswith("spark.sql.")])
     if "PYSPARK_GATEWAY_PORT" in os.environ:
         return _create(given, list(filter(_OF_THE_DEPLOYMENT.match, given)))
     if given.get("spark.remote", os.environ.get("SPARK_REMOTE", "")).startswith("sc://"):
@@ -135,7 +137,10 @@ def _open(
     has_own_archive = re.search(r"SharedArchive|ArchiveClasses|-Xshare|-XX:AOT", own)
     archive = None if has_own_archive else find_archive()
     options = [*_java_options(own, short_lived), *(archive.java_options() if archive else [])]
-    with _environment(_launch_variables(own, options)), _without_banner():
+    # The filter waits for the end of a line, which a progress bar does not have.
+    has_bar = re.search(r"(?i)showConsoleProgress\W+true", own)
+    banner = nullcontext() if has_bar else _without_banner()
+    with _environment(_launch_variables(own, options)), banner:
         created = _create(given, [])
     if archive:
         archive.write_in_background()

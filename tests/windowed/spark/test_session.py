@@ -7,6 +7,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pyspark
 import pytest
@@ -60,6 +61,7 @@ def start(unconfigured, monkeypatch):
     monkeypatch.setenv("WINDOWED_CLASS_ARCHIVE", "off")
     monkeypatch.setattr(SparkSession, "active", no_session)
     monkeypatch.setattr(pyspark.SparkContext, "_gateway", None)
+    monkeypatch.setattr(pyspark.SparkContext, "_active_spark_context", None)
     monkeypatch.setattr(SparkSession.Builder, "getOrCreate", lambda b: b._options | os.environ)
     return local_session
 
@@ -101,6 +103,13 @@ def test_the_active_session_takes_sql_settings_and_warns_of_the_others(spark):
         assert spark.conf.get("spark.master") == "local[2]"
     finally:
         spark.conf.unset("spark.sql.cbo.enabled")
+
+
+@pytest.mark.spark
+def test_a_context_without_a_session_warns_too(spark, monkeypatch):
+    monkeypatch.setattr(SparkSession, "active", Mock(side_effect=PySparkRuntimeError("none")))
+    with pytest.warns(SettingsIgnored, match="no effect: spark.default.parallelism"):
+        local_session({"spark.default.parallelism": 7})
 
 
 def test_a_name_in_place_of_the_settings_is_refused():
