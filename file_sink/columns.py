@@ -33,10 +33,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class FolderColumns:
-    """The columns inside a folder's files, and the Spark options that keep new files like them."""
+    """The columns inside a folder's files, and the Spark options that keep new files like them.
+
+    `foreign` has the columns of another program's file, while the sink has published none.
+    """
 
     schema: pyarrow.Schema | None = None
     options: Mapping[str, str] = field(default_factory=dict)
+    foreign: pyarrow.Schema | None = None
 
     def to_json(self) -> Json:
         """Return the manifest's entry. The schema is in Arrow's IPC format."""
@@ -76,7 +80,9 @@ def find_columns(
     for name in names or filter(None, [foreign]):
         found = _inspect(tree, join_path(path, name), settings)
         options.update(found.options)
-        if names and found.schema is not None:
+        if not names:
+            return FolderColumns(None, options, found.schema)
+        if found.schema is not None:
             schemas.append(found.schema)
     return FolderColumns(_merged(schemas, given) if schemas else None, options)
 
@@ -163,6 +169,11 @@ _ADDED = (
     " Spark, union_by_name in DuckDB). Pass evolve='add_columns' to accept new columns, or"
     " evolve='fail' to refuse them"
 )
+_FOREIGN = (
+    "column {name} is {given} in this window, but {foreign} in the files that were there before."
+    " Readers take one file's types, and may round the other values or fail. Cast the column in"
+    " the transform, or use another folder"
+)
 _NEW = "column {name} is not in the published files (pass evolve='add_columns' to add it)"
 
 
@@ -213,6 +224,16 @@ class Conforming:
             if not raised:
                 raise
             raise self._refused(raised) from error
+
+    def compare(self, schema: pyarrow.Schema, foreign: pyarrow.Schema | None) -> None:
+        """Warn of columns that have another type in the files of another program."""
+        theirs = {each.name.lower(): normalized(each.type) for each in foreign or ()}
+        for name, given in _kinds(schema).items():
+            pair = normalized(given), theirs.get(name.lower(), pyarrow.null())
+            # Writers store times in different ways, which readers reconcile.
+            vague = (types.is_null(k) or types.is_temporal(k) for one in pair for k in leaves(one))
+            if pair[0] != pair[1] and not any(vague) and self._settings.evolve != ANY:
+                self._warn(_FOREIGN.format(name=name, given=pair[0], foreign=pair[1]))
 
     def _respelled(
         self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema

@@ -261,6 +261,7 @@ class SinkRun:
         if self._columns is None:
             path, recorded = self._places.path, self._recorded_columns()
             self._columns = find_columns(self._tree, path, self._settings, recorded, schema)
+            self._conforming.compare(schema, self._columns.foreign)
         before = self._columns
         with self._conforming.converted(frame, schema, before.schema) as (rows, after):
             staged = self._staging.stage(rows, window, before.options)

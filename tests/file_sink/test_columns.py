@@ -15,6 +15,7 @@ from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import asked_of_duckdb, rows_by_duckdb, rows_by_pyarrow
 from tests.file_sink.variants import soak
 from tests.file_sink.world import World
+from windowed import write_once
 from windowlog.errors import BadArgument
 
 NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
@@ -242,3 +243,17 @@ def test_the_files_of_another_job_are_reported(tmp_path, layout, hidden):
     said = " ".join(str(warning.message) for warning in caught)
     assert "37 rows" in said
     assert ("use layout='files'" in said) == hidden
+
+
+@pytest.mark.parametrize(("value", "warnings"), [(7.5, 1), (7, 0)])
+def test_other_types_than_in_another_programs_files_cause_a_warning(
+    value, warnings, tmp_path, recwarn
+):
+    polars.DataFrame({"v": [1], "at": [NOON]}).write_parquet(tmp_path / "old.parquet")
+    write_once(
+        row(v=value, at=NOON), "job", run=1, sinks={"out": FileSink(tmp_path, layout="files")}
+    )
+    told = [str(each.message) for each in recwarn if each.category is ReadersMayDiffer]
+    assert ["v is double in this window, but int64 in" in text for text in told] == [
+        True
+    ] * warnings
