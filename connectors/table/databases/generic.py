@@ -22,6 +22,7 @@ from connectors.table.databases.base import (
     decimal_or_text,
 )
 from connectors.table.settings import Value
+from windowlog.conversion import Changed, convert
 
 # By the Python type of the values. Every other type arrives as text.
 _TYPES = {
@@ -63,7 +64,13 @@ class Generic(Source):
         if column.type == TEXT:
             return pyarrow.array(map(_text, values), TEXT)
         try:
-            return pyarrow.array(values).cast(column.type)
+            found = pyarrow.array(values)
+            if pyarrow.types.is_decimal(found.type) and pyarrow.types.is_decimal(column.type):
+                # Arrow's own cast can overflow without an error.
+                return convert(pyarrow.chunked_array([found]), column.type).chunk(0)
+            return found.cast(column.type)
+        except Changed as value:
+            raise ValueError(f"{value} does not fit {column.type}") from None
         except pyarrow.ArrowNotImplementedError as error:
             raise ValueError(error) from None
 

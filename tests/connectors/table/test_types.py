@@ -2,11 +2,14 @@
 
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from types import SimpleNamespace
 
+import pyarrow
 import pytest
 import sqlalchemy
 
 from connectors.table.databases import by_url
+from connectors.table.databases.generic import Generic
 from connectors.table.errors import ValueUnsupported
 from tests.connectors.table.gear import Copy, ask, url_of
 
@@ -176,3 +179,10 @@ def test_a_database_without_a_module_of_its_own(mariadb_url, tmp_path, monkeypat
     copy = Copy(mariadb_url, tmp_path, cursor="c2", **source)
     assert copy.run() == [expected[0] | {"c2": datetime.fromisoformat("2020-01-02")}]
     assert copy.run() == []
+
+
+def test_the_generic_source_refuses_a_decimal_beyond_its_declared_precision():
+    column = SimpleNamespace(type=pyarrow.decimal128(38, 18))
+    assert Generic.array(None, column, [Decimal("1.5"), None]).to_pylist() == [Decimal("1.5"), None]
+    with pytest.raises(ValueError, match="400000000000000000000"):
+        Generic.array(None, column, [Decimal(4 * 10**20)])
