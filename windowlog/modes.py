@@ -177,6 +177,9 @@ def checked_mode(mode: str | WriteMode, **options: object) -> WriteMode:
 def column_names(argument: str, value: Any) -> tuple[str, ...]:
     """Check a list of column names. One name may stand alone."""
     given = () if value is None else value
+    if isinstance(given, set | frozenset):
+        # The ledger stores the names in order, and a set has another order in each process.
+        given = sorted(given, key=str)
     names = tuple(given) if isinstance(given, Iterable) and not isinstance(given, str) else (given,)
     if not all(isinstance(name, str) and name for name in names):
         raise BadArgument(argument=argument, value=value, allowed='Pass names, such as ["id"]')

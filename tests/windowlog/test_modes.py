@@ -164,3 +164,7 @@ def test_files_and_topics_only_append(make):
             make(mode=mode)
     with pytest.raises(BadArgument, match=r"^mode='overwrite'.*supports 'append'"):
         make(mode="overwrite")
+
+
+def test_a_set_of_columns_has_the_same_order_in_every_process():
+    assert upsert(set("dcbaefgh")).describe() == "upsert by a, b, c, d, e, f, g, h"
