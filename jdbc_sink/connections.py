@@ -19,7 +19,7 @@ from jdbc_sink.errors import (
     DatabaseUnusable,
     TargetUnsuitable,
 )
-from windowlog.access.server_errors import UNREACHABLE, Trouble, diagnose
+from windowlog.access.server_errors import SLOW_OR_LOCKED, UNREACHABLE, Trouble, diagnose
 from windowlog.access.servers import describe_engine, discard_connection
 from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument, KitError
@@ -170,8 +170,8 @@ class Connections:
         """Tell the user if statements take long, since the database waits for locks in silence."""
         if not self._database.waits_for_locks:
             return nullcontext()
-        backoff = Backoff(self.lock_wait_s, f"any lock in {self.name}", logger)
-        return backoff.watching("a transaction is taking long", work_s=rows / _SLOWEST_ROWS_PER_S)
+        backoff = Backoff(self.lock_wait_s, self.name, logger)
+        return backoff.watching(SLOW_OR_LOCKED, work_s=rows / _SLOWEST_ROWS_PER_S)
 
     def begin(self) -> Begun:
         """Connect if needed and begin a transaction. Failures are raised as errors of the kit."""
@@ -182,7 +182,9 @@ class Connections:
             # The user's engine may have a BEGIN of its own, which waits as well.
             transaction = self._retry_on_lock(connection.begin)
             commit_wait_s = Backoff(self.lock_wait_s).timeout_s
-            self._retry_or_refuse(lambda: self._database.begin(connection, commit_wait_s))
+            # A file fails at once on a lock, and that wait is told as it is repeated.
+            with nullcontext() if self._database.in_file else self.watching():
+                self._retry_or_refuse(lambda: self._database.begin(connection, commit_wait_s))
         except BaseException:
             self.drop()
             raise

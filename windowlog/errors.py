@@ -37,6 +37,7 @@ import shlex
 import sys
 import warnings
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import ClassVar, TypeAlias
 
 from windowlog.redaction import redacted
@@ -317,6 +318,8 @@ def warn(warning: Warning) -> None:
 
 def tell(text: str) -> None:
     """Write a line to standard error, whether or not that is a terminal."""
-    if sys.stderr is not None:
-        sys.stderr.write(f"{text}\n")
-        sys.stderr.flush()
+    # A closed pipe must not turn a wait into a failure.
+    with suppress(OSError, ValueError):
+        if sys.stderr is not None:
+            sys.stderr.write(f"{text}\n")
+            sys.stderr.flush()

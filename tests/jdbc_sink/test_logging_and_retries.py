@@ -100,6 +100,4 @@ def test_a_wait_for_a_writer_or_reader_of_a_file_is_told(lock, tmp_path, monkeyp
 @pytest.mark.parametrize("table", ["t", "window_ledger"])
 def test_a_wait_inside_a_server_is_told(table, server_url, monkeypatch):
     lock = f"LOCK TABLE {table}" if "postgresql" in server_url else f"LOCK TABLES {table} WRITE"
-    assert write_despite(lock, server_url, monkeypatch).startswith(
-        "Waiting up to 60 s for any lock"
-    )
+    assert write_despite(lock, server_url, monkeypatch).endswith("another session holds a lock).")

@@ -49,3 +49,18 @@ def test_a_policy_overrides_the_connector_only_in_its_own_block_and_thread():
 def test_a_bad_setting_is_named_with_its_value(argument, value):
     with pytest.raises(BadArgument, match=f"{argument}={value!r} cannot be used. Pass a"):
         RetryPolicy(**{argument: value})
+
+
+def test_a_long_wait_is_told_once(capsys):
+    pauses = []
+    backoff = Backoff(9, "the shop", clock=lambda: sum(pauses), sleep=pauses.append)
+    while backoff.wait("refused"):
+        assert bool(capsys.readouterr().err) == (sum(pauses[:-2]) < 3 <= sum(pauses[:-1]))
+    assert sum(pauses) == pytest.approx(9)
+
+
+def test_a_closed_standard_error_does_not_end_a_wait(monkeypatch, tmp_path):
+    with (tmp_path / "errors").open("w") as closed:
+        monkeypatch.setattr("sys.stderr", closed)
+    monkeypatch.setattr("windowlog.retry.TOLD_S", 0)
+    assert Backoff(9, sleep=lambda _: None).wait("refused")

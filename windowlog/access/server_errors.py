@@ -25,6 +25,8 @@ class Trouble:
     lock: bool = False
 
 
+# The reason for a wait inside a statement, which has no error yet.
+SLOW_OR_LOCKED = "it is slow to answer, or another session holds a lock"
 UNREACHABLE = Trouble(True, "Check the host and the port, and that the server is running.")
 READ_ONLY = Trouble(
     True,

@@ -6,6 +6,7 @@ import time
 from urllib.parse import urlsplit
 
 import duckdb
+import psycopg
 import pytest
 
 from connectors import TableInput
@@ -215,3 +216,21 @@ def test_the_users_own_duckdb_connection(tmp_path):
         own.execute(f"{ORDERS}; {THREE}")
         assert ids(Copy(own, tmp_path, on_committed="delete").run()) == [1, 2, 3]
         assert own.execute("SELECT count(*) FROM orders").fetchall() == [(0,)]
+
+
+def test_a_wait_for_a_locked_table_is_told(postgresql_url, tmp_path, monkeypatch):
+    ask(
+        postgresql_url,
+        "CREATE TABLE orders (id serial PRIMARY KEY)",
+        "INSERT INTO orders VALUES (1)",
+    )
+    copy, told = Copy(postgresql_url, tmp_path, lock_wait_s=600), []
+    with psycopg.connect(postgresql_url) as other:
+        other.execute("LOCK TABLE orders")
+        monkeypatch.setattr("windowlog.retry.TOLD_S", 0.2)
+        monkeypatch.setattr(
+            "windowlog.retry.tell", lambda line: (told.append(line), other.commit())
+        )
+        copy.run()
+    assert copy.rows == [{"id": 1}]
+    assert told[0].endswith("another session holds a lock).")
