@@ -118,7 +118,7 @@ class Place:
         self.own = duckdb.connect(config={"threads": 1}) if database == "duckdb" else None
         self.several = "tables" in arguments
         self.arguments = arguments if self.several else {"table": "words", **arguments}
-        if not self.several and not arguments["mode"].makes_table:
+        if not self.several and arguments["mode"].name in ("sql", "call"):
             self.ask("CREATE TABLE words (word TEXT, n BIGINT)")
 
     def sink(self) -> JdbcSink:

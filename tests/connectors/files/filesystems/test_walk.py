@@ -212,7 +212,7 @@ def test_a_path_that_is_too_long_is_an_error(
 OPENED_ELSEWHERE = r"""
 import sys
 from connectors.files.filesystems.base import FileId
-from connectors.files.filesystems.base import LocalFileSystem
+from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.locator import Locator
 from connectors.files.filesystems.base import compile_pattern
 

@@ -165,7 +165,7 @@ def test_a_commit_whose_outcome_cannot_be_read_is_found_by_the_next_run(own, tar
 
     own.proxy.cut_after(b"", then=cut_off)
     with pytest.raises(CommitUnknown):
-        target.write(ROWS, servers=own.far, stall_timeout_s=3)
+        target.write(ROWS, RetryPolicy(run_attempts=1), servers=own.far, stall_timeout_s=3)
     write_again(target)
 
 
