@@ -225,8 +225,13 @@ class JdbcSink(Sink):
         mode: How rows change the table: `append()` (the default), `upsert`, `accumulate`,
             `replace_window`, `sql` or `call`. The first three may also be given by name, such as
             "upsert", with their options as arguments of the sink.
-        key, order_by, delete, add, min, max, last: The options of a mode that is given by name.
-            See `upsert` and `accumulate`.
+        key: For "upsert" and "accumulate", the key column or a list of them.
+        order_by: For both, the column whose greatest value marks the newest row.
+        delete: For "upsert", the boolean column that marks rows which delete their key.
+        add: For "accumulate", the columns to sum.
+        min: For "accumulate", the columns that keep their smallest value.
+        max: For "accumulate", the columns that keep their greatest value.
+        last: For "accumulate", the columns that keep the value of the newest row.
         tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
             returns a dict with a frame for each. All are written in one transaction.
         evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
