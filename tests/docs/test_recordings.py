@@ -11,6 +11,7 @@ from tests.docs.blocks import DOCS
 pytestmark = pytest.mark.spark
 
 
+@pytest.mark.slow
 def test_the_examples(spark, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "in").mkdir()

@@ -27,6 +27,7 @@ def test_the_examples_are_made() -> None:
     assert page.on_hdfs.folders() == ("webhdfs://namenode:9870/state/new_users",)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_users_leave_after_an_hour(tmp_path: Path, spark: SparkSession) -> None:
     """The second example: totals, and who was not seen for an hour."""

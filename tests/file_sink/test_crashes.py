@@ -124,6 +124,7 @@ def pairs(step: int) -> Iterator[tuple[int, int]]:
             yield first, second
 
 
+@pytest.mark.slow
 @variants(("partitions", 9), layout=LAYOUTS, step=STEPS)
 def test_a_paused_driver_publishes_nothing_twice(
     quick_folder: Path, layout: str, step: int

@@ -40,6 +40,7 @@ class Sized(RowsInput):
         return replace(super().plan(after, bounds), bytes=self.size)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "size", "files"),
     [

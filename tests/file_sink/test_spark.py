@@ -123,6 +123,7 @@ class Elsewhere(LocalTree):
         return [e for e in found if "/spark/" not in folder or self._lost not in e.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "lost", "found"),
     [("parquet", "part-00001", 5), ("orc", "part-", 0), ("csv", "part-", 0), ("csv", "0001-", 5),
@@ -149,6 +150,7 @@ def test_line_ends_in_values_are_no_rows(tmp_path: Path, spark: SparkSession, na
     assert len(text.splitlines()) == (6 if name == "json" else 12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "arguments"),
     [("json", {"options": {"lineSep": "|"}}), ("text", {"options": {"lineSep": "|"}}),
@@ -197,6 +199,7 @@ def test_a_format_that_spark_lacks_is_named(tmp_path: Path, spark: SparkSession)
         bench.stage(numbers(spark, 1))
 
 
+@pytest.mark.slow
 @variants("csv", name=["csv", "json", "text"])
 def test_a_replay_gives_the_same_names_and_bytes(
     tmp_path: Path, spark: SparkSession, name: str

@@ -67,6 +67,7 @@ def test_only_the_row_of_this_pipeline_and_sink_moves(tmp_path: Path, database: 
     assert sorted(rows) == [("OUT", 0), ("Out", 0), ("out", 1), ("out ", 0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["target", "mode"])
 @everywhere
 def test_who_writes_to_another_table_or_in_another_way_is_fenced(

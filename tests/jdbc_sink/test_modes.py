@@ -152,6 +152,7 @@ def test_sums_and_extremes_of_decimals_are_exact(tmp_path: Path, database: str) 
     ]
 
 
+@pytest.mark.slow
 @some_rows_each
 def test_replace_window_writes_the_windows_number(
     tmp_path: Path, database: str, rows_per_statement: int

@@ -136,7 +136,7 @@ def states_after(windows, mode):
 
 
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("reader", READERS)
+@pytest.mark.parametrize("reader", ["spark", "duckdb", soak("pandas")])
 def test_a_reader_sees_whole_windows_once_while_a_pipeline_writes(lake, reader, mode):
     first, *later = windows = overlapping_windows(7)
     states, schema = states_after(windows, mode), "id bigint, part string, number bigint"
@@ -323,7 +323,7 @@ def test_filters_find_the_rows_at_the_bounds_of_a_file(lake, reader, signs, mode
     assert wrong == []
 
 
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", [MODES[0], soak(UPSERT, id="upsert")])
 def test_spark_finds_nan_and_null_among_numbers(lake, mode):
     lake.write("id bigint, x double", [(1, 1.0), (2, math.nan)], [(3, 2.0), (4, None)], **mode)
     wanted = {"x = double('NaN')": [2], "x IS NULL": [4], "x < 1.5": [1]}

@@ -71,6 +71,7 @@ def test_lists_and_maps_may_be_without_nulls() -> None:
     assert decode(b'{"map": {"a": null}}')[1] == ".map[\u2026] is null, which it may not be"
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=60) | st.text(max_size=60).map(str.encode))
 def test_anything_at_all_has_an_answer(data: bytes) -> None:
     """A value or a reason, never an error."""

@@ -37,6 +37,7 @@ PUT = [(1.0, None, 20), (None, None, 40), (NAN, "a", 50), (3.0, "new", 70)]
 DELETE = [(None, "a", 0), (2.0, "", 0), (NAN, "a", 0), (9.0, "unknown", 0), (9.0, "unknown", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("put", "delete"), [soak(PUT, []), soak([], DELETE), (PUT, DELETE), soak([], [])]
 )
@@ -67,6 +68,7 @@ def test_what_is_put_may_be_made_of_the_state(spark: SparkSession) -> None:
     assert state.after(state.replace(more)).columns == ["a b", "n.n"]
 
 
+@pytest.mark.slow
 def test_a_key_that_is_put_twice_fails_the_window(tmp_path: Path, spark: SparkSession) -> None:
     """Nothing of it is held or saved, the message says what to do, and a mended transform goes
     on."""

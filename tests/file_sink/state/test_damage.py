@@ -48,6 +48,7 @@ DAMAGES: dict[str, tuple[Callable[[Path], None], str]] = {
 
 
 # The others in `make soak`; StateContract has them for each kind of frame.
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",
     ["one bit", *(pytest.param(name, marks=pytest.mark.soak) for name in ("cut", "gone"))],

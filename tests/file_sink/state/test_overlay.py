@@ -137,6 +137,7 @@ def test_a_small_change_is_fetched_once_for_sink_and_state(
     assert rows_of(pipeline.read_state(spark)) == sorted(newest.items())
 
 
+@pytest.mark.slow
 def test_a_sink_with_another_frame_does_not_get_the_rows_of_the_state(tmp_path, spark):
     def transform(lines, state):
         put, update = totals(lines, state)
@@ -164,6 +165,7 @@ def test_a_sink_gets_the_same_columns_however_a_change_reaches_it(tmp_path, spar
     assert list(sink.given.values()) == ([] if with_struct else [put.toArrow()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("same_frame", "windows", "committed"),
     [(False, ["a", "c c"], [1]), (True, ["a", "b", "c c"], [1, 2])],
@@ -179,6 +181,7 @@ def test_a_duplicate_key_fails_the_window(tmp_path, spark, same_frame, windows, 
     assert list(sink.store.windows) == committed
 
 
+@pytest.mark.slow
 def test_a_checkpoint_may_fail_only_if_spark_has_stopped(tmp_path, spark, monkeypatch, caplog):
     def fail(*_):
         raise RuntimeError("cannot write")

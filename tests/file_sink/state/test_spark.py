@@ -41,6 +41,7 @@ def test_totals_go_on_over_several_runs(tmp_path: Path, spark: SparkSession) -> 
     assert list((tmp_path / "state").glob("*/spark/*")) == []
 
 
+@pytest.mark.slow
 def test_an_undisturbed_next_run_replays_nothing(tmp_path: Path, spark: SparkSession) -> None:
     """The state was saved at the clean end."""
     sink = ListSink()

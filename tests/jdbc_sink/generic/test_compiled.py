@@ -15,6 +15,7 @@ from jdbc_sink.dialects import database_of
 from jdbc_sink.generic.modes import Target
 from jdbc_sink.generic.types import Types
 from jdbc_sink.ledger import Ledger
+from jdbc_sink.modes import with_statements
 
 NOON = datetime.fromisoformat("2024-01-01 12:00")
 
@@ -97,7 +98,7 @@ def test_statements_of_a_merge(module, name):
 
     target = Target(TableName("order", None), dict.fromkeys("abnm", sqlalchemy.Integer()))
     rows = pyarrow.table({column: [1, 2] for column in "abnm"})
-    mode = accumulate(["a", "b"], add=["n"], max=["m"])
+    mode = with_statements(accumulate(["a", "b"], add=["n"], max=["m"]))
     target.write(SimpleNamespace(execute=execute), mode, rows, 1)
     assert [text.replace(f"{name}.", "") for text in sent] == [
         f"SELECT a, b FROM {name} WHERE a = :c0_1 AND b = :c1_1 OR a = :c0_2 AND b = :c1_2",

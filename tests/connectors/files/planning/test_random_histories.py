@@ -68,7 +68,7 @@ def _grow(chance: random.Random, world: World, step: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(n, marks=pytest.mark.soak) for n in (2, 3, 4)), 5]
+    "seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in (1, 2, 3, 4)), 5]
 )
 def test_the_rows_of_each_file_are_the_file(make_world: MakeWorld, seed: int) -> None:
     """Over many windows, crashes at each step, clean stops, rotations between plan and reading, old
