@@ -172,7 +172,8 @@ def test_the_users_configuration_is_kept(run, tmp_path):
     assert (told["spark.master"], told["spark.app.name"]) == ("local[1]", "mine")
     assert told["spark.ui.showConsoleProgress"] == "true"
     assert "Picked up JAVA_TOOL_OPTIONS" in errors
-    assert "WARN" not in errors
+    # With a progress bar, Java's own banner is not filtered out. Spark still logs no warnings.
+    assert " WARN " not in errors
 
 
 @pytest.mark.spark
