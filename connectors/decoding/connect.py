@@ -13,6 +13,7 @@ from typing import Any
 from uuid import UUID
 
 from connectors.decoding.json_values import (
+    INTEGER_LENGTH_MAX,
     PLACEHOLDER,
     JsonDecoder,
     JsonOptions,
@@ -23,6 +24,7 @@ from connectors.decoding.json_values import (
     Unreadable,
     WholeNumber,
     parts_of,
+    path_of,
 )
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
@@ -40,7 +42,6 @@ TIME_KINDS = ("date", "timestamp", "timestamp_ntz")
 _NUMBER_KINDS = ("byte", "short", "integer", "long", "float", "double")
 # Far more than a column's 38 digits, and far less than Python's limit for the text of an integer.
 _DECIMAL_BYTES_MAX = 1000
-_COUNT_LENGTH_MAX = 20
 
 
 def scaled(data: bytes, scale: object) -> OtherNumber:
@@ -78,10 +79,12 @@ class Placeholders:
         """`data` is the record as it was sent, which is much quicker to search."""
         for keys in self._arrays:
             if reduce(_field_of, keys, decoded) == _NUMBERS:
-                self._notes.add((PLACEHOLDER, "".join(f".{key}" for key in keys)))
+                self._notes.add((PLACEHOLDER, path_of(keys)))
         for sign in _SIGNS:
             if sign in data:
-                found = (path for path, one in parts_of(decoded, self._kind) if _is_text(one))
+                found = (
+                    path for path, one in parts_of(decoded, self._kind) if _is_placeholder(one)
+                )
                 self._notes.update((PLACEHOLDER, path.partition("[")[0]) for path in found)
                 return
 
@@ -98,7 +101,7 @@ def _field_of(struct: Any, key: str) -> Any:
     return struct and struct[key]
 
 
-def _is_text(value: Any) -> bool:
+def _is_placeholder(value: Any) -> bool:
     """A string may also be the JSON text of an array or a map that holds the placeholder."""
     if type(value) is str and value.startswith(("[", "{", '"')):
         return any(text in value for text in _TEXTS)
@@ -190,7 +193,7 @@ def _time(given: Any, schema: dict[str, Any]) -> Any:
     meaning = TIMES.get(str(schema.get("name")))
     if meaning is None or type(given) is not WholeNumber:
         return given
-    if len(given) > _COUNT_LENGTH_MAX:
+    if len(given) > INTEGER_LENGTH_MAX:
         return Unreadable("is outside of the years 1 to 9999")
     return Since1970(int(given), *meaning)
 

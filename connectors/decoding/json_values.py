@@ -13,7 +13,7 @@ import math
 import re
 import struct
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
@@ -36,7 +36,7 @@ _INTEGERS = {
     "long": ("bigint", 64),
 }
 # Longer integers fit no column, and are slow to parse.
-_INTEGER_LENGTH_MAX = 20
+INTEGER_LENGTH_MAX = 20
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
 _EXACT = Context(prec=50)
 # Numbers in strings follow JSON's grammar, so that "007" does not lose its zeros.
@@ -172,7 +172,7 @@ def _integer(name: str, bits: int) -> Convert:
     def convert(given: Any) -> int:
         if type(given) is not WholeNumber:
             given = _whole(given, name)
-        number = int(given) if len(given) <= _INTEGER_LENGTH_MAX else high
+        number = int(given) if len(given) <= INTEGER_LENGTH_MAX else high
         if not -high <= number < high:
             raise Unfit(f"is outside of {name}")
         return number
@@ -476,6 +476,11 @@ def lower_names(kind: Any) -> set[str]:
 
 def _keys_of(document: Any) -> Any:
     return {key: _keys_of(one) for key, one in document.items()} if type(document) is dict else None
+
+
+def path_of(keys: Iterable[str]) -> str:
+    """Return the path of a field from its keys."""
+    return "".join(f".{key}" for key in keys)
 
 
 def parts_of(value: Any, kind: Any, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -123,9 +123,9 @@ RECORDED = pyarrow.schema(
         ("why_no_id", pyarrow.string()),
     ]
 )
-# A quorum queue adds this. It would make a row depend on previews and crashes.
 # The end of the year 9999. Python cannot represent later times.
 SECONDS_MAX = 253_402_300_799
+# A quorum queue adds this. It would make a row depend on previews and crashes.
 _DELIVERY_COUNT = "x-delivery-count"
 
 

@@ -211,7 +211,8 @@ class TableInput(Input):
             start = self._start(after)
             rows = self._next_rows(start, bounds.detail)
             position = None if after is None else Position.from_json(after)
-            self._check_now_and_then(position)
+            # With rows, `RecentRows.after` checks the position.
+            self._check_now_and_then(position if rows is None else None)
             order, unlisted = self._source.order, self._source.unlisted
             if rows is None:
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
@@ -244,9 +245,9 @@ class TableInput(Input):
                 f"Input {self._opened.name}: the catalog shows no default or trigger that sets"
                 f" {self._settings.cursor} of {self._settings.source} in every insert and update,"
                 " so a row may be saved some time after it got its value. Rows are held back by"
-                f" lag_s={ASSUMED_LAG_S:g}"
-                " seconds, and a row that is saved later than that is not read. Pass lag_s= with"
-                " the most seconds that your application needs, or 0 if it saves rows in order."
+                f" lag_s={ASSUMED_LAG_S:g} seconds, and a row that is saved later than that is not"
+                " read. Pass lag_s= with the most seconds that your application needs, or 0 if it"
+                " saves rows in order."
             )
             doubts.append(LagAssumed(text))
         for doubt in doubts:

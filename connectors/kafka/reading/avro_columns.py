@@ -10,8 +10,9 @@ import pyarrow
 
 from connectors.decoding.arrow_types import map_leaves, spark_type
 from connectors.decoding.avro_types import BRANCH, column_type
+from connectors.decoding.json_values import path_of
 from connectors.kafka.reading.avro_logical import defer_logical_types, unit_of
-from connectors.kafka.reading.avro_values import Columns, path_of
+from connectors.kafka.reading.avro_values import Columns
 from connectors.kafka.registry.avro_schemas import AvroSchema, matched
 from windowlog.schema import schema_of, to_ddl
 

@@ -17,7 +17,7 @@ from typing import Any
 import pyarrow
 
 from connectors.decoding.avro_types import BRANCH
-from connectors.decoding.json_values import Note
+from connectors.decoding.json_values import Note, path_of
 from connectors.decoding.messages import AVRO
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import AvroMissing, ColumnsUnknown, NewerSchema, SchemaDiffers
@@ -31,7 +31,6 @@ from connectors.kafka.reading.avro_values import (
     WRITER,
     AvroDecoder,
     Columns,
-    path_of,
 )
 from connectors.kafka.registry.avro_schemas import AvroSchema
 from connectors.kafka.registry.client import Registry, RegistryError, SchemaId

@@ -11,7 +11,7 @@ import json
 import math
 import struct
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
@@ -92,11 +92,6 @@ class Columns:
     leaves: Mapping[str, tuple[str, str | None]] = field(default_factory=dict)
     alike: frozenset[str] = frozenset()
     is_declared: bool = False
-
-
-def path_of(keys: Iterable[str]) -> str:
-    """Return the path of a field from its keys."""
-    return "".join(f".{key}" for key in keys)
 
 
 @dataclass(frozen=True, slots=True)

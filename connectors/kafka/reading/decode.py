@@ -458,9 +458,9 @@ class Decoded:
         self._count = 0
         self._warnings = ValueWarnings(decoding)
         self._in_tasks = TaskNotes()
-        # The last window's Avro columns and decoders.
+        # The last window's Avro columns, and its decoders until their notes are reported.
         self._columns: dict[str, Columns] = {}
-        self._parsers: dict[str, Parse] = {}
+        self._unreported: dict[str, Parse] = {}
 
     def check_keys(self, name: str, sampled: Callable[[], Iterable[bytes | None]]) -> None:
         """Warn once if a sampled record of JSON shares no key with the schema."""
@@ -472,12 +472,13 @@ class Decoded:
 
     def report(self, name: str) -> None:
         """Warn of what the decoders of the last read have noted, in the driver or in tasks."""
-        for role, parse in self._parsers.items():
+        for role, parse in self._unreported.items():
             notes: set[Note] = parse.notes | self._in_tasks.gathered(role, self._cached)
             if role == "value":
                 self._warnings.issue(name, notes)
             if self._avro is not None and role in self._columns:
                 self._avro.report(role, self._columns[role], notes)
+        self._unreported = {}
 
     def frames(
         self, read: Frame, spark: SparkSession | None, name: str, window_id: str, end: Json
@@ -488,7 +489,9 @@ class Decoded:
         """
         self.release()
         self._count = 0
-        parsers = self._parsers = self._prepare(end, in_tasks=not isinstance(read, pyarrow.Table))
+        parsers = self._unreported = self._prepare(
+            end, in_tasks=not isinstance(read, pyarrow.Table)
+        )
         if isinstance(read, pyarrow.Table):
             rows, rejects = self._tables(read, parsers, name, window_id)
             if spark is None:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import json
-import pickle
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from connectors.decoding.json_values import Note
 from connectors.decoding.messages import Parse
-from windowlog.access.shipping import pickled
+from windowlog.access.shipping import shipped
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 # The field of a decoder's result that has its new notes, as JSON.
 NOTES = "notes"
+_Result: TypeAlias = tuple[Any, str | None, str | None]
 
 
 class TaskNotes:
@@ -40,24 +41,13 @@ class TaskNotes:
         self._accumulator.value = ()
         return False
 
-    def noting(self, role: str, parse: Parse) -> Callable[..., tuple[Any, str | None, str | None]]:
+    def noting(self, role: str, parse: Parse) -> Callable[..., _Result]:
         """Return the function for a UDF that gives the value, the reason and the new notes."""
-        code, accumulator = pickled(parse), self._accumulator
-        loaded: list[Any] = []
-        sent: set[Note] = set()
+        decode = shipped(partial(_decode, role, parse, self._accumulator, set()))
 
         # A nested function is always pickled by value, so it must use no global of the kit.
-        def decode_record(*record: Any) -> tuple[Any, str | None, str | None]:
-            if not loaded:
-                loaded.append(pickle.loads(code))
-            value, why = loaded[0](*record)
-            if len(loaded[0].notes) == len(sent):
-                return value, why, None
-            new = json.dumps(list(loaded[0].notes - sent))
-            sent.update(loaded[0].notes)
-            if accumulator is not None:
-                accumulator.add(((role, new),))
-            return value, why, new
+        def decode_record(*record: Any) -> _Result:
+            return decode(record)
 
         return decode_record
 
@@ -70,3 +60,16 @@ class TaskNotes:
             notes = cached.select(f"_{role}.{NOTES}").dropna()
             texts = [row[NOTES] for row in notes.collect()]
         return {tuple(note) for text in texts for note in json.loads(text)}
+
+
+def _decode(
+    role: str, parse: Parse, accumulator: Any, sent: set[Note], record: tuple[Any, ...]
+) -> _Result:
+    value, why = parse(*record)
+    if len(parse.notes) == len(sent):
+        return value, why, None
+    new = json.dumps(list(parse.notes - sent))
+    sent.update(parse.notes)
+    if accumulator is not None:
+        accumulator.add(((role, new),))
+    return value, why, new

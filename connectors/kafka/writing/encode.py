@@ -90,12 +90,10 @@ class Encoder:
         rest = [name for name in schema.names if name not in envelope]
         self._envelope = {name.lower(): name for name in envelope}
         value = [name for name in rest if name.lower() == "value"]
+        data = [name for name in rest if name.lower() not in _ONLY_METADATA]
         # Beside a struct `value`, a column that metadata= leaves out must not wrap that struct.
-        is_whole = value == [name for name in rest if name.lower() not in _ONLY_METADATA]
-        is_whole &= metadata is not None and [
-            types.is_struct(schema.field(n).type) for n in value
-        ] == [True]
-        self._rest = rest if self._encoded and not is_whole else value
+        stands_alone = metadata is not None and self._is_whole(data)
+        self._rest = rest if self._encoded and not stands_alone else value
         self._unused = [name for name in rest if name not in self._rest]
 
     def findings(self) -> Iterator[str]:
@@ -137,7 +135,7 @@ class Encoder:
 
     def guessed(self) -> list[str]:
         """Return the columns that were taken as metadata by name, but may be meant as fields."""
-        if self._metadata is not None or not self._encoded or self._is_whole():
+        if self._metadata is not None or not self._encoded or self._is_whole(self._rest):
             return []
         # Headers have a type of their own, and a binary key is what KafkaInput gives.
         certain = {"topic", "headers"}
@@ -168,12 +166,11 @@ class Encoder:
     def value_type(self) -> pyarrow.DataType:
         """The type of what is encoded. A struct `value` stands for itself, so it can be NULL."""
         fields = [self._schema.field(name) for name in self._rest]
-        return fields[0].type if self._is_whole() else pyarrow.struct(fields)
+        return fields[0].type if self._is_whole(self._rest) else pyarrow.struct(fields)
 
-    def _is_whole(self) -> bool:
-        first = self._schema.field(self._rest[0])
-        is_value = len(self._rest) == 1 and first.name.lower() == "value"
-        return is_value and (not self._encoded or types.is_struct(first.type))
+    def _is_whole(self, names: list[str]) -> bool:
+        is_value = [name.lower() for name in names] == ["value"]
+        return is_value and (not self._encoded or types.is_struct(self._schema.field(*names).type))
 
     def encode(self, batches: list[pyarrow.RecordBatch], encodings: Encodings) -> Records:
         """Return the records of these rows, emptying the list so that their memory is freed."""
@@ -193,7 +190,9 @@ class Encoder:
 
     def _piece(self, rows: pyarrow.RecordBatch, encodings: Encodings) -> pyarrow.RecordBatch:
         values = (
-            rows[self._rest[0]] if self._is_whole() else rows.select(self._rest).to_struct_array()
+            rows[self._rest[0]]
+            if self._is_whole(self._rest)
+            else rows.select(self._rest).to_struct_array()
         )
         columns = {role: rows[name] for role, name in self._envelope.items()} | {"value": values}
         columns |= {role: encode(columns[role]) for role, encode in encodings.items()}

@@ -152,9 +152,10 @@ def setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]
     found, cached = [], []
     for column in connection.execute(_SETTERS, {"table": table, "number": number}):
         name = re.escape(column.name)
-        # The last form is the argument of a general function, such as moddatetime.
+        # A plain = assigns only at the start of a statement.
         start = r"(?:;|\$|\bBEGIN|\bTHEN|\bELSE|--.*\n|\*/)\s*"
         forms = rf"""NEW\."?{name}"?\s*:=|{start}NEW\."?{name}"?\s*=|INTO\s+NEW\."?{name}\b"""
+        # The last form is the argument of a general function, such as moddatetime.
         triggers = list(filter(re.compile(rf"(?i){forms}|\('{name}'").search, column.triggers))
         text = " ".join([*filter(is_computed, [column.expression]), *triggers])
         events = " ".join(event for each in triggers for event in _EVENTS.findall(each)[:1])
