@@ -328,6 +328,7 @@ class RabbitInput(Input):
             if offer.equal_rejects:
                 self._notices.equal_rejects()
             if offer.messages:
+                self._notices.persistence(consumer.traits, offer.messages)
                 self._notices.timestamps(offer.messages)
                 self._check_rule(offer, seen)
                 return offer

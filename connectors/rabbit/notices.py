@@ -13,12 +13,13 @@ from connectors.rabbit.errors import (
     QueueNotSafe,
     TimestampLost,
 )
-from connectors.rabbit.messages import SECONDS_MAX, Message
+from connectors.rabbit.messages import SECONDS_MAX, UNREADABLE, Message
 from connectors.rabbit.traits import Traits
 from windowlog.errors import warn
 
 logger = logging.getLogger(__name__)
 
+_PERSISTENT = 2
 _REMOVE_LIMIT = "To remove the limit on RabbitMQ 4, set delivery-limit to -1 in a policy."
 
 
@@ -105,6 +106,17 @@ class Notices:
             " so they are dropped as duplicates. They may be separate messages. Give them ids.",
         )
 
+    def persistence(self, traits: Traits, messages: Sequence[Message]) -> None:
+        """Warn of messages that a durable classic queue keeps only until the broker stops."""
+        is_durable = traits.kind == "classic" and traits.declared.get("durable") is not False
+        if is_durable and any(map(_is_transient, messages)):
+            self._once(
+                QueueNotSafe,
+                f"{self._place} has messages that are not persistent. The broker loses those that"
+                " are still unread when it restarts. Publish with delivery_mode=2, or use a quorum"
+                " queue.",
+            )
+
     def timestamps(self, messages: Sequence[Message]) -> None:
         """Warn of a property `timestamp` that the column cannot hold."""
         if any((one.properties.timestamp or 0) > SECONDS_MAX for one in messages):
@@ -128,3 +140,9 @@ class Notices:
             logger.warning("input %s: %s", self._name, text)
             warn(kind(f"Input {self._name}: {text}"))
             self._told.add(text)
+
+
+def _is_transient(message: Message) -> bool:
+    """A message with unreadable headers has no other properties either."""
+    properties = message.properties
+    return properties.headers is not UNREADABLE and properties.delivery_mode != _PERSISTENT

@@ -6,6 +6,7 @@ take rows out of that range, so a greater count means that rows have appeared th
 
 from __future__ import annotations
 
+import zlib
 from typing import TYPE_CHECKING
 
 import pyarrow
@@ -28,11 +29,13 @@ class RecentRows:
         self._source = source
         self._reported: tuple[Position, int] | None = None
         self._checked_columns: set[str] = set()
+        self._replaced_at: Limit | None = None
 
     def check(self, position: Position) -> Recent:
         """Count the rows below the position, and warn if there are more than were read."""
         if position.recent is None:
             return Recent(position.start, 0)
+        self._check_last_row(position)
         start = position.recent.start
         count = self._source.count(_range(position))
         late = count - position.recent.count
@@ -52,6 +55,24 @@ class RecentRows:
             warn(LateRows(text))
         return Recent(start, count)
 
+    def _check_last_row(self, position: Position) -> None:
+        """Warn if another row has the position's id. The count does not show that."""
+        was = position.recent and position.recent.last_row
+        if not was or position.start is None or position.start == self._replaced_at:
+            return
+        now = _checksums(self._source.row_at(position.start.values))
+        if any(was[name] != now[name] for name in was.keys() & now.keys()):
+            name, last = self._source.link.input, str(position.start.values[0])
+            text = (
+                f"Input {name}: row {last} of {self._source.settings.source}, the last one that was"
+                " read, has other values now, and they are not read. It was updated, or the newest"
+                " rows were deleted and SQLite has given their ids to new ones. Declare the id with"
+                " AUTOINCREMENT. This command reads again from that row; use a lower id if more"
+                f" were deleted: {pipeline_command('reset', name, '--to', last)}"
+            )
+            warn(LateRows(text))
+            self._replaced_at = position.start
+
     def _is_deleted(self, position: Position) -> bool:
         """Return whether an outbox has lost the last window's rows, which go all at once."""
         if not self._source.settings.deletes or position.start is None:
@@ -64,13 +85,14 @@ class RecentRows:
         if position is not None and position.start is not None:
             recent = self.check(position)
             self.check_columns(position, rows.schema)
+        last_row = _checksums(rows.slice(len(rows) - 1)) if self._source.reuses_ids else None
         if len(rows) > _RECENT_ROWS:
             before = self._source.position_of(rows.slice(0, len(rows) - _RECENT_ROWS))
-            return Recent(Limit(">", before), _RECENT_ROWS, _RECENT_ROWS)
+            return Recent(Limit(">", before), _RECENT_ROWS, _RECENT_ROWS, last_row)
         if position is not None and recent.count > 2 * _RECENT_ROWS:
             first = self._source.last(_range(position), _RECENT_ROWS + 1)
             recent = Recent(Limit(">", first), _RECENT_ROWS) if first else recent
-        return Recent(recent.start, recent.count + len(rows), len(rows))
+        return Recent(recent.start, recent.count + len(rows), len(rows), last_row)
 
     def check_columns(self, position: Position, schema: pyarrow.Schema) -> None:
         """Warn if a default or a backfill has given values to rows without raising their cursor."""
@@ -89,6 +111,12 @@ class RecentRows:
                 f" {pipeline_command('reset', name, '--to', 'beginning')}"
             )
             warn(ColumnAdded(text))
+
+
+def _checksums(row: pyarrow.Table) -> dict[str, int]:
+    """Return nothing if there is no row."""
+    values = (pair for one in row.to_pylist() for pair in one.items())
+    return {name: zlib.crc32(repr(value).encode()) for name, value in values}
 
 
 def _range(position: Position) -> list[Limit]:

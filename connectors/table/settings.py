@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import zlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import tzinfo
 from typing import Any, Literal, TypeAlias
@@ -119,11 +119,13 @@ class Recent:
         start: Where they begin. None is the beginning of the table.
         count: How many there were.
         newest: How many of them belong to the window that ends at the position.
+        last_row: A checksum of each value of the row at the position, if its id can be reused.
     """
 
     start: Limit | None
     count: int
     newest: int = 0
+    last_row: Mapping[str, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +150,9 @@ class Position:
 
     def to_json(self) -> Json:
         """Return the form that the log stores."""
-        recent = self.recent
+        recent: Any = self.recent
+        if recent is not None:
+            recent = [_stored(recent.start), recent.count, recent.newest, recent.last_row]
         packed = zlib.compress(self.schema.serialize().to_pybytes())
         return {
             "order": list(self.order),
@@ -156,7 +160,7 @@ class Position:
             "columns": base64.b64encode(packed).decode(),
             "reset": self.is_reset,
             "unlisted": list(self.unlisted),
-            "recent": [_stored(recent.start), recent.count, recent.newest] if recent else None,
+            "recent": recent,
         }
 
     @classmethod

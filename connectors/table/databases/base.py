@@ -86,6 +86,7 @@ class Source(ABC):
         reads_ahead: Another thread may use the connection while the sinks work.
         quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
         setters: The SQL by which the database sets the cursor, or "" if the catalog shows none.
+        reuses_ids: A new row can get the cursor of a deleted last row.
     """
 
     needs_lag = True
@@ -106,6 +107,7 @@ class Source(ABC):
         self.settings = settings
         self.link = Link(engine, settings.lock_wait_s, self.set_up)
         self.setters = ""
+        self.reuses_ids = False
         self._columns: dict[str, Column] = {}
         self._unlisted: list[str] = []
         self._order: list[str] = []
@@ -364,6 +366,10 @@ class Source(ABC):
     def count(self, limits: Sequence[Limit], at_most: int | None = None) -> int:
         """Count the rows within the limits."""
         return self._count(self._where(limits), at_most) if self.columns else 0
+
+    def row_at(self, values: Sequence[Value]) -> pyarrow.Table:
+        """Return the row with this (cursor, key), or no row."""
+        return self._rows([Limit("=", values)], 1)
 
     def has_values(self, name: str, limits: Sequence[Limit]) -> bool:
         """Return whether a row within the limits has a value in this column."""

@@ -101,12 +101,13 @@ class Sqlite(Source):
         """Also refuse to delete by a row id that SQLite would hand out again."""
         super().check_order(connection, order)
         cursor, name = order[0], str(self.settings.table).rpartition(".")[2]
-        if not (self.settings.deletes and arrow.is_integer(cursor.type)):
+        if not (self.settings.table and arrow.is_integer(cursor.type)):
             return
         select = sql.text("SELECT sql FROM sqlite_master WHERE name = :name COLLATE NOCASE")
         definition = str(connection.execute(select, {"name": name}).scalar()).upper()
         is_row_id = self.primary_key(connection, name, None) == [cursor.name]
-        if is_row_id and not re.search(r"AUTOINCREMENT|WITHOUT\s+ROWID", definition):
+        self.reuses_ids = is_row_id and not re.search(r"AUTOINCREMENT|WITHOUT\s+ROWID", definition)
+        if self.reuses_ids and self.settings.deletes:
             raise self.unsuitable(
                 f"SQLite reuses the values of {cursor.name} once their rows are deleted",
                 "Declare the column as INTEGER PRIMARY KEY AUTOINCREMENT.",

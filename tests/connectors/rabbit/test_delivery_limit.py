@@ -202,3 +202,12 @@ def test_a_queue_that_discards_messages_is_reported(rabbitmq, arguments, is_repo
     world = World(rabbitmq, "classic", arguments)
     with pytest.warns(QueueNotSafe, match="discards") if is_reported else nullcontext():
         world.run()
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_a_message_that_a_restart_of_the_broker_would_lose_is_reported(rabbitmq, kind):
+    world = World(rabbitmq, kind)
+    world.send("1", message_id="a", delivery_mode=None)
+    with pytest.warns(QueueNotSafe, match="not persistent") if kind == "classic" else nullcontext():
+        world.run()
+    assert world.ids == ["a"]

@@ -32,6 +32,7 @@ class World:
         self.broker.publish(self.queue, [(one, f"body of {one}") for one in ids])
 
     def send(self, body, **properties):
+        properties = {"delivery_mode": 2, **properties}
         with self.broker.channel() as channel:
             channel.confirm_delivery()
             channel.basic_publish("", self.queue, body, pika.BasicProperties(**properties))

@@ -22,6 +22,20 @@ def test_a_row_below_the_position_is_reported_until_the_next_window(url, tmp_pat
     assert copy.run() == []
 
 
+def test_an_id_that_sqlite_gives_to_a_second_row_is_reported(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    ask(url, ORDERS, THREE)
+    copy = Copy(url, tmp_path)
+    copy.run()
+    ask(url, "ALTER TABLE orders ADD note text", "INSERT INTO orders (version) VALUES (40)")
+    assert ids(copy.run()) == [4]
+    ask(url, "DELETE FROM orders WHERE id = 4", "INSERT INTO orders (version) VALUES (50), (60)")
+    with pytest.warns(LateRows, match="row 4 of table orders.*AUTOINCREMENT.*--to 4") as heard:
+        assert ids(copy.run()) == [5]
+    assert len(heard) == 1
+    assert copy.run() == []
+
+
 def test_updates_do_not_hide_a_late_row_of_a_later_window(postgresql_url, tmp_path, monkeypatch):
     monkeypatch.setattr("connectors.table.input._CHECK_EVERY_S", 0)
     ask(postgresql_url, ORDERS, THREE)
