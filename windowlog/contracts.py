@@ -8,7 +8,7 @@ default. `windowed.testing` has a test class for each interface that checks an i
 from __future__ import annotations
 
 from abc import ABC
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
@@ -41,6 +41,8 @@ Frame: TypeAlias = "DataFrame | pyarrow.Table"
 # A sink with `tables` gets one frame and one schema for each of them.
 Output: TypeAlias = "Frame | Mapping[str, Frame]"
 Schema: TypeAlias = "pyarrow.Schema | Mapping[str, pyarrow.Schema]"
+# Rows that are fetched while they are used, and their schema.
+Batches: TypeAlias = "tuple[pyarrow.Schema, Generator[pyarrow.RecordBatch, None, None]]"
 # Lines that describe a roll-up, and the function that performs it (None: there is nothing to do).
 RollUp: TypeAlias = "tuple[Sequence[str], Callable[[], None] | None]"
 
@@ -314,6 +316,21 @@ class Input(_Interface):
         """
         raise NotImplementedError(f"{self!r} has sets_aside=True, so it must define read_aside().")
 
+    def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
+        """Offer the rows of `read` as batches that are fetched while they are used, or return None.
+
+        A copy without Spark asks for them, unless the input `sets_aside`. Their order may vary.
+        The iterator does nothing until it is used, and may be closed early; `read` then follows.
+        """
+        return None
+
+    def take_rows(self) -> pyarrow.Table | None:
+        """Hand over and forget the rows of the last read's DataFrame, if the driver has them.
+
+        A run calls this after the transform. A sink then gets an unchanged frame without Spark.
+        """
+        return None
+
     def set_aside_count(self) -> int:
         """Return how many records the window set aside. Called after `verify`."""
         return 0
@@ -550,6 +567,14 @@ class Sink(_Interface):
 
         The sink must stay usable without another `open`.
         """
+
+    def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
+        """Like `stage`, but write the rows as they arrive, in any order, without keeping them.
+
+        Only a sole sink is asked. Return False, at once or after any trouble, to get the whole
+        window in `stage` instead. An error of the iterator must propagate.
+        """
+        return False
 
     def cannot_redo(self) -> str | None:
         """Say why `redo` is not supported, or return None if it is. May precede `open`."""

@@ -12,6 +12,8 @@ from hashlib import md5
 from typing import Any
 from uuid import UUID
 
+import pyarrow
+
 from connectors.decoding.json_values import (
     INTEGER_LENGTH_MAX,
     PLACEHOLDER,
@@ -26,6 +28,7 @@ from connectors.decoding.json_values import (
     parts_of,
     path_of,
 )
+from windowlog.schema import arrow_type
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
 _VARIABLE_SCALE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
@@ -134,6 +137,10 @@ class MessageDecoder(JsonDecoder):
 
     def __reduce__(self) -> tuple[object, ...]:
         return _rebuild, (*self._given, self._is_key)
+
+    def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
+        """Leave all records to the decoder of single records."""
+        return pyarrow.nulls(len(column), arrow_type(self._given[0]))
 
     def _decode(self, data: bytes) -> Any:
         row = super()._decode(data)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 import pyarrow
+import pyarrow.compute as arrow
 
 from connectors.decoding.connect import PLACEHOLDER_TEXT
 from connectors.decoding.json_values import PLACEHOLDER, UNMATCHED, JsonOptions, Note
@@ -190,7 +191,13 @@ def _keys_text(keys: Sequence[str]) -> str:
     return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
 
 
-Values: TypeAlias = "tuple[pyarrow.Array, Sequence[str | None]]"
+# The decoded values, and for each record why it is bad, or null.
+Values: TypeAlias = "tuple[pyarrow.Array, pyarrow.Array]"
+# A native parser's call takes as long as decoding about this many records one by one.
+NATIVE_RECORDS_MIN = 64
+# A batch that the native parser refuses is cut into this many parts. With two, a topic that it
+# always refuses would be tried ten times over instead of three.
+_PARTS = 16
 
 
 class Parse(Protocol):
@@ -199,24 +206,63 @@ class Parse(Protocol):
     notes: set[Note]
 
     def __call__(self, data: bytes | None, /) -> tuple[Any, str | None]:
-        """Return the value, or the rejection reason."""
+        """Return one record's value, or the rejection reason. This defines the right result."""
+
+    def natively(self, column: pyarrow.Array, /, *more: pyarrow.Array) -> pyarrow.Array | None:
+        """Decode a batch with a native parser, with null for each record that it cannot vouch for.
+
+        Return None if the parser has failed, and it is unknown at which record.
+        """
 
 
 def as_structs(
-    column: pyarrow.Array, decoder: Parse, kind: pyarrow.DataType, *more: Iterable[Any]
+    column: pyarrow.Array, decoder: Parse, kind: pyarrow.DataType, *more: pyarrow.Array
 ) -> Values:
     """Parse each value, and give the reason for each that fails. `more` has further arguments."""
-    found = list(map(decoder, column.to_pylist(), *more))
-    return pyarrow.array([one for one, _ in found], kind), [why for _, why in found]
+    columns = column, *more
+    values = _natively(decoder, kind, columns)
+    if not values.null_count:
+        return values, pyarrow.nulls(len(values), pyarrow.string())
+    left = values.is_null()
+    found = list(map(decoder, *(one.filter(left).to_pylist() for one in columns)))
+    others = pyarrow.array([one for one, _ in found], kind)
+    reasons = pyarrow.array([why for _, why in found], pyarrow.string())
+    if len(others) == len(values):
+        return others, reasons
+    places = arrow.subtract(arrow.cumulative_sum(left.cast(pyarrow.int64())), 1)
+    own = arrow.cumulative_sum(pyarrow.repeat(1, len(values)), start=len(others) - 1)
+    merged = pyarrow.concat_arrays([others, values]).take(arrow.if_else(left, places, own))
+    return merged, reasons.take(arrow.if_else(left, places, None))
+
+
+def _natively(
+    decoder: Parse, kind: pyarrow.DataType, columns: Sequence[pyarrow.Array]
+) -> pyarrow.Array:
+    """Decode as much as the native parser can, so that a bad record slows only its neighbours."""
+    count = len(columns[0])
+    if count < NATIVE_RECORDS_MIN:
+        return pyarrow.nulls(count, kind)
+    if (values := decoder.natively(*columns)) is not None:
+        return values
+    size = max(-(-count // _PARTS), min(NATIVE_RECORDS_MIN, count - 1))
+    parts = ([one.slice(start, size) for one in columns] for start in range(0, count, size))
+    return pyarrow.concat_arrays([_natively(decoder, kind, part) for part in parts])
 
 
 def as_texts(column: pyarrow.Array) -> Values:
     """Decode each value as UTF-8, and give the reason for each that fails."""
+    text = pyarrow.string()
     try:
-        return column.cast(pyarrow.string()), [None] * len(column)
+        return column.cast(text), pyarrow.nulls(len(column), text)
     except pyarrow.ArrowInvalid:
         found = [_text(data) for data in column.to_pylist()]
-        return pyarrow.array([one for one, _ in found], pyarrow.string()), [why for _, why in found]
+        texts, reasons = zip(*found, strict=True)
+        return pyarrow.array(texts, text), pyarrow.array(reasons, text)
+
+
+def reasons_of(role: str, problems: pyarrow.Array) -> pyarrow.Array:
+    """Put "key" or "value" in front of each reason."""
+    return arrow.binary_join_element_wise(role, problems, "")
 
 
 def _text(data: bytes | None) -> tuple[str | None, str | None]:

@@ -18,6 +18,7 @@ from connectors.decoding.messages import (
     ValueWarnings,
     as_structs,
     as_texts,
+    reasons_of,
     remedies_for,
 )
 from connectors.decoding.spark_types import spark_type
@@ -93,14 +94,14 @@ class Decoder:
         """Return the decoded bodies, and for each message why it is rejected, or null."""
         decoding, bodies = self._decoding, recorded["value"]
         if self._parse is not None:
-            values, problems = as_structs(bodies, self._parse, arrow_type(decoding.schema))
+            whole = bodies.combine_chunks()
+            values, problems = as_structs(whole, self._parse, arrow_type(decoding.schema))
             self._warnings.issue(self._name, self._parse.notes)
         elif decoding.value == UTF8:
             values, problems = as_texts(bodies)
         else:
             return bodies, recorded["why_no_id"]
-        reasons = pyarrow.array([why and f"value{why}" for why in problems], pyarrow.string())
-        return values, arrow.coalesce(recorded["why_no_id"], reasons)
+        return values, arrow.coalesce(recorded["why_no_id"], reasons_of("value", problems))
 
     def _check(self, rejects: pyarrow.Table, number: int, window_id: str) -> None:
         name, count, limit = self._name, len(rejects), self._decoding.max_rejects

@@ -20,6 +20,8 @@ from functools import cache, partial
 from typing import Any
 from uuid import UUID
 
+import pyarrow
+
 from connectors.decoding.avro_types import BRANCH, Branch, as_text, mark_branch
 from connectors.decoding.connect import Placeholders, scaled
 from connectors.decoding.json_values import (
@@ -45,6 +47,7 @@ from connectors.kafka.registry.avro_schemas import (
     matched,
 )
 from connectors.kafka.registry.client import Registry, SchemaId
+from windowlog.schema import arrow_type
 
 # The kinds of notes, each with a subject and then these details.
 WRITER = "writer"  # Records have this schema id.
@@ -131,6 +134,10 @@ class AvroDecoder:
             return None, str(why)
         self._placeholders(data, row)
         return row, None
+
+    def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
+        """Leave all records to the decoder of single records."""
+        return pyarrow.nulls(len(column), arrow_type(self._columns.kind))
 
     def _decode(self, data: bytes, topic: str, header: bytes | None) -> Any:
         has_prefix = _schema_id(data[:HEADER_BYTES]) is not None

@@ -24,6 +24,7 @@ from connectors.decoding.messages import (
     ValueWarnings,
     as_structs,
     as_texts,
+    reasons_of,
     remedies_for,
 )
 from connectors.decoding.spark_types import spark_type
@@ -267,16 +268,16 @@ def _decoder(
         column = chunk.column(name)
         if parse is None:
             is_text = name in decoding.roles(UTF8)
-            return as_texts(column) if is_text else (column, [None] * len(column))
+            return as_texts(column) if is_text else (column, pyarrow.nulls(len(column), "string"))
         more = []
         if name in decoding.roles(AVRO):
-            more = [chunk.column("topic").to_pylist(), _headers(chunk, id_header(name))]
+            more = [chunk.column("topic"), _headers(chunk, id_header(name))]
         return as_structs(column, parse, arrow_type(decoding.kind(name)), *more)
 
     return decode
 
 
-def _headers(chunk: pyarrow.RecordBatch, name: str) -> list[Any]:
+def _headers(chunk: pyarrow.RecordBatch, name: str) -> pyarrow.Array:
     """Return each record's last header of this name, or None."""
     found: list[Any] = [None] * len(chunk)
     headers = chunk.column("headers")
@@ -284,7 +285,7 @@ def _headers(chunk: pyarrow.RecordBatch, name: str) -> list[Any]:
     rows = headers.value_parent_indices().filter(wanted).to_pylist()
     for row, header in zip(rows, headers.flatten().filter(wanted).to_pylist(), strict=True):
         found[row] = header["value"]
-    return found
+    return pyarrow.array(found, pyarrow.binary())
 
 
 def _split(
@@ -294,16 +295,13 @@ def _split(
 ) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]:
     keys, problems = decoders["key"](chunk)
     values, more = decoders["value"](chunk)
-    reasons = [
-        f"key{key}" if key else f"value{value}" if value else None
-        for key, value in zip(problems, more, strict=True)
-    ]
+    reasons = arrow.coalesce(reasons_of("key", problems), reasons_of("value", more))
     decoded = {"key": keys, "value": values}
     arrays = [decoded.get(name, chunk.column(name)) for name in schema.names]
-    good = pyarrow.array([reason is None for reason in reasons], pyarrow.bool_())
+    good = reasons.is_null()
     rows = pyarrow.RecordBatch.from_arrays(arrays, schema=schema).filter(good)
     original = dict(zip(chunk.schema.names, chunk.columns, strict=True))
-    original["reason"] = pyarrow.array(reasons, pyarrow.string())
+    original["reason"] = reasons
     arrays = [original[name] for name in REJECTS.names]
     whole = pyarrow.RecordBatch.from_arrays(arrays, schema=REJECTS)
     return rows, whole.filter(arrow.invert(good))
