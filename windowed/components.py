@@ -33,6 +33,7 @@ class Parts:
         locator_note: A hint that error messages print below their commands.
         store: The state store, or None.
         deterministic: False if the transform's outputs are recorded before a sink commits them.
+        is_copy: True in a run without a transform.
     """
 
     pipeline: str
@@ -48,6 +49,7 @@ class Parts:
     locator_note: str = ""
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
     deterministic: bool = True
+    is_copy: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})

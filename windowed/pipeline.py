@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
@@ -14,6 +15,7 @@ import pyarrow
 
 from windowed import validation
 from windowed.components import Parts, close_quietly
+from windowed.copying import Copy
 from windowed.engine import lifecycle
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.run import OwnRun, Run, Trigger, Until, drained
@@ -171,7 +173,8 @@ class Pipeline:
             NAME_rejects for each input that sets records aside, plus `window` if it has such a
             parameter. With only one input, that input's parameter may have any name.
             Returns one frame for all sinks, or a dict of frames by sink name. Use
-            `window.planned_at` as the current time. Default: None, for use with `open`.
+            `window.planned_at` as the current time. Default: copy the input to every sink. With
+            several inputs or with rejects, each sink or table gets the frame of its own name.
         state: A store such as `file_sink.FileState`. The transform must then take `state` (a
             State) and return a pair: the frames for the sinks, and the result of `state.replace`,
             `state.change` or `state.unchanged`. Default: no state.
@@ -197,13 +200,12 @@ class Pipeline:
         >>> pipeline = Pipeline(
         ...     "copy",
         ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
-        ...     transform=lambda words: words,
         ...     sinks={"out": sink},
         ...     log="copy.log",
         ... )
-        >>> pipeline.run(None, progress=False).windows_run
+        >>> pipeline.run(progress=False).windows_run
         2
-        >>> print(pipeline.run(None, progress=False))
+        >>> print(pipeline.run(progress=False))
         copy: nothing new
         >>> [row["word"] for row in sink.rows]
         ['to', 'be']
@@ -275,7 +277,7 @@ class Pipeline:
     @known_arguments
     def run(
         self,
-        spark: SparkSession | None,
+        spark: SparkSession | None = None,
         *,
         until: Until | None = None,
         trigger: Trigger | None = None,
@@ -290,7 +292,7 @@ class Pipeline:
         unfinished window.
 
         Args:
-            spark: The session, or None to work with pyarrow tables.
+            spark: The session. Default: none, and frames are pyarrow tables.
             until: `drained()`, `windows(n)` or `forever()`. Default: `drained()`.
             trigger: `every(seconds)`. Default: start each window as soon as possible.
             listeners: Listener objects to notify. Default: none.
@@ -308,7 +310,7 @@ class Pipeline:
     @known_arguments
     def start(
         self,
-        spark: SparkSession | None,
+        spark: SparkSession | None = None,
         *,
         until: Until | None = None,
         trigger: Trigger | None = None,
@@ -334,9 +336,7 @@ class Pipeline:
         progress: bool | None,
         clock: Clock | None,
     ) -> Run:
-        if self.transform is None:
-            allowed = "Pass transform= to the Pipeline, or write your own loop with Pipeline.open()"
-            raise BadArgument(argument="transform", value=None, allowed=allowed)
+        make = self._maker()
         validation.check_may_run(self.name)
         validation.check_spark(spark)
         validation.check_listeners(listeners)
@@ -344,8 +344,8 @@ class Pipeline:
         reporters = reporter(self.name, progress)
         all_listeners = [*listeners, *reporters]
         return Run(
-            lambda: self._loop(spark, clock, all_listeners),
-            self._make,
+            lambda: self._loop(spark, clock, all_listeners, is_copy=self.transform is None),
+            make,
             until=validation.check_until(until),
             trigger=validation.check_trigger(trigger if trigger is not None else Trigger()),
             pipeline=self.name,
@@ -388,15 +388,13 @@ class Pipeline:
             yield OwnRun(loop)
 
     @known_arguments
-    def preview(self, spark: SparkSession | None) -> dict[str, Output]:
+    def preview(self, spark: SparkSession | None = None) -> dict[str, Output]:
         """Return, by sink name, what the next window or replay would write. Changes nothing.
 
         Raises:
             Refused: A run would be refused too.
         """
-        if self.transform is None:
-            allowed = "A preview shows what the transform returns. Pass transform= to the Pipeline"
-            raise BadArgument(argument="transform", value=None, allowed=allowed)
+        make = self._maker()
         validation.check_spark(spark)
         loop = self._loop(spark, None, [])
         with _inspecting(loop.parts):
@@ -409,7 +407,7 @@ class Pipeline:
                 naming_window(self.name, window),
                 explaining_input_errors(loop.parts.inputs),
             ):
-                return dict(self._make(window, loop.read(window), loop.state).outputs)
+                return dict(make(window, loop.read(window), loop.state).outputs)
 
     @known_arguments
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:
@@ -450,14 +448,26 @@ class Pipeline:
             return loop.state.frame
 
     def _loop(
-        self, spark: SparkSession | None, clock: Clock | None, listeners: Sequence[Listener]
+        self,
+        spark: SparkSession | None,
+        clock: Clock | None,
+        listeners: Sequence[Listener],
+        *,
+        is_copy: bool = False,
     ) -> Loop:
-        return Loop(self.parts, spark, str(uuid4()), clock or SystemClock(), Listeners(listeners))
+        parts = replace(self.parts, is_copy=is_copy)
+        return Loop(parts, spark, str(uuid4()), clock or SystemClock(), Listeners(listeners))
+
+    def _maker(self) -> Callable[[Window, Mapping[str, Any], State | None], Made]:
+        if self.transform is not None:
+            return self._make
+        copy = Copy(self.parts)
+        return lambda _window, frames, _state: Made(copy.outputs(frames))
 
     def _make(
         self, window: Window, frames: Mapping[str, DataFrame | Any], state: State | None
     ) -> Made:
-        assert self.transform is not None, "checked before the run"
+        assert self.transform is not None, "a copy does not come here"
         result = self._call.apply(self.transform, {**frames, "window": window, STATE: state})
         next_state = None
         if state is not None:

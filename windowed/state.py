@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -203,10 +203,14 @@ class NextState:
 
 @dataclass(frozen=True)
 class Made:
-    """A transform's checked result: each sink's output, and the state's update if any."""
+    """A transform's checked result: each sink's output, and the state's update if any.
+
+    `known_rows` has the rows of the outputs that are in the driver already, by the frame's `id`.
+    """
 
     outputs: Mapping[str, Output]
     state: NextState | None = None
+    known_rows: Mapping[int, Frame] = field(default_factory=dict)
 
     def frames(self) -> dict[str, Output]:
         """Return each frame once per use. The state's have keys that no sink name can equal."""

@@ -72,6 +72,13 @@ class _Interface(ABC):  # noqa: B024 (see `required`)
         return NotImplemented
 
 
+def _keep_override(cls: type, interface: type, methods: Sequence[str], *shortcuts: str) -> None:
+    """Turn off the inherited shortcuts that would bypass a subclass's own version of a method."""
+    if vars(cls).keys() & methods:
+        for name in shortcuts - vars(cls).keys():
+            setattr(cls, name, getattr(interface, name))
+
+
 class _Adapter:
     """Answers with the connector's own attribute, or else with the interface's default."""
 
@@ -244,6 +251,10 @@ class Input(_Interface):
     is_consumed: bool = False
     limits_deliveries: bool = False
 
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        _keep_override(cls, Input, ("read", "read_aside"), "read_batches")
+
     @required
     def identity(self) -> InputIdentity:
         """Say what is read, without contacting the source. May be called before `open`."""
@@ -324,8 +335,8 @@ class Input(_Interface):
         """
         return None
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over and forget the rows of the last read's DataFrame, if the driver has them.
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from, if any.
 
         A run calls this after the transform. A sink then gets an unchanged frame without Spark.
         """
@@ -466,6 +477,7 @@ class SinkContext:
 
     `time_zone` is that of the Spark session, or None without one. `is_sole` is True if no other
     sink takes part in the run, so that no other sink's work comes between `stage` and `hold`.
+    `is_copy` is True in a pipeline without a transform.
     """
 
     pipeline: str
@@ -477,6 +489,7 @@ class SinkContext:
     inputs: Mapping[str, Input] = field(default_factory=dict, compare=False, repr=False)
     time_zone: str | None = field(default=None, compare=False)
     is_sole: bool = field(default=False, compare=False)
+    is_copy: bool = field(default=False, compare=False)
 
 
 class Sink(_Interface):
@@ -499,6 +512,10 @@ class Sink(_Interface):
     tables: Sequence[str] = ()
     keeps_runs: bool = False
     takes_arrow: bool = False
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        _keep_override(cls, Sink, ("stage",), "takes_arrow", "stage_batches")
 
     @required
     def identity(self) -> SinkIdentity:

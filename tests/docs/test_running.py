@@ -5,6 +5,7 @@ import re
 import signal
 from pathlib import Path
 
+import duckdb
 import pyarrow
 import pytest
 
@@ -72,3 +73,13 @@ def test_the_lines_shown_are_logged(job, caplog):
     exec(block("Logging"), job)
     logged = "".join(f"{record.levelname} {record.getMessage()}\n" for record in caplog.records)
     assert block("Logging", "text") in re.sub(r"\d+\.\d+ s", "1.20 s", logged)
+
+
+@pytest.mark.usefixtures("job")
+def test_a_copy_keeps_its_rejects():
+    Path("landing").mkdir()
+    Path("landing/a.csv").write_text("id,amount\n1,2\n3,much\n")
+    exec(block("Copying without a transform"), {})
+    with duckdb.connect("shop.duckdb") as shop:
+        assert shop.sql("FROM orders").fetchall() == [(1, 2)]
+        assert shop.sql("SELECT line FROM orders_rejects").fetchall() == [(3,)]

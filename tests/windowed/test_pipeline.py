@@ -205,16 +205,6 @@ def test_a_timeout_is_a_number_of_seconds(timeout_s: Any) -> None:
         windows(1, timeout_s=timeout_s)
 
 
-def test_without_a_transform_only_the_own_loop_can_be_used() -> None:
-    """The others say so."""
-    made = pipeline(rows(["a"]), transform=None)
-    for use in (made.run, made.start, made.preview):
-        with pytest.raises(BadArgument, match="transform=None"):
-            use(None)
-    with made.open(None) as run:
-        assert run.next() is not None
-
-
 def _bytes(folder: Path) -> dict[str, tuple[bytes, int]]:
     """Every file below a folder: its bytes, and when it was changed."""
     return {

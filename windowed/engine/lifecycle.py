@@ -55,7 +55,14 @@ def open_and_read(
     for name, sink in parts.sinks.items():
         names = parts.pipeline, name, header.log_id, run_id
         sink.open(
-            SinkContext(*names, observes, inputs=parts.inputs, time_zone=zone, is_sole=is_sole)
+            SinkContext(
+                *names,
+                observes,
+                inputs=parts.inputs,
+                time_zone=zone,
+                is_sole=is_sole,
+                is_copy=parts.is_copy,
+            )
         )
     if parts.store is not None:
         parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))

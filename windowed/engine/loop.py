@@ -30,7 +30,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from windowed.accounts import Account, given, known
@@ -199,6 +199,8 @@ class Loop:
 
     # The frames of the run's first window, until its outputs' plans have been checked.
     _first_frames: list[Frame] | None = None
+    # The frames of the last read, until the transform has returned.
+    _frames: Mapping[str, Frame] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._stager = Stager(self.parts.pipeline)
@@ -386,6 +388,7 @@ class Loop:
             frames = read_all(self.parts.inputs, window)
         if self._first_frames is not None:
             self._first_frames = list(frames.values())
+        self._frames = frames
         return frames
 
     def phases(self, window: Window) -> TwoPhases | None:
@@ -484,14 +487,40 @@ class Loop:
 
     def _write_directly(self, window: Window, make: Callable[[], Made]) -> None:
         with self._computing(window):
-            made = make()
-            if self._first_frames is not None:
-                inputs, self._first_frames = plans_of(self._first_frames), None
-                outputs = plans_of(frames_of(made.frames()))
-                warn_if_not_deterministic(self.parts.pipeline, outputs, inputs)
-            self._stage(window, made)
+            if not self._stage_batches(window):
+                made = self._take_unchanged(make())
+                if self._first_frames is not None:
+                    inputs, self._first_frames = plans_of(self._first_frames), None
+                    outputs = plans_of(frames_of(made.frames()))
+                    warn_if_not_deterministic(self.parts.pipeline, outputs, inputs)
+                self._stage(window, made)
             self._verify(window)
         self._hold(window)
+
+    def _stage_batches(self, window: Window) -> bool:
+        """Let the sole sink of a copy without Spark write the rows while the input fetches them."""
+        inputs, sinks = self.parts.inputs, self.parts.sinks
+        is_simple = len(inputs) == len(sinks) == 1 and window.plans.keys() == inputs.keys()
+        if not (self.parts.is_copy and self.spark is None and is_simple):
+            return False
+        [(input_name, source)], [(name, sink)] = inputs.items(), sinks.items()
+        if source.sets_aside or sink.tables:
+            return False
+        with self.timing.step("stage"):
+            batches = source.read_batches(window.plans[input_name], window.skips)
+            return batches is not None and self._stager.stage_batches(name, sink, window, batches)
+
+    def _take_unchanged(self, made: Made) -> Made:
+        """Note the rows of the frames that the transform has passed on, and free the others."""
+        frames, self._frames = self._frames, {}
+        passed_on = set(map(id, frames_of(made.outputs)))
+        taken = {
+            id(frames[name]): source.take_rows(frames[name])
+            for name, source in self.parts.inputs.items()
+            if name in frames
+        }
+        known = {key: rows for key, rows in taken.items() if rows is not None and key in passed_on}
+        return replace(made, known_rows=known)
 
     def _write_in_phases(self, window: Window, make: Callable[[], Made], phases: TwoPhases) -> None:
         command = pipeline_command("discard", str(window.id))
@@ -502,7 +531,7 @@ class Loop:
         ):
             with self._computing(window):
                 if phases.decided is None:
-                    self._decide(window, make(), phases)
+                    self._decide(window, self._take_unchanged(make()), phases)
                 else:
                     phases.match(dict(self._sinks_behind(window)), lambda: make().outputs)
                     self._stage_decided(window, phases)
@@ -549,7 +578,7 @@ class Loop:
                 return
             with computed_once(made.frames()):
                 for name, sink in self._sinks_behind(window):
-                    self._stager.stage(name, sink, window, made.outputs[name])
+                    self._stager.stage(name, sink, window, made.outputs[name], made.known_rows)
                 if self.keeper is not None and made.state is not None:
                     self.keeper.stage(window, made.state)
 

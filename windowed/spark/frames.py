@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import DataType
 
-    from windowlog.contracts import Frame, Input, Output, Schema, Sink
+    from windowlog.contracts import Batches, Frame, Input, Output, Schema, Sink
     from windowlog.window import Window
 
 
@@ -277,10 +277,32 @@ class Stager:
         # The columns that each sink is prepared for: as `schema_of` gives them, and in Arrow.
         self._schemas: dict[str, tuple[object, Schema]] = {}
 
-    def stage(self, name: str, sink: Sink, window: Window, output: Output) -> None:
-        """Stage the output of sink `name`."""
-        self._prepare(name, sink, output)
-        sink.stage(window, output)
+    def stage(
+        self,
+        name: str,
+        sink: Sink,
+        window: Window,
+        output: Output,
+        known_rows: Mapping[int, pyarrow.Table] | None = None,
+    ) -> None:
+        """Stage the output of sink `name`. `known_rows` stand in for the frames of their `id`."""
+        schema: Any = self._prepare(name, sink, output)
+
+        def without_spark(frame: Frame, columns: pyarrow.Schema) -> Frame:
+            rows = known_rows.get(id(frame)) if known_rows and sink.takes_arrow else None
+            return frame if rows is None else rows.cast(columns)
+
+        if isinstance(output, Mapping):
+            sink.stage(window, {key: without_spark(output[key], schema[key]) for key in output})
+        else:
+            sink.stage(window, without_spark(output, schema))
+
+    def stage_batches(self, name: str, sink: Sink, window: Window, batches: Batches) -> bool:
+        """Stage rows as they arrive. Return False if the sink wants them all at once instead."""
+        schema, arriving = batches
+        with closing(arriving):
+            self._prepare(name, sink, pyarrow.Table.from_batches([], schema))
+            return sink.stage_batches(window, arriving)
 
     def stage_fetched(
         self, name: str, sink: Sink, window: Window, frame: Frame, rows: pyarrow.Table

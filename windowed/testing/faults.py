@@ -51,6 +51,7 @@ SINK_METHODS = (
     "adopt",
     "prepare",
     "stage",
+    "stage_batches",
     "hold",
     "redo",
     "committed",

@@ -1,0 +1,130 @@
+"""A pipeline without a transform copies each frame to the sink or table of its name."""
+
+import subprocess
+import sys
+
+import duckdb
+import pytest
+
+from connectors import FileInput
+from file_sink import FileState
+from jdbc_sink import JdbcSink, append
+from tests.windowed.made import rows, words
+from windowed import Pipeline
+from windowed.testing import ListSink
+from windowlog.errors import BadArgument
+from windowlog.log import WindowLog
+
+
+def copy(inputs, sinks, **more):
+    return Pipeline("copy", inputs=inputs, sinks=sinks, log=WindowLog.in_memory(), **more)
+
+
+def orders(folder, *lines, **more):
+    (folder / "in").mkdir()
+    (folder / "in/a.csv").write_text("".join(f"{line}\n" for line in ("id,name", *lines)))
+    return FileInput(folder / "in", format="csv", schema="id int, name string", **more)
+
+
+def test_one_input_goes_to_every_sink():
+    sinks = {"one": ListSink(), "two": ListSink()}
+    made = copy({"lines": rows(["a"], ["b"])}, sinks)
+    assert made.preview()["two"]["word"].to_pylist() == ["a"]
+    made.start().wait()
+    assert [words(sink) for sink in sinks.values()] == [["a", "b"]] * 2
+
+
+def test_several_inputs_go_to_the_sinks_of_their_names():
+    sinks = {"left": ListSink(), "right": ListSink()}
+    copy({"right": rows(["r"]), "left": rows(["l"])}, sinks).run(progress=False)
+    assert [words(sink) for sink in sinks.values()] == [["l"], ["r"]]
+
+
+def test_rejects_go_to_the_table_of_their_name(tmp_path):
+    source = orders(tmp_path, "1,a", "x,b", on_bad_record="set_aside")
+    database = duckdb.connect()
+    sink = JdbcSink(database, tables={"good": append(), "main.orders_rejects": append()})
+    copy({"orders": source}, {"shop": sink}).run(progress=False)
+    assert database.sql("FROM good").fetchall() == [(1, "a")]
+    assert database.sql("SELECT line FROM orders_rejects").fetchall() == [(3,)]
+
+
+@pytest.mark.parametrize("use", ["run", "start", "preview"])
+def test_no_frame_is_dropped_and_no_sink_is_guessed(tmp_path, use):
+    source = orders(tmp_path, on_bad_record="set_aside")
+    two = {"left": rows(), "right": rows()}
+    state = FileState(tmp_path / "state", schema="word string", key=["word"])
+    for made, text in (
+        (copy({"orders": source}, {"good": ListSink(), "bad": ListSink()}), "'orders_rejects'"),
+        (copy(two, {"left": ListSink()}), "nothing would take the rows of right"),
+        (copy(two, {"left": ListSink(), "out": ListSink()}), "Call it one of left, right"),
+        (copy({"lines": rows()}, {"out": ListSink()}, state=state), "A copy has no state"),
+    ):
+        with pytest.raises(BadArgument, match=text):
+            getattr(made, use)()
+
+
+def test_a_copy_does_not_import_pyspark(tmp_path):
+    orders(tmp_path, "1,a")
+    program = """if True:
+        import sys
+        sys.modules["pyspark"] = None
+        from connectors import FileInput
+        from jdbc_sink import JdbcSink
+        from windowed import Pipeline
+        sinks = {"orders": JdbcSink("duckdb:///shop.duckdb", table="orders")}
+        inputs = {"orders": FileInput("in", format="csv")}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log="log").run()
+    """
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, capture_output=True)
+    with duckdb.connect(tmp_path / "shop.duckdb") as database:
+        assert database.sql("FROM orders").fetchall() == [(1, "a")]
+
+
+def jobs_of(spark, action):
+    group = f"copying {id(action)} {len(spark.sparkContext.statusTracker().getJobIdsForGroup())}"
+    spark.sparkContext.setJobGroup(group, "")
+    try:
+        action()
+    finally:
+        spark.sparkContext.setLocalProperty("spark.jobGroup.id", None)
+    tracker = spark.sparkContext.statusTracker()
+    stages = [
+        one for job in tracker.getJobIdsForGroup(group) for one in tracker.getJobInfo(job).stageIds
+    ]
+    return sum(tracker.getStageInfo(stage).numTasks for stage in stages)
+
+
+class OwnInput(FileInput):
+    def read(self, plan, skips):
+        return super().read(plan, skips).where("id > 1")
+
+
+class OwnSink(ListSink):
+    def stage(self, window, frame):
+        super().stage(window, frame.where("id > 1"))
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize("count", [2, 150_000])
+def test_a_frame_that_is_passed_on_unchanged_runs_no_task(tmp_path, spark, count):
+    source, database = orders(tmp_path, *(f"{n},name {n}" for n in range(count))), duckdb.connect()
+
+    def tasks(table, transform):
+        sinks = {table: JdbcSink(database, table=table)}
+        made = copy({"orders": source}, sinks, transform=transform)
+        return jobs_of(spark, lambda: made.run(spark, progress=False))
+
+    assert tasks("copied", None) == tasks("same", lambda orders: orders) == 0
+    assert tasks("filtered", lambda orders: orders.where("id >= 0")) > 0
+    for table in ("copied", "same", "filtered"):
+        assert database.sql(f"FROM {table}").fetchall() == [(n, f"name {n}") for n in range(count)]
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize(("source", "sink"), [(OwnInput, ListSink()), (FileInput, OwnSink())])
+def test_a_subclass_that_changes_the_frame_is_not_bypassed(tmp_path, spark, source, sink):
+    orders(tmp_path, "1,a", "2,b")
+    inputs = {"orders": source(tmp_path / "in", format="csv")}
+    copy(inputs, {"out": sink}).run(spark, progress=False)
+    assert sink.rows == [{"id": 2, "name": "b"}]

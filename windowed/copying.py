@@ -1,0 +1,58 @@
+"""A pipeline without a transform, which copies each frame to the sink or table of its name."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from windowed.spark.frames import frame_names
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowlog.contracts import Frame, Output
+
+
+class Copy:
+    """Stands in for the transform. With one input, any other sink or table gets its rows too.
+
+    Raises:
+        BadArgument: A sink or table would get no frame, or a frame would be written nowhere.
+    """
+
+    def __init__(self, parts: Parts) -> None:
+        if parts.store is not None:
+            allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
+            raise BadArgument(argument="transform", value=None, allowed=allowed)
+        self._inputs, self._sinks = list(parts.inputs), parts.sinks
+        self._frames = frame_names(parts.inputs)
+        names = [one for name, sink in self._sinks.items() for one in sink.tables or [name]]
+        self._routes = {name: self._frame_for(name) for name in names}
+        for frame in self._frames:
+            if frame not in self._routes.values():
+                allowed = (
+                    f"Without a transform, nothing would take the rows of {frame}. Add a sink, or"
+                    f" a table in tables=, with the name {frame!r}, or pass transform="
+                )
+                raise BadArgument(argument="sinks", value=names, allowed=allowed)
+
+    def _frame_for(self, name: str) -> str:
+        # A table may be given with its schema.
+        if (bare := name.rpartition(".")[2]) in self._frames:
+            return bare
+        if len(self._inputs) > 1:
+            allowed = (
+                "Without a transform, each sink or table gets the input of the same name. Call it"
+                f" one of {', '.join(self._frames)}, or pass transform="
+            )
+            raise BadArgument(argument="sinks", value=name, allowed=allowed)
+        return self._inputs[0]
+
+    def outputs(self, frames: Mapping[str, Frame]) -> dict[str, Output]:
+        """Return each sink's output."""
+        return {
+            name: {table: frames[self._routes[table]] for table in sink.tables}
+            if sink.tables
+            else frames[self._routes[name]]
+            for name, sink in self._sinks.items()
+        }
