@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from os import PathLike
@@ -54,6 +54,7 @@ from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
+    import pyarrow
     from sqlalchemy import Connection, Engine
 
     from windowlog.access.servers import Password
@@ -67,6 +68,9 @@ ROWS_PER_STATEMENT = 1_000_000
 # Finding one rejected row takes about twenty trial writes, so a hundred take minutes in a large
 # window. More rejects than this usually mean a wrong schema.
 MAX_REJECTS = 100
+
+# A smaller window is written at once, which saves a thread and two round trips.
+BATCHES_FROM_BYTES = 2**20
 
 _REDOABLE = ("overwrite", "upsert", "replace_window", "sql")
 
@@ -310,7 +314,8 @@ class JdbcSink(Sink):
 
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
         row = context.pipeline, row_name(context.sink, context.batch_run)
-        self._loads.open((str(self._ledger_name), *row), context.sink, schema=ledger.schema)
+        owner = str(self._ledger_name), *row
+        self._loads.open(owner, context.sink, schema=ledger.schema, is_copy=context.is_copy)
 
     def _site(self, context: SinkContext, connection: Connection) -> Site:
         """Find the ledger. A batch job opens the sink several times in one run."""
@@ -418,6 +423,23 @@ class JdbcSink(Sink):
 
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""
+        with self._staging(window) as early:
+            self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
+
+    def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
+        """Append a large window to a server batch by batch, in the transaction of `hold`."""
+        is_large = sum(plan.bytes or 0 for plan in window.plans.values()) >= BATCHES_FROM_BYTES
+        # Dead letters are found by trials among all rows.
+        if not is_large or self._letters is not None:
+            return False
+        with self._staging(window) as early:
+            self._tables.ignored = 0
+            if (count := early.add_all(self._database, batches)) is not None:
+                self._staged = Staged(window.id, {}, appended=count)
+        return self._staged is not None
+
+    @contextmanager
+    def _staging(self, window: Window) -> Iterator[EarlyAppend]:
         context = self._usable().context
         self._unstage()
         # No transaction may stay open while Spark works for another sink. A second attempt takes
@@ -426,7 +448,7 @@ class JdbcSink(Sink):
         self._attempted = window.id
         self._early = early = EarlyAppend(self._connections, self._tables, window, wanted=wanted)
         try:
-            self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
+            yield early
         except BaseException:
             self._unstage()
             raise

@@ -224,10 +224,13 @@ class Tables:
             ready.definitions[key] = self._database.definition(connection, self._targets[key].name)
         return ready
 
-    def append(self, connection: Connection, rows: Rows, window: Window) -> None:
+    def append(self, connection: Connection, rows: Rows, window: Window, *, checks: bool) -> None:
         """Convert and write some of a window's rows. Only for a sink that `appends_early`."""
         (writer,) = self.ready.writers.values()
-        self.ignored += writer.write(connection, writer.converted(as_table(rows)), window)
+        rows = writer.converted(as_table(rows))
+        if checks:
+            writer.check(rows, window)
+        self.ignored += writer.write(connection, rows, window)
 
     def recheck(self, connection: Connection) -> None:
         """Check tables that were altered since `prepare`. A dropped table fails on writing."""

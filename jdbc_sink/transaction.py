@@ -192,6 +192,8 @@ class Committer:
     def _write(
         self, connection: Connection, window: Window, staged: Staged, *, has_rows: bool
     ) -> None:
+        if staged.appended and not has_rows:
+            raise RuntimeError("the transaction that had its rows was rolled back")
         self.tables.recheck(connection)
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
         self.tables.refuse_empty(staged, window)
@@ -366,7 +368,7 @@ class Committer:
 
 
 def _row_count(staged: Staged) -> int:
-    return sum(rows.num_rows for rows in staged.rows.values())
+    return staged.appended + sum(rows.num_rows for rows in staged.rows.values())
 
 
 def _position(found: Held | None) -> str:

@@ -128,6 +128,7 @@ class Loads:
     ) -> None:
         self._tables = tables
         self._can_stage = True
+        self._is_copy = False
         self._forecasts: dict[str, Forecast] = {}
         self._load = load
         self._hdfs = place if isinstance(place, HdfsPlace) else None
@@ -140,7 +141,9 @@ class Loads:
         self._is_shared = place != folder_beside(file)
         self._sink = ""
 
-    def open(self, owner: Sequence[str], sink: str, *, schema: str | None = None) -> None:
+    def open(
+        self, owner: Sequence[str], sink: str, *, schema: str | None = None, is_copy: bool = False
+    ) -> None:
         """Begin a run. `owner` identifies the sink within its database.
 
         `schema` moves the staging tables. Those in the schema of `tables` are still found.
@@ -149,7 +152,7 @@ class Loads:
         names = self._database, *owner
         self._folders = SpoolFolders(self._place, names, is_default=not self._is_shared)
         self._remote = None if self._hdfs is None else HdfsSpools(self._hdfs, names)
-        self._sink = sink
+        self._sink, self._is_copy = sink, is_copy
         self._can_stage = True
         if self._tables is not None:
             self._tables.open(owner, sink, schema)
@@ -174,7 +177,9 @@ class Loads:
 
     def _by_size(self, frame: DataFrame, request: Request) -> Rows | ServerRows:
         """Choose between the driver and a staging table, and try the other if that cannot work."""
-        if self._forecast(request).expect(frame, request.window) >= STAGING_FROM_BYTES:
+        is_large = self._forecast(request).expect(frame, request.window) >= STAGING_FROM_BYTES
+        # A copy's small windows arrive as Arrow tables, so tasks have read this one.
+        if is_large or (self._is_copy and not _runs_here(frame.sparkSession)):
             try:
                 return self._staged(frame, request)
             except StagingFailed as error:

@@ -1,8 +1,8 @@
-"""Appends a window's first rows to a server while Spark still delivers the others.
+"""Appends a window's first rows to a server while Spark or the input still delivers the others.
 
 The rows go into the transaction that `hold` later completes with the ledger's move, so nobody sees
-them before. This only saves time: the sink keeps all rows, and after any trouble it rolls back and
-writes the window in the ordinary way, which also reports the error.
+them before. After any trouble it rolls back, and the window is written in the ordinary way, which
+also reports the error. For that, the sink keeps the rows from Spark, and an input is read again.
 
 The transaction must not wait long, for Spark or for a lock. Spark's job may read the same table,
 behind a migration that waits for this transaction, and the server cannot see that deadlock.
@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections.abc import Iterable
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Protocol
 
+import pyarrow
 import sqlalchemy as sql
 
 from windowlog.errors import KitError
@@ -33,6 +35,8 @@ logger = logging.getLogger(__name__)
 IDLE_S = 5.0
 # How long it waits for a lock. The commit can wait longer, since Spark has finished by then.
 LOCK_WAIT_S = 1.0
+# How many of an input's batches are being written, or wait for that.
+BATCHES_AHEAD = 2
 
 
 class Appendable(Protocol):
@@ -41,8 +45,10 @@ class Appendable(Protocol):
     def recheck(self, connection: sql.Connection) -> None:
         """Check the table again if it was altered."""
 
-    def append(self, connection: sql.Connection, rows: Rows, window: Window) -> None:
-        """Convert the rows and add them to the table."""
+    def append(
+        self, connection: sql.Connection, rows: Rows, window: Window, *, checks: bool
+    ) -> None:
+        """Convert the rows and add them to the table. With `checks`, check their values first."""
 
 
 class EarlyAppend:
@@ -64,6 +70,21 @@ class EarlyAppend:
         self._thread: threading.Thread | None = None
         # None ends the thread.
         self._pieces: SimpleQueue[Rows | None] = SimpleQueue()
+        self._room = threading.Semaphore(BATCHES_AHEAD)
+        # The caller checks the rows that it keeps.
+        self._checks = False
+
+    def add_all(self, database: Database, batches: Iterable[pyarrow.RecordBatch]) -> int | None:
+        """Check and write rows that nobody keeps. Return their number, or None after trouble."""
+        self._checks, count = True, 0
+        for batch in batches if self._wanted else ():
+            self._room.acquire()
+            self.add(database, pyarrow.Table.from_batches([batch]))
+            count += batch.num_rows
+            if not self._wanted:
+                break
+        self.wait()
+        return count if self._wanted else None
 
     def add(self, database: Database, rows: Rows) -> None:
         """Queue the next rows. The first call begins the transaction."""
@@ -93,9 +114,10 @@ class EarlyAppend:
         try:
             while (rows := self._pieces.get(timeout=IDLE_S)) is not None and self._wanted:
                 with self._connections.watching(rows.num_rows):
-                    self._tables.append(connection, rows, self._window)
+                    self._tables.append(connection, rows, self._window, checks=self._checks)
+                self._room.release()
         except Empty:
-            self._give_up(f"no rows from Spark for {IDLE_S:g} seconds")
+            self._give_up(f"no rows for {IDLE_S:g} seconds")
         except BaseException as error:  # noqa: BLE001 (the commit reports it)
             # The error's text may contain a row.
             self._give_up(type(error).__name__)
@@ -118,6 +140,7 @@ class EarlyAppend:
     def _give_up(self, reason: str) -> None:
         """Release the locks at once, even if Spark's job goes on."""
         self._wanted, self._begun = False, None
+        self._room.release()
         self._connections.drop()
         message = "The early append of window %d ended with %s. The commit will write the rows."
         logger.info(message, self._window.id, reason)

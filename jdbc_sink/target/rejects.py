@@ -48,12 +48,16 @@ class Reject:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """A window's rows by table, and its rejects. `sifted` is true after the trial writes."""
+    """A window's rows by table, and its rejects. `sifted` is true after the trial writes.
+
+    `appended` counts the rows that were not kept, and exist only in the open transaction.
+    """
 
     window_id: int
     rows: Mapping[str, Rows]
     rejects: tuple[Reject, ...] = ()
     sifted: bool = False
+    appended: int = 0
 
 
 def sift(

@@ -46,6 +46,7 @@ class Application:
             for sink in SINKS:
                 (home / "signals" / trouble / sink).mkdir(parents=True)
         world.write_lines(home / "short" / "a.txt", 200)
+        self.large = world.write_lines(home / "large" / "a.txt", 20_000)
         (home / "in").mkdir()
         (home / "events").mkdir()
 
@@ -141,6 +142,10 @@ def test_sparks_event_log_confirms_every_trouble(ended):
 def test_the_table_has_each_line_once_and_no_staging_table_is_left(ended):
     assert world.values_in_table(ended.url, "lines") == ended.lines
     assert world.staging_tables(ended.url) == []
+
+
+def test_a_copy_is_read_and_written_by_tasks(ended):
+    assert world.values_in_table(ended.url, "copied") == Counter(ended.large)
 
 
 def test_the_files_have_each_line_once(ended):

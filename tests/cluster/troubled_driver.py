@@ -10,12 +10,14 @@ import sys
 import time
 from functools import partial
 from pathlib import Path
+from unittest import mock
 
 from pyspark import TaskContext
 
 from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
+from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.loads import staging_table_tasks
 from samples.passthrough import copying
 from samples.session import open_session
@@ -62,6 +64,12 @@ def copy(spark, database, trouble):
     sys.stdout.write(f"{trouble}: {pipeline.run(spark).records} records\n")
 
 
+def copy_without_transform(spark, database):
+    inputs, sinks = {"lines": FileInput("large")}, {"table": JdbcSink(database, table="copied")}
+    with mock.patch.object(PostgreSql, "append", side_effect=SystemExit("The driver has rows.")):
+        Pipeline("plain", inputs=inputs, sinks=sinks, log=database).run(spark)
+
+
 def main(master, database, *troubles):
     # Small tasks then commit to the staging table as they go, like large ones.
     staging_table_tasks.PIECE_BYTES = 1
@@ -69,6 +77,7 @@ def main(master, database, *troubles):
     spark.conf.set("spark.sql.execution.arrow.maxRecordsPerBatch", "500")
     for trouble in troubles:
         copy(spark, database, trouble)
+    copy_without_transform(spark, database)
     copying.build("short", "copied", "state").run(spark)
     return wordcount(["in", "--master", master, "--database", database, "--files", "counts"])
 
