@@ -547,6 +547,7 @@ def fetch_ranges(
     assert len(numbers) == len(ranges), "a partition has one range at a time"
     ends = {tp: ranges[at][3] for tp, at in numbers.items()}
     consumer.assign(list(numbers))
+    consumer.current_read = numbers
     positions = {}
     for tp, at in numbers.items():
         positions[tp] = ranges[at][2]
@@ -557,6 +558,8 @@ def fetch_ranges(
         _allow_wait(consumer, longest_s)
         for tp, wanted in _poll(consumer, positions, ends):
             yield numbers[tp], wanted
+            if consumer.current_read is not numbers:
+                raise RuntimeError("Another read has moved the consumer while this one was open.")
         now_s = time.monotonic()
         if _advance(consumer, positions, ends):
             moved_s = looked_s = now_s

@@ -6,14 +6,15 @@ import json
 import logging
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cached_property, reduce
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.decoding.messages import AVRO, JSON
 from connectors.kafka.cluster import offsets, security
 from connectors.kafka.cluster.client import A_READ, Client, Connection, consumer_options
 from connectors.kafka.cluster.fetch import (
@@ -25,14 +26,15 @@ from connectors.kafka.cluster.fetch import (
     Unreadable,
     fetch_ranges,
     size_of_rows,
-    to_chunks,
 )
 from connectors.kafka.cluster.offsets import OffsetRange
+from connectors.kafka.cluster.ranges import Chunks, place_of, read_ranges, unread
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.reading.decode import explain_read_error
 from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
-from connectors.tasks import Chunks, split_evenly
+from connectors.local_copy import COPY_BYTES_MAX, can_copy, local_cores
+from connectors.tasks import split_evenly
 from windowlog.access.spark import is_connect, without_jvm_logs
 from windowlog.errors import BadArgument, KitError, tell
 
@@ -57,27 +59,24 @@ class TooLarge(Exception):
     """The driver has read more than it may. The argument is the latest bytes per record."""
 
 
-def read_in_driver(
-    consumer: Any,
-    pieces: Sequence[OffsetRange],
-    stall_timeout_s: float,
-    when_quiet: Callable[[], None],
-    bytes_max: float = math.inf,
-) -> pyarrow.Table:
-    """Read all partitions at once, and return the rows in the order of the ranges."""
-    whole = join_ranges(pieces)
-    found = [Chunks(SCHEMA) for _ in whole]
+def within(chunks: Chunks, bytes_max: float) -> Chunks:
+    """Pass the chunks on, but raise TooLarge instead of the one that exceeds `bytes_max` in all."""
     size = 0
-    for numbers in in_rounds(whole):
-        ranges = [as_range(whole[number]) for number in numbers]
-        for at, records in fetch_ranges(consumer, ranges, stall_timeout_s, when_quiet):
-            topic, partition, _, _ = ranges[at]
-            for chunk in to_chunks(records, topic, partition):
-                found[numbers[at]].add(chunk)
-                size += chunk.nbytes
-                if size > bytes_max:
-                    raise TooLarge(chunk.nbytes / chunk.num_rows)
-    return pyarrow.Table.from_batches([chunk for one in found for chunk in one.all()], SCHEMA)
+    with closing(chunks):
+        for chunk in chunks:
+            size += chunk.nbytes
+            if size > bytes_max:
+                raise TooLarge(chunk.nbytes / chunk.num_rows)
+            yield chunk
+
+
+def in_order(chunks: Iterable[pyarrow.RecordBatch], pieces: Sequence[OffsetRange]) -> pyarrow.Table:
+    """Collect the chunks of all partitions, in the order of the ranges."""
+    places = dict.fromkeys((piece.topic, piece.partition) for piece in pieces)
+    found: dict[tuple[str, int], list[pyarrow.RecordBatch]] = {place: [] for place in places}
+    for chunk in chunks:
+        found[place_of(chunk, 0)[:2]].append(chunk)
+    return pyarrow.Table.from_batches([one for own in found.values() for one in own], SCHEMA)
 
 
 def group_for_tasks(
@@ -445,7 +444,9 @@ class Measurer:
 
         def fetch() -> pyarrow.Table:
             timeout_s = settings.stall_timeout_s
-            return read_in_driver(connection.consumer, pieces, timeout_s, lambda: None, bytes_max)
+            whole = [as_range(one) for one in join_ranges(pieces)]
+            chunks = read_ranges(connection.consumer, whole, timeout_s)
+            return in_order(within(chunks, bytes_max), pieces)
 
         # The last window's record size keeps a topic of large records from being fetched twice.
         small = count <= WHOLE_RECORDS_MAX and count * self._record_bytes <= bytes_max / 2
@@ -485,55 +486,100 @@ class Reading:
         self._size = size
         self._fetched = fetched
         self._count = sum(piece.length for piece in pieces)
+        self._seen_record_bytes = 0.0
 
     @cached_property
     def samples(self) -> list[Sample]:
         """A few records of the ranges, read in the driver."""
         return take_samples(self._connection, self._pieces)
 
-    def table(self, bytes_max: float = math.inf) -> pyarrow.Table:
-        """Read all rows in the driver, and translate failures into the kit's errors."""
+    def batches(self, bytes_max: float = math.inf) -> Chunks:
+        """Yield all rows in the driver as they arrive, and translate failures into kit errors.
+
+        Each batch is of one partition, and each partition is in order. A retry resumes after the
+        rows that were yielded. Raises TooLarge once more than `bytes_max` have arrived.
+        """
         if not self._pieces:
-            return SCHEMA.empty_table()
+            return
         self._log("driver")
-        if self._fetched is not None and self._fetched.nbytes <= bytes_max:
-            return self._fetched
         try:
-            return self._connection.call(A_READ, lambda: self._read(bytes_max))
+            yield from within(self._resuming(), bytes_max)
+        except TooLarge as error:
+            [self._seen_record_bytes] = error.args
+            raise
         except (Unreadable, Undecodable) as error:
             raise self._explained(error) from None
         except Stalled as error:
             raise _stalled(self._connection, *error.args) from None
 
+    def _resuming(self) -> Chunks:
+        if self._fetched is not None:
+            yield from self._fetched.to_batches()
+            return
+        left = [as_range(one) for one in join_ranges(self._pieces)]
+        attempt = self._read(left)
+
+        def next_chunk() -> pyarrow.RecordBatch | None:
+            nonlocal attempt
+            try:
+                return next(attempt, None)
+            except Exception:
+                attempt = self._read(left)
+                raise
+
+        try:
+            while (chunk := self._connection.call(A_READ, next_chunk)) is not None:
+                left = unread(left, chunk)
+                yield chunk
+        finally:
+            attempt.close()
+
+    def table(self, bytes_max: float = math.inf) -> pyarrow.Table:
+        """Collect `batches` in the order of the ranges."""
+        table = in_order(self.batches(bytes_max), self._pieces)
+        # Spark rejects a table that has no batches.
+        return table if len(table) else SCHEMA.empty_table()
+
     def _explained(self, error: Exception) -> Exception:
         place = self._connection.name, self._window_id
         return explain_read_error(error, *place, lambda _: True, self._pieces) or error
 
+    def driver_bytes_max(self, spark: SparkSession | None) -> float:
+        """Return the `bytes_max` with which the driver should read, or 0 if tasks should.
+
+        The estimate may be missing or too low, so the bytes that arrive decide: after TooLarge, use
+        `in_tasks`. More than DRIVER_BYTES_MAX with reader="auto" must reach Spark as a local copy.
+        """
+        settings, size = self._connection.settings, self._size or 0
+        if spark is None or not self._pieces or settings.reader == "driver":
+            return math.inf
+        if settings.reader != "auto":
+            return 0
+        if self._count <= DRIVER_RECORDS_MAX and size <= DRIVER_BYTES_MAX:
+            return DRIVER_BYTES_MAX
+        decoded = settings.decoding.roles(JSON, AVRO) and size <= COPY_BYTES_MAX
+        return COPY_BYTES_MAX if decoded and local_cores(spark) and can_copy(spark) else 0
+
     def rows(self, spark: SparkSession | None) -> Frame:
-        """Return all rows. Tasks read lazily, but records already deleted are reported here."""
-        reader = self._connection.settings.reader
-        if spark is None or not self._pieces:
-            return self.table()
-        if reader == "driver":
-            table = self.table()
-            self._warn_if_oversized(table.nbytes)
-            return table
-        seen = 0.0
-        small = self._count <= DRIVER_RECORDS_MAX and (self._size or 0) <= DRIVER_BYTES_MAX
-        if reader == "auto" and small:
-            # The estimate may be missing or too low, so the bytes that arrive decide.
-            try:
-                return self.table(DRIVER_BYTES_MAX)
-            except TooLarge as error:
-                [seen] = error.args
-        self._check_losses(self._connection)
-        return self._in_tasks(spark, max(seen, self._record_bytes(), 1))
+        """Return all rows as one table or frame, without a local copy."""
+        bytes_max = self.driver_bytes_max(spark)
+        if bytes_max in (DRIVER_BYTES_MAX, math.inf):
+            with suppress(TooLarge):
+                table = self.table(bytes_max)
+                if spark is not None:
+                    self.warn_if_oversized(table.nbytes)
+                return table
+        assert spark is not None, "without a session there is no limit"
+        return self.in_tasks(spark)
 
     def _record_bytes(self) -> float:
         size = self._size if self._size is not None else estimate_bytes(self._pieces, self.samples)
         return _UNKNOWN_RECORD_BYTES if size is None else size / self._count
 
-    def _in_tasks(self, spark: SparkSession, record_bytes: float) -> DataFrame:
+    def in_tasks(self, spark: SparkSession) -> DataFrame:
+        """Return a lazy frame of all rows. Records that are already deleted are reported here."""
+        self._check_losses(self._connection)
+        record_bytes = max(self._seen_record_bytes, self._record_bytes(), 1)
         settings = self._connection.settings
         length = min(TASK_RECORDS, math.ceil(TASK_BYTES / record_bytes))
         pieces = [one for piece in self._pieces for one in offsets.cut_range(piece, length)]
@@ -555,7 +601,7 @@ class Reading:
         count = offsets.records_text(self._count)
         logger.info("input %s: reading %s with reader=%r", self._connection.name, count, reader)
 
-    def _warn_if_oversized(self, size: int) -> None:
+    def warn_if_oversized(self, size: int) -> None:
         """Name the remedy in advance, because a JVM without memory may not report anything."""
         if size > max(DRIVER_BYTES_MAX, 2 * self._connection.settings.max_bytes_per_window):
             line = (
@@ -573,15 +619,13 @@ class Reading:
             if error is not None:
                 raise error
 
-    def _read(self, bytes_max: float) -> pyarrow.Table:
+    def _read(self, ranges: Sequence[Range]) -> Chunks:
         from kafka.errors import LogTruncationError, OffsetOutOfRangeError, UnsupportedCodecError
 
         stall_timeout_s = self._connection.settings.stall_timeout_s
         consumer = self._connection.consumer
         try:
-            return read_in_driver(
-                consumer, self._pieces, stall_timeout_s, self._check_losses_separately, bytes_max
-            )
+            yield from read_ranges(consumer, ranges, stall_timeout_s, self._check_losses_separately)
         except (OffsetOutOfRangeError, LogTruncationError):
             self._check_losses_separately()
             raise

@@ -102,7 +102,7 @@ def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
         came.append(len(records))
         return to_chunks(records, *place)
 
-    monkeypatch.setattr("connectors.kafka.reading.readers.to_chunks", kill_after_the_first)
+    monkeypatch.setattr("connectors.kafka.cluster.ranges.to_chunks", kill_after_the_first)
     monkeypatch.setattr("connectors.kafka.reading.readers.WHOLE_RECORDS_MAX", 0)
     with (
         running(mine, topic, stall_timeout_s=300, client=small) as run,

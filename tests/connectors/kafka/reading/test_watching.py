@@ -7,6 +7,7 @@ import threading
 import pytest
 from kafka import KafkaAdminClient
 
+from connectors.kafka.cluster import ranges
 from connectors.kafka.reading import readers as read
 from connectors.kafka.reading import sampling, watching
 from tests.connectors.kafka.broker import SOON_S, begin, numbered, until
@@ -126,7 +127,7 @@ def test_a_poll_requests_the_metadata_once(broker, monkeypatch):
 def test_a_small_window_is_fetched_once(broker, monkeypatch):
     topic = broker.create()
     broker.send(topic, *numbered(300))
-    fetches = [calls_of(monkeypatch, module, "fetch_ranges") for module in (read, sampling)]
+    fetches = [calls_of(monkeypatch, module, "fetch_ranges") for module in (ranges, sampling)]
     with running(broker, topic) as run:
         plan = run.plan()
         assert run.input.read(plan, ()).to_pylist() == expected(broker, topic, 0, 300)
@@ -146,7 +147,7 @@ def test_rows_fetched_for_one_plan_are_not_used_for_another(broker):
 
 def test_large_records_are_sampled_after_one_attempt_to_fetch_them_all(broker, monkeypatch):
     monkeypatch.setattr(read, "WHOLE_BYTES_MAX", 1000)
-    attempts = calls_of(monkeypatch, read, "read_in_driver")
+    attempts = calls_of(monkeypatch, read, "read_ranges")
     topic = broker.create()
     broker.send(topic, *[b"x" * 50] * 200)
     with running(broker, topic) as run:
