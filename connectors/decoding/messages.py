@@ -12,6 +12,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import PLACEHOLDER_TEXT
+from connectors.decoding.flattening import NO_FIELDS
 from connectors.decoding.json_values import PLACEHOLDER, UNMATCHED, JsonOptions, Note
 from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
 from connectors.decoding.text.notation import OPTION_PARSERS
@@ -33,13 +34,17 @@ _MAX_REJECTS_MAX = 2**31 - 1
 
 @dataclass(frozen=True, slots=True)
 class ValueDecoding:
-    """How the values of messages are decoded, and what becomes of those that cannot be."""
+    """How the values of messages are decoded, and what becomes of those that cannot be.
+
+    `flat` is None without `flatten`. Otherwise it has the names of the metadata columns.
+    """
 
     value: str = BYTES
     schema: Any = None
     sets_aside: bool = False
     max_rejects: int = MAX_REJECTS
     json: JsonOptions = field(default_factory=JsonOptions)
+    flat: Mapping[str, str] | None = field(default=None, kw_only=True)
 
     @property
     def value_kind(self) -> Any:
@@ -121,6 +126,7 @@ _REMEDIES = {
     "a decimal in base64": "Declare the field as decimal",
     "has a time of day": "Declare the field as timestamp_ntz",
     "to unwrap": "Correct or remove unwrap=",
+    NO_FIELDS: "Remove flatten=True, and handle null values in the transform, such as by a delete",
 }
 
 

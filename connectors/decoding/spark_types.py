@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -16,6 +17,14 @@ def spark_type(kind: Any) -> StructType:
     from pyspark.sql.types import StructType
 
     return StructType.fromJson(_nullable(kind))
+
+
+def spark_columns(fields: Iterable[Mapping[str, Any]]) -> StructType:
+    """Return the StructType of these columns. They keep NOT NULL, but their parts do not."""
+    from pyspark.sql.types import StructType
+
+    columns = [{**field, "type": _nullable(field["type"])} for field in fields]
+    return StructType.fromJson({"type": "struct", "fields": columns})
 
 
 def _nullable(kind: Any) -> Any:

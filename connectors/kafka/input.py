@@ -7,9 +7,8 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
-
-import pyarrow
 
 from connectors.decoding.messages import (
     AVRO,
@@ -47,9 +46,9 @@ from connectors.kafka.cluster.settings import (
     milliseconds,
 )
 from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
-from connectors.kafka.reading import decode
 from connectors.kafka.reading.avro_input import AvroInput, with_ids_of
-from connectors.kafka.reading.decode import Decoded
+from connectors.kafka.reading.decoded import Decoded
+from connectors.kafka.reading.failures import explain_read_error
 from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
@@ -60,10 +59,11 @@ from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
+    import pyarrow
     from pyspark.sql.types import StructType
 
     from connectors.kafka.cluster.offsets import OffsetRange
-    from windowlog.contracts import Frame, InputContext
+    from windowlog.contracts import Batches, Frame, InputContext
 
 logger = logging.getLogger(__name__)
 
@@ -116,8 +116,8 @@ class KafkaInput(Input):
     A window is a set of offset ranges that are logged before they are read. A replay reads the same
     offsets of the same topics, and only committed records. If records are deleted before they are
     read, the run stops with an error that says how many. Only a compacted topic may return fewer
-    rows in a replay. The columns are those of Spark's Kafka source, including `headers`.
-    See docs/kafka.md.
+    rows in a replay. The columns are those of Spark's Kafka source, including `headers`,
+    unless `flatten` is set. See docs/kafka.md.
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list. A prefix such as
@@ -162,6 +162,10 @@ class KafkaInput(Input):
         max_rows_per_window: Another name for `max_records_per_window`.
         evolve: "add_columns" adds the fields of every version of an Avro subject, from the window
             in which they can first appear. Default: keep the columns, and warn of other fields.
+        flatten: Give the fields of a JSON or Avro value as the columns. A record without a value
+            is then a bad record. Default: False.
+        metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
+            "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -203,16 +207,19 @@ class KafkaInput(Input):
         options: Mapping[str, Any] | None = None,
         max_rows_per_window: int | None = None,
         evolve: str | None = None,
+        flatten: bool = False,
+        metadata: Sequence[str] | Mapping[str, str] | None = None,
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO), unwrap, options, key, **times)
         formats = json, schema_registry, key_schema, evolve
+        decoding = checked_decoding(key, value, schema, on_bad_record, max_rejects, *formats)
         self._set_up(checked_settings(
             bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
             topics=topics, pattern=pattern, group_id=group_id, reader=reader, start=start,
             fallback=fallback, stop_at=stop_at, max_records_per_window=max_records_per_window,
             max_rows_per_window=max_rows_per_window, max_bytes_per_window=max_bytes_per_window,
-            decoding=checked_decoding(key, value, schema, on_bad_record, max_rejects, *formats),
+            decoding=decoding.flattened(flatten, metadata),
         ))  # fmt: skip
 
     def _set_up(self, settings: Settings) -> None:
@@ -230,7 +237,7 @@ class KafkaInput(Input):
         self._warnings = InputWarnings(self._settings, self._name)
         decoding = self._settings.decoding
         self._avro = AvroInput(self._settings, self._name) if decoding.registry else None
-        self._decoded = Decoded(decoding, self._avro)
+        self._decoded = Decoded(decoding, self._name, self._avro)
         self._connection = Connection(self._settings, self._name)
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
@@ -302,7 +309,11 @@ class KafkaInput(Input):
         end: Any = position_to_json(position)
         if self._settings.decoding.roles(JSON, AVRO):
             end |= {"rules": _RULES, "decoding": self._settings.decoding.checksum}
-        return self._avro.pinned(end, after) if self._avro else end
+        if self._avro is not None:
+            end = self._avro.pinned(end, after)
+            if self._settings.decoding.flat is not None:
+                self._decoded.decoding_at(end)  # Unusable columns must not be logged.
+        return end
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions."""
@@ -363,13 +374,20 @@ class KafkaInput(Input):
         """
         spark = self._context.spark if self._context is not None else None
         reading = self._reading(plan, skips)
-        rows = reading.rows(spark)
-        if not isinstance(rows, pyarrow.Table):
-            # What tasks note is reported by `verify`, which a preview does not call.
-            self._decoded.check_keys(
-                self._name, lambda: (value for one in reading.samples for value in one.values)
-            )
-        return self._decoded.frames(rows, spark, self._name, self._window_in_flight(), plan.end)
+        return self._decoded.frames(
+            reading, self._ranges, spark, self._window_in_flight(), plan.end
+        )
+
+    def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
+        """Offer the rows as they arrive in the driver. The batches raise the errors of `read`."""
+        if self.sets_aside:
+            return None
+        reading, pieces = partial(self._reading, plan, skips), self._pieces(plan, skips)
+        return self._decoded.batches(reading, pieces, self._window_in_flight(), plan.end)
+
+    def take_rows(self) -> pyarrow.Table | None:
+        """Hand over the rows of the last DataFrame, if they were read in the driver."""
+        return self._decoded.take_rows()
 
     def reads_differently(self, plan: Plan) -> str | None:
         """Tell if a window of JSON or Avro was planned under other rules or arguments."""
@@ -385,7 +403,7 @@ class KafkaInput(Input):
     def explain(self, error: Exception) -> Exception | None:
         """Translate a task's error about bad records, a codec, the registry or a stalled read."""
         place = self._name, self._window_in_flight()
-        found = decode.explain_read_error(error, *place, self._settings.reads, self._ranges)
+        found = explain_read_error(error, *place, self._settings.reads, self._ranges)
         if found is None and self._avro is not None:
             found = self._avro.explain(error)
         return found or explain_stall(error, self._connection)
@@ -397,8 +415,8 @@ class KafkaInput(Input):
         stays valid if retention deletes them afterwards. Raises SourceChanged or TooManySetAside.
         """
         self._reading(plan, skips).verify()
-        self._reject_count = self._decoded.reject_count(self._name, self._window_in_flight())
-        self._decoded.report(self._name)
+        self._reject_count = self._decoded.reject_count(self._window_in_flight())
+        self._decoded.report()
         if self._reject_count:
             message = "input %s: records set aside in window %s: %d"
             logger.warning(message, self._name, self._window_in_flight(), self._reject_count)

@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
+from typing import Any
 
 import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import MessageDecoder
+from connectors.decoding.flattening import (
+    arrow_columns,
+    checked_flatten,
+    fields_of,
+    requiring_values,
+)
 from connectors.decoding.messages import (
     JSON,
     SHOWN,
@@ -21,22 +28,24 @@ from connectors.decoding.messages import (
     reasons_of,
     remedies_for,
 )
-from connectors.decoding.spark_types import spark_type
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
-from connectors.rabbit.messages import SECONDS_MAX
-from connectors.tasks import as_dataframe
+from connectors.rabbit.messages import RECORDED, SECONDS_MAX
 from windowlog.errors import pipeline_command
 from windowlog.schema import arrow_type
-
-if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
-
-    from windowlog.contracts import Frame
 
 # The id of a plan's only part.
 PART = "messages"
 _ONE_MESSAGE = re.compile(rf"{PART}@([1-9][0-9]{{0,8}})")
 _HEADERS = {"type": "map", "keyType": "string", "valueType": "string", "valueContainsNull": True}
+# The types of the columns before decoding, in the form of `windowlog.schema`.
+_COLUMNS: dict[str, Any] = {name: "string" for name in RECORDED.names if name != "why_no_id"}
+_COLUMNS |= {"value": "binary", "timestamp": "timestamp", "headers": _HEADERS}
+REJECTS = fields_of(_COLUMNS | {"reason": "string"})
+
+
+def flattened(decoding: ValueDecoding, flatten: Any, metadata: Any) -> ValueDecoding:
+    """Add these arguments, or raise BadArgument if they do not suit the value's type."""
+    return replace(decoding, flat=checked_flatten(flatten, metadata, decoding.value_kind, _COLUMNS))
 
 
 def message_number(name: str) -> int | None:
@@ -49,6 +58,7 @@ class Decoder:
     """Decodes the windows of one input.
 
     Attributes:
+        fields: The columns of the rows.
         counts: The numbers of messages and of rejects in the last window, without skipped ones.
     """
 
@@ -58,6 +68,7 @@ class Decoder:
         self._parse = None
         if decoding.value == JSON:
             self._parse = MessageDecoder(decoding.schema, pairs=True, options=decoding.json)
+        self.fields = fields_of(_COLUMNS | {"value": decoding.value_kind}, decoding.flat)
         self.counts = 0, 0
 
     def tables(
@@ -78,17 +89,10 @@ class Decoder:
             self._check(rejects, first, str(window_id))
             rows = rows.filter(reasons.is_null())
         self.counts = len(recorded), len(rejects)
+        if (flat := self._decoding.flat) is not None:
+            columns = [*rows["value"].flatten(), *(rows[name] for name in flat)]
+            rows = pyarrow.Table.from_arrays(columns, schema=arrow_columns(self.fields))
         return rows, rejects
-
-    def frame(self, spark: SparkSession | None, table: pyarrow.Table) -> Frame:
-        """Return the rows or the rejects of `tables` for the transform."""
-        if spark is None:
-            return table
-        kinds: dict[str, Any] = dict.fromkeys(table.column_names, "string")
-        value = "binary" if "reason" in kinds else self._decoding.value_kind
-        kinds |= {"value": value, "timestamp": "timestamp", "headers": _HEADERS}
-        fields = [{"name": name, "type": kind, "metadata": {}} for name, kind in kinds.items()]
-        return as_dataframe(spark, table, spark_type({"type": "struct", "fields": fields}))
 
     def _values(self, recorded: pyarrow.Table) -> tuple[pyarrow.Array, pyarrow.ChunkedArray]:
         """Return the decoded bodies, and for each message why it is rejected, or null."""
@@ -97,6 +101,8 @@ class Decoder:
             whole = bodies.combine_chunks()
             values, problems = as_structs(whole, self._parse, arrow_type(decoding.schema))
             self._warnings.issue(self._name, self._parse.notes)
+            if decoding.flat is not None:
+                problems = requiring_values(values, problems)
         elif decoding.value == UTF8:
             values, problems = as_texts(bodies)
         else:

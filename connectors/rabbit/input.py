@@ -18,8 +18,9 @@ from connectors.decoding.messages import (
     checked_json_options,
     checked_value_decoding,
 )
+from connectors.decoding.spark_types import spark_columns
 from connectors.rabbit.consumer import PREFETCH_MAX, Consumer, checked_hosts
-from connectors.rabbit.decode import PART, Decoder, message_number
+from connectors.rabbit.decode import PART, REJECTS, Decoder, flattened, message_number
 from connectors.rabbit.errors import IdMissing, RabbitRefused, RabbitUnavailable
 from connectors.rabbit.memory import RESET, IdMemory
 from connectors.rabbit.messages import RECORDED, IdRule, Message, NoId, as_table, earlier_deliveries
@@ -27,6 +28,7 @@ from connectors.rabbit.notices import Notices
 from connectors.rabbit.seen import SeenIds, checksum, id_hash
 from connectors.rabbit.stops import STOP, stop_table, stopped_messages
 from connectors.rabbit.traits import STREAM
+from connectors.tasks import as_dataframe
 from windowlog.arguments import (
     check_choice,
     check_count,
@@ -116,6 +118,10 @@ class RabbitInput(Input):
         truncate_nanos: Drop a JSON timestamp's digits below microseconds. Default: False.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.
         max_rows_per_window: Another name for `max_records_per_window`.
+        flatten: Give the fields of a JSON body as the columns. A message whose value is null is
+            then a bad record. Default: False.
+        metadata: With `flatten`, the other columns to keep, such as "id", "routing_key",
+            "timestamp" and "headers": a list, or a dict that renames them.
 
     Raises:
         BadArgument: An argument is invalid. The broker is not contacted.
@@ -149,6 +155,8 @@ class RabbitInput(Input):
         truncate_nanos: bool | None = None,
         options: Mapping[str, Any] | None = None,
         max_rows_per_window: int | None = None,
+        flatten: bool = False,
+        metadata: Sequence[str] | Mapping[str, str] | None = None,
     ) -> None:
         self._hosts = checked_hosts(url, queue)
         # The queue on the host that answered last.
@@ -161,7 +169,8 @@ class RabbitInput(Input):
         check_choice("value", value, (BYTES, UTF8, JSON))
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON,), unwrap, options, **times)
-        self._decoding = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
+        decoding = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
+        self._decoding = flattened(decoding, flatten, metadata)
         self.sets_aside = self._decoding.sets_aside
         self._id_of = IdRule(id, json.unwrap)
         self._set_up()
@@ -170,6 +179,8 @@ class RabbitInput(Input):
         self._consumer: Consumer | None = None
         self._memory: IdMemory | None = None
         self._offer: _Offer | None = None
+        # The rows of the last DataFrame.
+        self._rows: pyarrow.Table | None = None
         # The most messages in the next window, or None until the connection's first one was seen.
         self._size: int | None = None
         self._lost_s = -math.inf
@@ -479,15 +490,28 @@ class RabbitInput(Input):
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Decode the recorded messages. Raises BadMessage if one is bad and not set aside."""
-        return self._decoder.frame(self._context.spark, self._tables(plan, skips)[0])
+        return self._frame(self._tables(plan, skips)[0])
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the decoded messages, and the bad ones unchanged with a reason."""
         rows, rejects = self._tables(plan, skips)
         spark = self._context.spark
-        return self._decoder.frame(spark, rows), self._decoder.frame(spark, rejects)
+        aside = rejects if spark is None else as_dataframe(spark, rejects, spark_columns(REJECTS))
+        return self._frame(rows), aside
+
+    def _frame(self, rows: pyarrow.Table) -> Frame:
+        if self._context.spark is None:
+            return rows
+        self._rows = rows
+        return as_dataframe(self._context.spark, rows, spark_columns(self._decoder.fields))
+
+    def take_rows(self) -> pyarrow.Table | None:
+        """Hand over the rows of the last DataFrame."""
+        rows, self._rows = self._rows, None
+        return rows
 
     def _tables(self, plan: Plan, skips: Sequence[Skip]) -> tuple[pyarrow.Table, pyarrow.Table]:
+        self._rows = None
         skipped = [skip.part for skip in skips if skip.input == self._context.name]
         is_stop = not plan.empty and plan.parts[0].id == STOP
         if is_stop and STOP not in skipped:
@@ -534,6 +558,7 @@ class RabbitInput(Input):
 
         The broker delivers those of a replayed window again, and they are dropped as duplicates.
         """
+        self._rows = None
         for window_id, plan in windows:
             self._last_committed = max(window_id, self._last_committed)
             for part in plan.parts:
@@ -564,6 +589,7 @@ class RabbitInput(Input):
     def close(self) -> None:
         """Disconnect and save the ids. The broker requeues all unacknowledged messages."""
         memory, self._memory, self._offer = self._memory, None, None
+        self._rows = None
         self._disconnect()
         if memory is not None:
             memory.save()

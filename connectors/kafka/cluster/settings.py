@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
+from connectors.decoding.flattening import Fields, checked_flatten, fields_of
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import (
     AVRO,
@@ -37,7 +38,7 @@ from connectors.kafka.registry.client import Address
 from connectors.kafka.registry.connection import check_registry, need_fastavro
 from windowlog.arguments import check_choice, check_count, check_number, check_window_records
 from windowlog.errors import BadArgument
-from windowlog.schema import arrow_type, schema_of
+from windowlog.schema import schema_of
 
 # ----------------------------------------------------------------------------
 # Single arguments
@@ -182,6 +183,8 @@ def _renaming(given: str) -> str:
 # Decoding options
 
 
+# The types of `fetch.SCHEMA`, in the form of `schema_of`.
+_COLUMNS = {field["name"]: field["type"] for field in schema_of(SCHEMA)["fields"]}
 # A rejected record is kept unchanged, together with the reason.
 REJECTS = pyarrow.schema(
     [
@@ -214,7 +217,9 @@ class Decoding(ValueDecoding):
     def checksum(self) -> int:
         """A number that changes with any argument that decides what a record becomes."""
         arguments = self.key, self.value, self.key_schema, self.schema, astuple(self.json)
-        return zlib.crc32(dumps(arguments, sort_keys=True).encode())
+        # Logged plans have the checksum of these five alone.
+        flat = () if self.flat is None else (list(self.flat.items()),)
+        return zlib.crc32(dumps((*arguments, *flat), sort_keys=True).encode())
 
     @property
     def active(self) -> bool:
@@ -222,12 +227,13 @@ class Decoding(ValueDecoding):
         return self.key != BYTES or self.value != BYTES
 
     @property
-    def rows(self) -> pyarrow.Schema:
-        """The schema of the decoded rows."""
-        types = {role: arrow_type(self.kind(role)) for role in ("key", "value")}
-        return pyarrow.schema(
-            [field.with_type(types.get(field.name, field.type)) for field in SCHEMA]
-        )
+    def fields(self) -> Fields:
+        """The columns of the decoded rows."""
+        return fields_of(_COLUMNS | {role: self.kind(role) for role in ("key", "value")}, self.flat)
+
+    def flattened(self, flatten: Any, metadata: Any) -> Decoding:
+        """Add these arguments, or raise BadArgument if they do not suit the value's type."""
+        return replace(self, flat=checked_flatten(flatten, metadata, self.value_kind, _COLUMNS))
 
 
 def checked_decoding(

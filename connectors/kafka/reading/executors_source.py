@@ -1,4 +1,4 @@
-"""The `executors` reader: a Python data source whose tasks read with kafka-python.
+"""The `executors` reader: a Python data source whose tasks read records, and decode them.
 
 Workers need only pyarrow and kafka-python. Credentials travel with the code rather than as
 options, which Spark may display.
@@ -8,25 +8,32 @@ from __future__ import annotations
 
 import hashlib
 import json
+import pickle
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 
-from connectors.kafka.cluster.fetch import Range, fetch_ranges, open_consumer, to_chunks
+from connectors.kafka.cluster.fetch import Range
+from connectors.kafka.cluster.ranges import read_task
 from windowlog.access.spark import register_data_source
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
+
+    from connectors.kafka.reading.in_tasks import TaskDecoder
 
 _OPTION = "tasks"
+# `TaskDecoder.report` as JSON. It differs in each run, while a session keeps every source for ever.
+_REPORT = "report"
 # Names are quoted because of spark.sql.ansi.enforceReservedKeywords.
 _COLUMNS = (
     "`key` binary, `value` binary, `topic` string, `partition` int, `offset` bigint, `timestamp`"
     " timestamp_ltz, `timestampType` int, `headers` array<struct<`key`: string, `value`: binary>>"
 )
-# Source classes by a digest of their connection options.
+# Source classes by a digest of their connection options and their decoder.
 _sources: dict[str, type[TopicSource]] = {}
 
 
@@ -36,30 +43,40 @@ class TopicSource(DataSource):
     format_name = "windowed_kafka"
     consumer: Mapping[str, Any] = {}
     stall_timeout_s = 60.0
+    # Those of a TaskDecoder. Spark's planning workers copy the code without unpickling it.
+    code: bytes | None = None
+    columns: StructType | str = _COLUMNS
 
     @classmethod
     def name(cls) -> str:
         """The format's name."""
         return cls.format_name
 
-    def schema(self) -> str:
-        """The columns of `fetch.SCHEMA`."""
-        return _COLUMNS
+    def schema(self) -> StructType | str:
+        """The columns of `fetch.SCHEMA`, or those that the decoder yields."""
+        return self.columns
 
     def reader(self, schema: Any) -> TopicReader:
         """Create the reader. Spark calls this while it plans the query."""
-        return TopicReader(json.loads(self.options[_OPTION]), self.consumer, self.stall_timeout_s)
+        tasks, report = (json.loads(self.options.get(name, "null")) for name in (_OPTION, _REPORT))
+        return TopicReader(tasks, self.consumer, self.stall_timeout_s, self.code, report)
 
 
 class TopicReader(DataSourceReader):
     """Reads the ranges of one task, one after the other."""
 
     def __init__(
-        self, tasks: list[Any], consumer: Mapping[str, Any], stall_timeout_s: float
+        self,
+        tasks: list[Any],
+        consumer: Mapping[str, Any],
+        stall_timeout_s: float,
+        code: bytes | None,
+        report: int | None,
     ) -> None:
         self._tasks = tasks
         self._consumer = consumer
         self._stall_timeout_s = stall_timeout_s
+        self._code, self._report = code, report
 
     def partitions(self) -> Sequence[InputPartition]:
         """Return one Spark partition for each task."""
@@ -67,30 +84,36 @@ class TopicReader(DataSourceReader):
 
     def read(self, partition: InputPartition) -> Iterator[Any]:
         """Yield all rows of one task, or raise an error. Runs in an executor."""
-        with closing(open_consumer(self._consumer)) as consumer:
-            for topic, number, start, end in partition.value:
-                pieces = [(topic, number, start, end)]
-                for _, records in fetch_ranges(consumer, pieces, self._stall_timeout_s):
-                    yield from to_chunks(records, topic, number)
+        ranges = [tuple(one) for one in partition.value]
+        with closing(read_task(self._consumer, ranges, self._stall_timeout_s)) as found:
+            yield from pickle.loads(self._code)(found, self._report) if self._code else found
 
 
-def source_with(consumer: Mapping[str, Any], stall_timeout_s: float) -> type[TopicSource]:
-    """Return a uniquely named source class for these options. Equal options share one class."""
+def source_with(
+    consumer: Mapping[str, Any], stall_timeout_s: float, decoder: TaskDecoder | None = None
+) -> type[TopicSource]:
+    """Return a uniquely named source class for these arguments. Equal ones share one class."""
     shown = repr([(name, str(value)) for name, value in sorted(consumer.items())])
-    key = hashlib.sha256(f"{shown} {stall_timeout_s}".encode()).hexdigest()
+    code = decoder.code if decoder else b""
+    key = hashlib.sha256(f"{shown} {stall_timeout_s}".encode() + code).hexdigest()
     if key not in _sources:
         members = {
             "format_name": f"windowed_kafka_{len(_sources)}",
             "consumer": dict(consumer),
             "stall_timeout_s": stall_timeout_s,
+            **({"code": code, "columns": decoder.columns} if decoder else {}),
         }
         _sources[key] = type("TopicsWith", (TopicSource,), members)
     return _sources[key]
 
 
 def load(
-    spark: SparkSession, tasks: Sequence[Sequence[Range]], source: type[TopicSource]
+    spark: SparkSession,
+    tasks: Sequence[Sequence[Range]],
+    source: type[TopicSource],
+    decoder: TaskDecoder | None = None,
 ) -> DataFrame:
     """The rows of all tasks as a DataFrame."""
     name = register_data_source(spark, source)
-    return spark.read.format(name).option(_OPTION, json.dumps(tasks)).load()
+    options = {_OPTION: json.dumps(tasks), _REPORT: json.dumps(decoder and decoder.report)}
+    return spark.read.format(name).options(**options).load()

@@ -16,6 +16,7 @@ from connectors.rabbit.errors import (
     TooManyBadMessages,
 )
 from tests.connectors.rabbit.world import names
+from windowlog.errors import BadArgument
 from windowlog.values import Part, Plan
 
 JSON = {"value": "json", "schema": "n int"}
@@ -143,6 +144,32 @@ def test_text(world):
     assert [(row["value"], row["reason"]) for row in world.rejects] == [
         (b"\xff", "value is not UTF-8")
     ]
+
+
+@pytest.mark.parametrize("session", [None, pytest.param("spark", marks=pytest.mark.spark)])
+def test_fields_are_columns_and_a_null_value_is_bad(world, session, request):
+    spark = session and request.getfixturevalue(session)
+    bodies = [("a", '{"after": {"id": 1, "reason": "r", "a.b": 2}}'), ("b", '{"after": null}')]
+    world.broker.publish(world.queue, bodies)
+    options = {"value": "json", "schema": "id int not null, reason string, `a.b` int"}
+    options |= {"unwrap": "after", "flatten": True}
+    with pytest.raises(BadArgument, match=r"metadata={'id': 'source_id'}"):
+        world.pipeline(**options, metadata=["id"])
+    options["metadata"] = {"id": "message", "routing_key": "routing_key"}
+    with pytest.raises(BadMessage, match=r"(?s)no fields to flatten.*Remove flatten=True"):
+        world.run(spark, **options)
+    pipeline = world.pipeline(**options, on_bad_record="set_aside")
+    with pipeline.open(spark) as run:
+        window = run.next()
+        rows, rejects = window.frames["orders"], window.frames["orders_rejects"]
+        if spark is not None:
+            rows, rejects = rows.toArrow(), rejects.toArrow()
+            source = pipeline.inputs["orders"]
+            assert (source.take_rows(), source.take_rows()) == (rows, None)
+    expected = {"id": 1, "reason": "r", "a.b": 2, "message": "a", "routing_key": world.queue}
+    assert rows.to_pylist() == [expected]
+    assert [field.nullable for field in rows.schema] == [False, True, True, True, True]
+    assert [(row["id"], row["value"]) for row in rejects.to_pylist()] == [("b", b'{"after": null}')]
 
 
 def test_a_corrected_schema_applies_to_the_replay(world):

@@ -1,0 +1,204 @@
+"""The errors for records that cannot be read or decoded.
+
+An error in a task reaches the driver only as text, so it is recognised by markers in that text.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import pyarrow
+
+from connectors.decoding.messages import remedies_for
+from connectors.kafka.cluster.offsets import OffsetRange
+from connectors.kafka.errors import (
+    BadRecord,
+    CodecMissing,
+    HeaderUnreadable,
+    RecordsDamaged,
+    TooManySetAside,
+)
+from windowlog.errors import KitError, pipeline_command
+
+_FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
+
+_SPARK_TIMESTAMP_OVERFLOW = (
+    r"Record at topic ([\w.-]+) partition (\d+) offset (\d+)"
+    r" (has timestamp value -?\d+ that overflows)"
+)
+# The Java client's message. Its offset is the start of the batch.
+_DAMAGED_FOR_SPARK = (
+    r"Record(?: \w+)? for partition ([\w.-]+)-(\d+) at offset (\d+) is invalid, cause: Record is"
+)
+_NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
+
+
+def error_marks(name: str) -> tuple[str, str]:
+    """Return the markers that surround TOPIC:PARTITION@OFFSET REASON in a task's error."""
+    return f"<undecodable record of input {name}: ", ">"
+
+
+def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRecord:
+    """Return the error for the first rejected record."""
+    row = rejects.slice(0, 1).to_pylist()[0]
+    return _bad_record(
+        name, row["topic"], row["partition"], row["offset"], row["reason"], window_id
+    )
+
+
+def _bad_record_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
+    """Recognise a record that a task could not decode."""
+    start, end = error_marks(name)
+    match = re.search(f"{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
+    if match is None:
+        return None
+    return _bad_record(name, match[1], int(match[2]), int(match[3]), match[4], window_id)
+
+
+def _unreadable_in(
+    error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
+) -> BadRecord | None:
+    """Recognise `fetch.Unreadable`. It names no input, so the topic decides whose error it is."""
+    match = re.search(f"<unreadable record: {_FOUND}>", str(error), re.ASCII)
+    if match is None:
+        match = re.search(_SPARK_TIMESTAMP_OVERFLOW, str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    location = match[1], int(match[2]), int(match[3])
+    return _bad_record(name, *location, match[4], window_id, may_be_kept=False)
+
+
+def explain_read_error(
+    error: BaseException,
+    name: str,
+    window_id: str,
+    is_read: Callable[[str], bool],
+    pieces: Sequence[OffsetRange],
+) -> KitError | None:
+    """Return the kit's error for a failed read of these ranges, or None for an unknown cause."""
+    return (
+        _bad_record_in(error, name, window_id)
+        or _unreadable_in(error, name, window_id, is_read)
+        or _undecodable_in(error, name, window_id, is_read)
+        or _damaged_in(error, name, window_id, is_read, pieces)
+        or _missing_codec_in(error, name, window_id)
+    )
+
+
+def _damaged_in(
+    error: BaseException,
+    name: str,
+    window_id: str,
+    is_read: Callable[[str], bool],
+    pieces: Sequence[OffsetRange],
+) -> RecordsDamaged | None:
+    """Recognise `fetch.Damaged` or the Java client's equivalent.
+
+    The Java client reports only the start of the batch, which may be before the planned range, so
+    the offsets to skip are limited to that range.
+    """
+    match = re.search(r"<damaged records: ([\w.-]+):(\d+)@(\d+)-\d+>", str(error), re.ASCII)
+    match = match or re.search(_DAMAGED_FOR_SPARK, str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    topic, partition, position = match[1], int(match[2]), int(match[3])
+    ranges = [one for one in pieces if (one.topic, one.partition) == (topic, partition)]
+    remaining = [one for one in ranges if one.end > position]
+    if not remaining:
+        return None
+    position, end = max(position, remaining[0].start), remaining[0].end
+    part = f"{topic}:{partition}@{position}-{end}"
+    return RecordsDamaged(
+        input=name,
+        topic=topic,
+        partition=partition,
+        position=position,
+        end=end,
+        window_id=window_id,
+        choices=[
+            ("If this partition has an intact replica, make that replica the leader", ""),
+            (
+                "Skip the rest of this range (a lower end offset may be enough)",
+                pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY"),
+            ),
+        ],
+    )
+
+
+def _missing_codec_in(error: BaseException, name: str, window_id: str) -> CodecMissing | None:
+    match = re.search(_NO_CODEC, f"{type(error).__name__}: {error}", re.ASCII)
+    return match and CodecMissing(input=name, codec=match[1], window_id=window_id)
+
+
+def _undecodable_in(
+    error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
+) -> HeaderUnreadable | None:
+    """Recognise `fetch.Undecodable`."""
+    match = re.search(r"<undecodable records: ([\w.-]+):(\d+)@(\d+)-(\d+)>", str(error), re.ASCII)
+    if match is None or not is_read(match[1]):
+        return None
+    topic, partition, position, end = match.groups()
+    part = f"{topic}:{partition}@{position}-{end}"
+    skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
+    return HeaderUnreadable(
+        input=name,
+        topic=topic,
+        partition=int(partition),
+        position=int(position),
+        end=int(end),
+        window_id=window_id,
+        choices=[
+            ("Set reader='spark', which accepts such header names", ""),
+            ("Skip the rest of this range (a lower end offset may be enough)", skip),
+        ],
+    )
+
+
+def too_many_rejects(
+    count: int, first: Sequence[Mapping[str, Any]], limit: int, name: str, window_id: str
+) -> TooManySetAside:
+    """Return the error for exceeding `max_rejects`. `first` holds the rejects to list."""
+    shown = [f"{r['topic']}:{r['partition']}@{r['offset']} {r['reason']}" for r in first]
+    return TooManySetAside(
+        input=name,
+        count=count,
+        window_id=window_id,
+        max_rejects=limit,
+        first="; ".join(shown),
+        choices=[
+            *remedies_for(*(row["reason"] for row in first)),
+            ("Correct value=, key= or schema= if they do not match the topic", ""),
+            (f"If this many are expected, raise max_rejects= to {count} or more", ""),
+        ],
+    )
+
+
+def _bad_record(
+    name: str,
+    topic: str,
+    partition: int,
+    offset: int,
+    reason: str,
+    window_id: str,
+    *,
+    may_be_kept: bool = True,
+) -> BadRecord:
+    part = f"{topic}:{partition}@{offset}-{offset + 1}"
+    skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
+    correct = "Correct value=, key= or schema= if they do not match the topic"
+    keep = f"Set on_bad_record='set_aside' to receive such records in the frame {name}_rejects"
+    return BadRecord(
+        input=name,
+        topic=topic,
+        partition=partition,
+        offset=offset,
+        reason=reason,
+        window_id=window_id,
+        choices=[
+            *remedies_for(reason),
+            *([(correct, ""), (keep, "")] if may_be_kept else []),
+            ("Skip this record", skip),
+        ],
+    )

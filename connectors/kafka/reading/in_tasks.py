@@ -1,0 +1,235 @@
+"""Decodes in Spark's tasks, and brings their rows, rejects and notes to the driver.
+
+Tasks yield one frame, so that the topic is read once. Its first columns are those of the rows,
+under names that need no quoting. A row with a value in one of the two others is not a record's row.
+"""
+
+from __future__ import annotations
+
+import json
+import pickle
+import secrets
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from connectors.decoding.flattening import Fields, arrow_columns, fields_of
+from connectors.decoding.json_values import Note
+from connectors.decoding.messages import NOT_UTF8, UTF8
+from connectors.decoding.spark_types import spark_columns
+from connectors.kafka.cluster.fetch import SCHEMA
+from connectors.kafka.cluster.settings import REJECTS, Decoding
+from connectors.kafka.reading.decode import BatchDecoder
+from connectors.kafka.reading.failures import error_marks
+from windowlog.access.shipping import pickled
+from windowlog.access.spark import without_jvm_logs
+from windowlog.schema import schema_of
+
+if TYPE_CHECKING:
+    from pyspark.sql import Column, DataFrame
+    from pyspark.sql.types import StructType
+
+# A record that was set aside, with the columns of REJECTS.
+_REJECT = "reject"
+# A decoder's note as JSON. Only on Spark Connect, which returns no accumulators to its client.
+_NOTE = "note"
+_Batches = Iterable[pyarrow.RecordBatch]
+
+
+# ----------------------------------------------------------------------------
+# What runs in a task
+
+
+def _decode(
+    decoder: BatchDecoder, name: str, schema: pyarrow.Schema, batches: _Batches, report: int | None
+) -> Iterator[pyarrow.RecordBatch]:
+    """Yield the batches of the frame. Notes go to the accumulator `report`, if there is one."""
+    accumulator = None if report is None else _accumulator(report)
+    sent: set[tuple[str, ...]] = set()
+    for records in batches:
+        # Spark's timestamps arrive in the session's zone, and its strings may be large ones.
+        rows, rejects = decoder(records if records.schema == SCHEMA else records.cast(SCHEMA))
+        if rejects is not None:
+            if not decoder.decoding.sets_aside:
+                first, (start, end) = rejects.slice(0, 1).to_pylist()[0], error_marks(name)
+                place = f"{first['topic']}:{first['partition']}@{first['offset']}"
+                raise ValueError(f"{start}{place} {first['reason']}{end}")
+            yield _only(schema, _REJECT, rejects.to_struct_array())
+        others = [pyarrow.nulls(len(rows), kind) for kind in schema.types[rows.num_columns :]]
+        yield pyarrow.RecordBatch.from_arrays([*rows.columns, *others], schema=schema)
+        notes = {(role, *note) for role, parse in decoder.parsers.items() for note in parse.notes}
+        if new := [json.dumps(note) for note in notes - sent]:
+            sent |= notes
+            if accumulator is not None:
+                accumulator.add(tuple(new))
+            else:
+                yield _only(schema, _NOTE, pyarrow.array(new))
+
+
+def _only(schema: pyarrow.Schema, name: str, values: pyarrow.Array) -> pyarrow.RecordBatch:
+    """Return a batch in which only this column counts. Spark fails at a null in a NOT NULL one."""
+    # Beneath a null struct, Arrow puts a zero or an empty value in each field.
+    fillers = pyarrow.array([None] * len(values), pyarrow.struct(schema))
+    columns = [
+        pyarrow.nulls(len(values), one.type) if one.nullable else fillers.field(one.name)
+        for one in schema
+    ]
+    columns[schema.get_field_index(name)] = values
+    return pyarrow.RecordBatch.from_arrays(columns, schema=schema)
+
+
+def _accumulator(number: int) -> Any:
+    """Return an accumulator of tuples. Spark adds a task's to the driver's of the same number."""
+    from pyspark.accumulators import Accumulator, AddingAccumulatorParam
+
+    adding: Any = AddingAccumulatorParam(())
+    return Accumulator(number, (), adding)
+
+
+# ----------------------------------------------------------------------------
+# Sending the decoder to tasks
+
+
+@dataclass(frozen=True, slots=True)
+class TaskDecoder:
+    """A decoder of JSON or Avro for tasks.
+
+    Attributes:
+        code: A pickled function that takes batches of records and `report`, and yields batches.
+        columns: The columns of what it yields.
+        report: The number of the accumulator for notes, if the session has accumulators.
+    """
+
+    code: bytes
+    columns: StructType
+    report: int | None
+
+    def after(self, records: DataFrame) -> DataFrame:
+        """Decode a frame of records."""
+        code, report = self.code, self.report
+
+        # A nested function is always pickled by value, so it must use no global of the kit.
+        def decode(batches: _Batches) -> Any:
+            return pickle.loads(code)(batches, report)
+
+        # The code contains the registry's password.
+        with without_jvm_logs():
+            try:
+                return records.mapInArrow(decode, self.columns)
+            except ImportError:
+                return _map_without_pandas(records, decode, self.columns)
+
+
+def _map_without_pandas(
+    frame: DataFrame, function: Callable[[_Batches], Any], columns: StructType
+) -> DataFrame:
+    """`mapInArrow` demands pandas but does not use it. A client of Spark Connect always has it."""
+    from pyspark.sql.udf import UserDefinedFunction
+    from pyspark.util import PythonEvalType
+
+    udf = UserDefinedFunction(function, columns, evalType=PythonEvalType.SQL_MAP_ARROW_ITER_UDF)
+    called: Any = udf(*frame.columns)
+    return type(frame)(frame._jdf.mapInArrow(called._jc, False, None), frame.sparkSession)
+
+
+class Tasks:
+    """One run's decoder for tasks, and the notes that they have made with it."""
+
+    def __init__(self, name: str, *, has_accumulators: bool) -> None:
+        self._name = name
+        # PySpark never frees an accumulator, so one serves the whole run.
+        self._notes = _accumulator(secrets.randbits(62)) if has_accumulators else None
+        self._last: tuple[object, TaskDecoder] | None = None
+
+    @property
+    def needs_cache(self) -> bool:
+        """Whether `notes` needs the frame, which must then be cached."""
+        return self._notes is None
+
+    def begin(self, decoder: BatchDecoder, columns: object) -> TaskDecoder:
+        """Start a window. The last decoder is used again while the Avro `columns` are the same."""
+        if self._notes is not None:
+            self._notes.value = ()
+        if self._last is None or self._last[0] != columns:
+            fields = self._fields(decoder.decoding)
+            code = pickled(partial(_decode, decoder, self._name, arrow_columns(fields)))
+            report = None if self._notes is None else self._notes.aid
+            self._last = columns, TaskDecoder(code, spark_columns(fields), report)
+        return self._last[1]
+
+    def _fields(self, decoding: Decoding) -> Fields:
+        others: dict[str, Any] = {_REJECT: schema_of(REJECTS)} if decoding.sets_aside else {}
+        others |= {_NOTE: "string"} if self.needs_cache else {}
+        own = (one | {"name": f"_{number}"} for number, one in enumerate(decoding.fields))
+        return [*own, *fields_of(others)]
+
+    def notes(self, cached: DataFrame | None) -> set[Note]:
+        """Return what the tasks that have run so far noted, with "key" or "value" in front."""
+        texts = []
+        if self._notes is not None:
+            texts = self._notes.value
+        elif cached is not None and _NOTE in cached.columns:
+            texts = [row[_NOTE] for row in cached.select(_NOTE).dropna().collect()]
+        return {tuple(json.loads(text)) for text in texts}
+
+
+# ----------------------------------------------------------------------------
+# Text, which Spark decodes without Python
+
+
+def decode_texts(records: DataFrame, decoding: Decoding, name: str) -> DataFrame:
+    """Return the frame that tasks would yield, for keys and values that are only text or bytes."""
+    from pyspark.sql import functions as f
+
+    texts = {role: f.col(role).cast("string") for role in decoding.roles(UTF8)}
+    problems = [f.when(~f.is_valid_utf8(text), role + NOT_UTF8) for role, text in texts.items()]
+    checked = records.select("*", f.coalesce(*problems).alias("reason"))
+    own = [texts.get(one, f.col(one)).alias(f"_{at}") for at, one in enumerate(SCHEMA.names)]
+    reason = f.col("reason")
+    if decoding.sets_aside:
+        reject = f.when(reason.isNotNull(), f.struct(*REJECTS.names))
+        return checked.select(*own, reject.alias(_REJECT))
+    start, end = error_marks(name)
+    place = f.concat("topic", f.lit(":"), "partition", f.lit("@"), "offset", f.lit(" "), reason)
+    refused = f.raise_error(f.concat(f.lit(start), place, f.lit(end)))
+    return _first_filter(checked, f.when(reason.isNull(), True).otherwise(refused)).select(*own)
+
+
+# ----------------------------------------------------------------------------
+# Taking the frame apart
+
+
+def _first_filter(frame: DataFrame, condition: Column) -> DataFrame:
+    """Filter nondeterministically, so that Spark applies no filter of the transform earlier.
+
+    Such a filter would hide bad records, or fail at the fillers in rows that are not records.
+    """
+    from pyspark.sql import functions as f
+
+    return frame.where((f.monotonically_increasing_id() >= 0) & condition)
+
+
+def good_rows(frame: DataFrame, names: list[str]) -> DataFrame:
+    """Return the decoded rows, with these column names."""
+    from pyspark.sql import functions as f
+
+    for other in frame.columns[len(names) :]:
+        frame = _first_filter(frame, f.col(other).isNull()).drop(other)
+    return frame.toDF(*names)
+
+
+def rejected_rows(frame: DataFrame) -> DataFrame:
+    """Return the records that were set aside."""
+    from pyspark.sql import functions as f
+
+    return frame.where(f.col(_REJECT).isNotNull()).select(f"{_REJECT}.*")
+
+
+def first_rejects(frame: DataFrame, limit: int) -> list[dict[str, Any]]:
+    """Return the topic, partition, offset and reason of the first rejects."""
+    location = ["topic", "partition", "offset"]
+    found = rejected_rows(frame).select(*location, "reason").orderBy(*location).limit(limit)
+    return [row.asDict() for row in found.collect()]
