@@ -212,14 +212,13 @@ class KafkaInput(Input):
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO), unwrap, options, key, **times)
-        formats = json, schema_registry, key_schema, evolve
-        decoding = checked_decoding(key, value, schema, on_bad_record, max_rejects, *formats)
+        formats = on_bad_record, max_rejects, json, schema_registry, key_schema, evolve
         self._set_up(checked_settings(
             bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
             topics=topics, pattern=pattern, group_id=group_id, reader=reader, start=start,
             fallback=fallback, stop_at=stop_at, max_records_per_window=max_records_per_window,
             max_rows_per_window=max_rows_per_window, max_bytes_per_window=max_bytes_per_window,
-            decoding=decoding.flattened(flatten, metadata),
+            decoding=checked_decoding(key, value, schema, *formats).flattened(flatten, metadata),
         ))  # fmt: skip
 
     def _set_up(self, settings: Settings) -> None:
@@ -309,11 +308,10 @@ class KafkaInput(Input):
         end: Any = position_to_json(position)
         if self._settings.decoding.roles(JSON, AVRO):
             end |= {"rules": _RULES, "decoding": self._settings.decoding.checksum}
-        if self._avro is not None:
-            end = self._avro.pinned(end, after)
-            if self._settings.decoding.flat is not None:
-                self._decoded.decoding_at(end)  # Unusable columns must not be logged.
-        return end
+        pinned: Json = self._avro.pinned(end, after) if self._avro else end
+        if self._settings.decoding.flat is not None:
+            self._decoded.decoding_at(pinned)  # Unusable columns must not be logged.
+        return pinned
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions."""

@@ -13,6 +13,7 @@ from jdbc_sink import JdbcSink
 from samples.passthrough import driver
 from samples.wordcount.__main__ import main
 from tests.cluster.world import wait_for
+from windowed.testing import ListSink
 
 
 def call(name, *arguments, **options):
@@ -66,6 +67,26 @@ def topic(remote, home, url, servers, topic_name):
     with warnings.catch_warnings(record=True) as warned:
         copy.run(_session(remote))
     return [one.category.__name__ for one in warned]
+
+
+def flat(remote, home, url, servers, topic_name):
+    """Return the rows, which columns are nullable, and the offsets of rejects, for each reader."""
+    found = []
+    schema = "`a.b c` int not null, `x``y` timestamp_ntz"
+    options = {"value": "json", "schema": schema, "flatten": True, "metadata": {"offset": "o.n"}}
+    for reader in ("driver", "executors"):
+        events = KafkaInput(
+            servers, topic_name, reader=reader, on_bad_record="set_aside", **options
+        )
+        own = windowed.Pipeline(
+            "flat", inputs={"events": events}, sinks={"out": ListSink()}, log=home / reader
+        )
+        with own.open(_session(remote)) as run:
+            frames = run.next().frames
+            rows, rejects = frames["events"], frames["events_rejects"].collect()
+            nullable = [field.nullable for field in rows.schema]
+            found.append((rows.toArrow().to_pylist(), nullable, [row.offset for row in rejects]))
+    return found
 
 
 def batch(remote, home, url, run):

@@ -4,6 +4,7 @@ import multiprocessing
 import shutil
 from collections import Counter
 from contextlib import closing
+from datetime import datetime
 
 import pytest
 
@@ -57,6 +58,15 @@ def test_what_tasks_notice_in_a_topic_becomes_a_warning(run, kafka):
         topic = broker.create()
         broker.send(topic, *[b'{"bio": "b"}'] * 500, b'{"bio": "__debezium_unavailable_value"}')
     assert "ValueUnavailable" in run("topic", servers=kafka.bootstrap, topic_name=topic)
+
+
+def test_the_driver_and_tasks_flatten_a_topic_alike(run, kafka):
+    with closing(Broker(kafka.bootstrap)) as broker:
+        topic = broker.create()
+        broker.send(topic, None, b'{"a.b c": 1, "x`y": "2001-07-03 04:05:06"}', key=b"k")
+    rows = [{"a.b c": 1, "x`y": datetime.fromisoformat("2001-07-03 04:05:06"), "o.n": 1}]
+    found = run("flat", servers=kafka.bootstrap, topic_name=topic)
+    assert found == [(rows, [False, True, True], [0])] * 2
 
 
 def test_the_passthrough_sample_copies_every_byte(run, tmp_path):

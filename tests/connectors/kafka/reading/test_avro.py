@@ -327,19 +327,23 @@ def test_a_failure_in_a_task_is_explained(broker, troubled, spark):
 @pytest.mark.spark
 def test_tasks_decode_without_the_kit(broker, troubled, spark, monkeypatch):
     from pyspark import cloudpickle
-    from pyspark.sql import functions
 
     _, topic, options = troubled
-    sent, udf = [], functions.udf
-    monkeypatch.setattr(functions, "udf", lambda f, *a, **k: sent.append(f) or udf(f, *a, **k))
-    with running(broker, topic, spark=spark, reader="executors", **options) as run:
+    sent, frame = [], type(spark.range(0))
+    original = frame.mapInArrow
+    monkeypatch.setattr(frame, "mapInArrow", lambda *a: sent.append(a[1]) or original(*a))
+    with running(broker, topic) as run:
+        records = run.input.read(run.plan(), ()).to_batches()
+    with running(broker, topic, spark=spark, reader="spark", **options) as run:
         run.input.read(run.plan(), ())
     script = (
         "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
-        "print(pickle.load(sys.stdin.buffer)(bytes([0, 0, 0, 0, 1, 2]))[:2])"
+        "decode, records = pickle.load(sys.stdin.buffer);"
+        "print(next(decode(records))[1].to_pylist())"
     )
-    output = subprocess.check_output([sys.executable, "-c", script], input=cloudpickle.dumps(*sent))
-    assert output.strip() == b"({'id': 1}, None)"
+    given = cloudpickle.dumps((*sent, records))
+    output = subprocess.check_output([sys.executable, "-c", script], input=given)
+    assert output.strip() == b"[{'id': 1}]"
 
 
 @readers("driver")

@@ -10,10 +10,12 @@ import pytest
 from connectors import KafkaInput
 from connectors.decoding.messages import NoKeyMatches
 from connectors.kafka.errors import BadRecord, TooManySetAside
+from connectors.kafka.reading.readers import Reading
 from tests.connectors.kafka import registries
 from tests.connectors.kafka.inputs import readers, running
 from tests.connectors.kafka.reading.test_decoding import settings
 from tests.connectors.kafka.registries import record
+from windowlog.access.spark import _registered
 from windowlog.errors import BadArgument, SourceChanged
 
 registry, confluent = registries.registry, registries.confluent
@@ -147,6 +149,19 @@ def test_only_plans_that_flatten_have_another_checksum(broker):
     assert plain.end["decoding"] == 3402949058
 
 
+@pytest.mark.spark
+def test_runs_share_a_source_because_a_session_never_frees_one(broker, spark):
+    broker.send(topic := broker.create(), b'{"id": 1}')
+    counts = []
+    for schema in ("id int", "id int", "id string"):
+        with running(
+            broker, topic, spark=spark, reader="executors", **IDS | {"schema": schema}
+        ) as run:
+            assert run.input.read(run.plan(), ()).dtypes == [tuple(schema.split())]
+        counts.append(len(_registered[spark]))
+    assert counts[0] == counts[1] < counts[2]
+
+
 # ----------------------------------------------------------------------------
 # Batches
 
@@ -154,8 +169,6 @@ def test_only_plans_that_flatten_have_another_checksum(broker):
 @pytest.fixture
 def last_first(monkeypatch):
     """Have the last partition arrive first, as it may."""
-    from connectors.kafka.reading.readers import Reading
-
     batches = Reading.batches
 
     def backwards(*given):
