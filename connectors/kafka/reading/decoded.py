@@ -18,7 +18,7 @@ from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading import in_tasks
 from connectors.kafka.reading.decode import BatchDecoder
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
-from connectors.kafka.reading.readers import Reading, TooLarge
+from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.tasks import as_dataframe
 from windowlog.access.spark import is_connect
 
@@ -109,8 +109,10 @@ class Decoded:
         end: Json,
     ) -> tuple[Frame, Frame]:
         """Return the rows and the rejects. Only the driver's bad records raise an error here."""
-        if bytes_max := reading.driver_bytes_max(spark):
-            decoder = self._begin(end)
+        bytes_max, decoder = reading.driver_bytes_max(spark), self._begin(end)
+        # Such a window would fill the JVM's heap without a local copy, which cannot keep NOT NULL.
+        needs_copy = DRIVER_BYTES_MAX < bytes_max < math.inf
+        if bytes_max and (not needs_copy or all(field.nullable for field in decoder.schema)):
             with suppress(TooLarge):
                 rows, rejects = self._tables(decoder, reading.batches(bytes_max), pieces, window_id)
                 if spark is None:

@@ -219,10 +219,16 @@ def test_batches_are_fetched_when_they_are_used_and_warn_at_their_end(broker):
 
 
 @pytest.mark.spark
-def test_the_rows_of_a_frame_are_handed_over_once_if_the_driver_has_them(broker, spark):
+@pytest.mark.parametrize(
+    ("schema", "expected"), [("id int", [{"id": 1}]), ("id int not null", None)]
+)
+def test_the_driver_has_a_large_window_only_if_it_can_be_copied(
+    broker, spark, monkeypatch, schema, expected
+):
+    """It then hands the rows over once."""
+    monkeypatch.setattr("connectors.kafka.reading.readers.DRIVER_RECORDS_MAX", 0)
     broker.send(topic := broker.create(), b'{"id": 1}')
-    for reader, expected in (("driver", [{"id": 1}]), ("executors", None)):
-        with running(broker, topic, spark=spark, reader=reader, **IDS) as run:
-            run.input.read(run.plan(), ())
-            rows = run.input.take_rows()
-            assert (rows and rows.to_pylist(), run.input.take_rows()) == (expected, None)
+    with running(broker, topic, spark=spark, **IDS | {"schema": schema}) as run:
+        run.input.read(run.plan(), ())
+        rows = run.input.take_rows()
+        assert (rows and rows.to_pylist(), run.input.take_rows()) == (expected, None)
