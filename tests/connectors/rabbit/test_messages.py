@@ -158,7 +158,7 @@ def test_fields_are_columns_and_a_null_value_is_bad(world, session, request):
     options["metadata"] = {"id": "message", "routing_key": "routing_key"}
     with pytest.raises(BadMessage, match=r"(?s)no fields to flatten.*Remove flatten=True"):
         world.run(spark, **options)
-    pipeline = world.pipeline(**options, on_bad_record="set_aside")
+    pipeline = world.pipeline(**options, on_bad_record="set_aside", only_rows=True)
     with pipeline.open(spark) as run:
         window = run.next()
         rows, rejects = window.frames["orders"], window.frames["orders_rejects"]
