@@ -19,7 +19,8 @@ _OURS = "windowed"
 _BASES = ("int", "long", "float", "double", "bytes", "fixed", "string")
 # Far more digits than a column has, so that a value that is too long is refused, and not rounded.
 _UNROUNDED_DIGITS = 1000
-_TIMES = TIMES | {
+# The unit of each type that counts from 1970, and whether it is a time without a zone.
+COUNTS = TIMES | {
     "date": ("days", True),
     **{
         f"{prefix}timestamp-{name}": (unit, bool(prefix))
@@ -52,7 +53,7 @@ class Logical:
         if self._read is None and type(stored) is int and kind in TIME_KINDS:
             if (name, kind) == ("timestamp-nanos", "timestamp_ntz") and time_zone:
                 raise Unfit("has a time zone, which timestamp_ntz cannot keep")
-            return Since1970(stored, *_TIMES[name]) if name in _TIMES else stored
+            return Since1970(stored, *COUNTS[name]) if name in COUNTS else stored
         if name == DECIMAL and type(stored) is bytes and kind.startswith("decimal"):
             return scaled(stored, self._avro.get("connect.parameters", {}).get("scale"))
         if kind != "string":
@@ -79,7 +80,25 @@ def _nanos_text(count: int, zone: str) -> str:
 def unit_of(avro: Any) -> str | None:
     """Return the unit of a type that counts from 1970, before `defer_logical_types`."""
     name = avro.get("logicalType") or avro.get("connect.name")
-    return _TIMES[name][0] if isinstance(name, str) and name in _TIMES else None
+    return COUNTS[name][0] if isinstance(name, str) and name in COUNTS else None
+
+
+def meaning_of(avro: Any) -> tuple[str | None, bool]:
+    """Return the name of a deferred type, or else None, and whether fastavro would convert it."""
+    name, read = avro[_OURS] if is_marked(avro) and avro["type"] in _BASES else (None, None)
+    return name, read is not None
+
+
+def is_marked(avro: Any) -> bool:
+    """Tell whether fastavro gives a `Logical` or a `Branch` for this type."""
+    return bool(avro.get("logicalType") == _OURS)
+
+
+def has_foreign_reader(avro: Any) -> bool:
+    """Tell whether another package has told fastavro to convert values of this type."""
+    from fastavro.read import LOGICAL_READERS
+
+    return not is_marked(avro) and f"{avro['type']}-{avro.get('logicalType')}" in LOGICAL_READERS
 
 
 def defer_logical_types(schema: AvroSchema) -> None:
@@ -112,7 +131,7 @@ def _marked(avro: Any, *, is_branch: bool = False) -> Any:
     name = str(one.get("logicalType") or one.get("connect.name") or "")
     read = LOGICAL_READERS.get(f"{one['type']}-{name}")
     is_text = is_branch and one["type"] in ("float", "double", "bytes", "fixed")
-    if not (read or is_text or name in (*_TIMES, DECIMAL)):
+    if not (read or is_text or name in (*COUNTS, DECIMAL)):
         return avro
     # A named type is also reached through its name, so it is changed in place.
     one |= {"logicalType": _OURS, _OURS: (name, read), "is_branch": is_branch}

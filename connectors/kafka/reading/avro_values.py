@@ -13,7 +13,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from functools import cache, partial
@@ -21,6 +21,7 @@ from typing import Any
 from uuid import UUID
 
 import pyarrow
+import pyarrow.compute as arrow
 
 from connectors.decoding.avro_types import BRANCH, Branch, as_text, mark_branch
 from connectors.decoding.connect import Placeholders, scaled
@@ -38,6 +39,8 @@ from connectors.decoding.json_values import (
     other_type,
     scalar_of,
 )
+from connectors.kafka.reading.avro_batches import by_schema, placed, read_batch
+from connectors.kafka.reading.avro_cursors import Unproved
 from connectors.kafka.reading.avro_logical import Logical, defer_logical_types
 from connectors.kafka.registry.avro_schemas import (
     HEADER_BYTES,
@@ -101,6 +104,7 @@ class Columns:
 class _Writer:
     schema_id: SchemaId
     schema: AvroSchema
+    converters: _Converters
     convert: Convert
 
 
@@ -118,6 +122,8 @@ class AvroDecoder:
         self._since_s = time.monotonic()
         # For each topic and prefix or header: the schema, or the reason why its records are bad.
         self._writers: dict[tuple[str, bytes], _Writer | str] = {}
+        # Those of them whose records are all decoded one by one.
+        self._unproved: set[tuple[str, bytes]] = set()
 
     def __reduce__(self) -> tuple[object, ...]:
         return AvroDecoder, self._given
@@ -135,9 +141,30 @@ class AvroDecoder:
         self._placeholders(data, row)
         return row, None
 
-    def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
-        """Leave all records to the decoder of single records."""
-        return pyarrow.nulls(len(column), arrow_type(self._columns.kind))
+    def natively(self, column: pyarrow.Array, *more: pyarrow.Array) -> pyarrow.Array:
+        """Decode a batch with its topics and headers, with null for what needs `__call__`."""
+        kind, path = self._columns.kind, self._columns.path
+        try:
+            import numpy  # noqa: F401
+        except ImportError:
+            return pyarrow.nulls(len(column), arrow_type(kind))
+        parts = []
+        for topic, mark, rows, records in by_schema(column, *more):
+            if (topic, mark) not in self._unproved:
+                try:
+                    writer = self._writer(topic, mark)
+                    if _is_bytes(writer):
+                        raise Unproved
+                    found = read_batch(records, writer.schema, writer.converters, kind, path)
+                    parts.append((rows, found))
+                except (Unfit, Unproved):
+                    self._unproved.add((topic, mark))
+        values = placed(parts, len(column), arrow_type(kind))
+        for is_suspect in self._placeholders.suspects(column, values) if parts else ():
+            if is_suspect.true_count:
+                rows = arrow.indices_nonzero(arrow.invert(is_suspect.fill_null(False)))
+                values = placed([(rows.to_numpy(), values.take(rows))], len(values), values.type)
+        return values
 
     def _decode(self, data: bytes, topic: str, header: bytes | None) -> Any:
         has_prefix = _schema_id(data[:HEADER_BYTES]) is not None
@@ -194,7 +221,7 @@ class AvroDecoder:
             cache(partial(self._renames, schema, subject, schema_id)), self._options, self._pairs,
             lambda kind, *details: self.notes.add((kind, subject, *details)),
         )  # fmt: skip
-        return _Writer(schema_id, schema, converters.of(columns.kind, columns.path))
+        return _Writer(schema_id, schema, converters, converters.of(columns.kind, columns.path))
 
     def _renames(self, writer: AvroSchema, subject: str, schema_id: SchemaId) -> set[Rename]:
         """Any version may have renamed a field, before or after the writer's and the reader's."""
@@ -231,10 +258,15 @@ def _schema_id(mark: bytes) -> SchemaId | None:
     return number if len(mark) == HEADER_BYTES and mark[0] == 0 and number >= 0 else None
 
 
+def _is_bytes(writer: _Writer) -> bool:
+    """Tell whether a record is nothing but bytes, whose length Confluent omits."""
+    return writer.schema.parts[-1] in ("bytes", {"type": "bytes"})
+
+
 def _read(writer: _Writer, data: bytes, errors: str) -> Any:
     import fastavro
 
-    if writer.schema.parts[-1] in ("bytes", {"type": "bytes"}):  # Confluent omits their length.
+    if _is_bytes(writer):
         return data
     stream = io.BytesIO(data)
     try:
@@ -265,10 +297,7 @@ class _Converters:
     def of(self, kind: Any, path: str) -> Convert:
         if isinstance(kind, str):
             scalar = _scalar(kind, self.options)
-            # The float 0.1 is the double 0.1, as from a file. A reader's Avro schema promotes it as
-            # the specification says, to 0.10000000149011612.
-            is_wider = kind.startswith(("double", "decimal", "string"))
-            if is_wider and path in self.floats and self.columns.is_declared:
+            if self.shortens(kind, path):
                 return lambda given: scalar(_shortest(given) if type(given) is float else given)
             return scalar
         if kind["type"] == "struct":
@@ -289,6 +318,30 @@ class _Converters:
             return list(found.items()) if self.pairs else found
 
         return array if is_array else mapping
+
+    def shortens(self, kind: str, path: str) -> bool:
+        """Tell whether the float 0.1 becomes the double 0.1, as it does from a file.
+
+        A reader's Avro schema promotes it as the specification says, to 0.10000000149011612.
+        """
+        is_wider = kind.startswith(("double", "decimal", "string"))
+        return is_wider and path in self.floats and self.columns.is_declared
+
+    def fields(
+        self, kind: Any, path: str, branch: str | None, keys: Sequence[str]
+    ) -> tuple[list[tuple[str | None, Any]], list[Note]]:
+        """Plan a struct for a batch. Its notes are held back until a record has proved good."""
+        notes: list[Note] = []
+        quiet = replace(self, note=lambda *note: notes.append(note))
+        sources = quiet._sources(kind, path, branch or ("" if path else self.root_name), keys)
+        found = []
+        for one, (key, default) in zip(kind["fields"], sources, strict=True):
+            value = None
+            if key is None:
+                convert = quiet.of(one["type"], f"{path}.{one['name']}")
+                value = _part(default, convert, one["nullable"], "")
+            found.append((key, value))
+        return found, notes
 
     def _struct(self, kind: Any, path: str) -> Convert:
         converters = [self.of(one["type"], f"{path}.{one['name']}") for one in kind["fields"]]
