@@ -17,11 +17,14 @@ import pyarrow.compute as arrow
 
 from connectors.decoding.avro_types import BRANCH
 from connectors.decoding.json_values import Convert, JsonOptions, Note, Unfit
-from connectors.kafka.reading.avro_cursors import CURSORS_MIN, Cursors, Unproved, Vector
+from connectors.kafka.reading.avro_cursors import Cursors, Unproved, Vector
 from connectors.kafka.reading.avro_logical import is_marked
-from connectors.kafka.reading.avro_scalars import as_vector, read_scalars, texts
+from connectors.kafka.reading.avro_scalars import as_vector, read_scalars, shortest, texts
 from connectors.kafka.registry.avro_schemas import HEADER_BYTES, AvroSchema
 from windowlog.schema import arrow_type
+
+# Fewer records of one schema are quicker one by one.
+RECORDS_MIN = 128
 
 
 class Rules(Protocol):
@@ -62,7 +65,7 @@ def by_schema(
     groups[as_vector(arrow.or_(column.is_null(), topics.is_null()))] = -1
     order = groups.argsort(kind="stable")
     for rows in numpy.split(order, numpy.diff(groups[order]).nonzero()[0] + 1):
-        if len(rows) >= CURSORS_MIN and groups[first := int(rows[0])] >= 0:
+        if len(rows) >= RECORDS_MIN and groups[first := int(rows[0])] >= 0:
             data = column if len(rows) == len(column) else column.take(rows)
             if not has_header[first]:
                 data = arrow.binary_replace_slice(data, 0, HEADER_BYTES, b"")
@@ -223,6 +226,8 @@ class _Reader:
             found = read_scalars(cursors, avro, kind, rules.options)
             if found is not None:
                 return found
+        elif (avro["type"], kind) == ("float", "double") and not is_marked(avro):
+            return shortest(cursors, rules.of(kind, target.path))
         # Anything else, such as an enum, is converted one by one, but each distinct value once.
         start = cursors.at.copy()
         cursors.skip(avro, target.within)

@@ -21,7 +21,7 @@ from connectors.kafka.registry.avro_schemas import AvroSchema
 # A NumPy array with one element for each cursor.
 Vector: TypeAlias = Any
 # A step takes as long as decoding about this many values one by one.
-CURSORS_MIN = 32
+_CURSORS_MIN = 32
 # What is read at once may reach this far beyond the last record.
 _PADDING = bytes(16)
 _WIDTHS = {"null": 0, "float": 4, "double": 8}
@@ -163,7 +163,7 @@ class Cursors:
             due[ended], self.at[ended] = inner._block_counts(), inner.at
             which = which[(due[which] > 0) & ~self.is_left[self.rows[which]]]
             # The last few long arrays are quicker one by one.
-            if len(which) <= min(len(owners) // 8, CURSORS_MIN):
+            if len(which) <= min(len(owners) // 8, _CURSORS_MIN):
                 self.leave(which)
                 return numpy.concatenate(owners), numpy.concatenate(starts)
             owners.append(which)

@@ -13,7 +13,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import TIME_KINDS
-from connectors.decoding.json_values import EPOCH_UNITS, JsonOptions
+from connectors.decoding.json_values import EPOCH_UNITS, Convert, JsonOptions
 from connectors.decoding.messages import as_texts
 from connectors.kafka.reading.avro_cursors import Cursors, Vector
 from connectors.kafka.reading.avro_logical import COUNTS, meaning_of
@@ -93,6 +93,27 @@ def _floats(cursors: Cursors, base: str, kind: str) -> pyarrow.Array:
     if kind == "float":  # There are many NaNs, and the decoder of single records gives one for all.
         return arrow.if_else(arrow.is_nan(found), pyarrow.scalar(float("nan"), found.type), found)
     return found
+
+
+def shortest(cursors: Cursors, convert: Convert) -> pyarrow.Array:
+    """Read a float as the double with the fewest digits, six to nine, that is rounded to it."""
+    import numpy
+
+    found = as_vector(_floats(cursors, "float", "double")).copy()
+    # In this range, up to twelve places are needed, and a float times 10**12 is an exact double.
+    is_usual = (abs(found) > 1e-4) & (abs(found) < 1e6)
+    others = (~is_usual & (found != 0)).nonzero()[0]
+    found[others] = list(map(convert, found[others].tolist()))
+    which = is_usual.nonzero()[0]
+    given, powers = found[which], (10 ** numpy.arange(13)).astype("float64")
+    whole_digits = (powers / 1e4).searchsorted(abs(given), "right") - 4
+    for digits in (9, 8, 7, 6):
+        factor = powers[digits - whole_digits]
+        short = (given * factor).round() / factor
+        is_same = short.astype("float32") == given
+        which, given, whole_digits = which[is_same], given[is_same], whole_digits[is_same]
+        found[which] = short[is_same]
+    return pyarrow.array(found)
 
 
 def _times(cursors: Cursors, avro: Any, kind: str, options: JsonOptions) -> pyarrow.Array | None:

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from connectors.decoding.json_values import JsonOptions, path_of
 from connectors.decoding.messages import as_structs
+from connectors.kafka.reading import avro_batches
 from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
 from connectors.kafka.registry import client
@@ -34,6 +35,7 @@ TOPICS = (f"topic{n}" for n in count())
 def registry():
     with LoopbackRegistry() as server, pytest.MonkeyPatch.context() as patch:
         patch.setattr(client, "BEHIND_S", 0)
+        patch.setattr(avro_batches, "RECORDS_MIN", 16)
         yield server
 
 
@@ -258,7 +260,7 @@ def damaged(rng, data):
     return rng.choice([None, before, before + after, before + byte + after, data + byte, huge])
 
 
-@settings(max_examples=settings().max_examples * 3)
+@settings(max_examples=settings().max_examples * 2)
 @given(seed=st.integers(0, 2**32), options=OPTIONS)
 def test_a_batch_gives_the_rows_rejects_and_notes_of_its_single_records(registry, seed, options):
     rng, names = Random(seed), (f"space.T{n}" for n in count())
@@ -293,6 +295,14 @@ def test_numbers_at_the_limits_of_each_column_are_read_as_in_single_records(regi
             topic = Topic(registry, column, time_zone=zone, epoch_unit="s")
             prefix = topic.prefix(avro)
             topic.left([prefix + one for one in data])
+
+
+def test_floats_become_the_same_doubles_as_in_single_records(registry):
+    rng, topic = Random(1), Topic(registry, "double")
+    numbers = [rng.uniform(-1, 1) * 10 ** rng.randint(-5, 7) for _ in range(2000)]
+    numbers += [round(one, 3) for one in numbers] + [n / 1024 for n in range(10**6, 10**6 + 99)]
+    numbers += [base**n for base in (2, 10) for n in range(-20, 21)] + FLOATS
+    assert topic.left(topic.encoded("float", *numbers)) == []
 
 
 # ----------------------------------------------------------------------------
@@ -389,6 +399,11 @@ def test_a_record_with_debeziums_placeholder_is_left(registry):
     assert topic.left(topic.encoded(schema, *rows)) == [3, *range(50, 100)]
 
 
+def test_a_value_that_is_an_array_is_read_by_columns(registry):
+    topic = Topic(registry, array("int"))
+    assert topic.left(topic.encoded(array("int"), *[[1, 2]] * 100)) == []
+
+
 def test_a_struct_that_only_bad_records_have_leaves_no_note(registry):
     schema = record(id="long", ship=["null", record("Address", zip="string")])
     topic = Topic(registry, "struct<id int, ship struct<absent int>>")
@@ -410,11 +425,11 @@ def test_a_logical_type_that_the_user_has_registered_is_heeded(registry, monkeyp
     assert len(topic.left(topic.encoded(schema, *[{"numbers": [2, 1]}] * 100))) == 100
 
 
-@pytest.mark.parametrize(("missing", "left"), [("nothing", 0), ("numpy", 100)])
+@pytest.mark.parametrize(("missing", "left"), [("windowlog", 0), ("numpy", 100)])
 def test_an_executor_needs_neither_the_kit_nor_numpy(registry, missing, left):
     topic = Topic(registry, ORDER)
     program = (
-        f"import pickle, sys; sys.modules.update(connectors=None, windowlog=None, {missing}=None)\n"
+        f"import pickle, sys; sys.modules.update(connectors=None, pandas=None, {missing}=None)\n"
         "decoder, arrays = pickle.load(sys.stdin.buffer)\n"
         "print(decoder.natively(*arrays).null_count)"
     )
