@@ -13,7 +13,9 @@ from typing import Any
 from uuid import UUID
 
 import pyarrow
+import pyarrow.compute as arrow
 
+from connectors.decoding.json_batches import BatchDecoder, without
 from connectors.decoding.json_values import (
     INTEGER_LENGTH_MAX,
     PLACEHOLDER,
@@ -28,7 +30,6 @@ from connectors.decoding.json_values import (
     parts_of,
     path_of,
 )
-from windowlog.schema import arrow_type
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
 _VARIABLE_SCALE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
@@ -91,6 +92,25 @@ class Placeholders:
                 self._notes.update((PLACEHOLDER, path.partition("[")[0]) for path in found)
                 return
 
+    def suspects(self, column: pyarrow.Array, values: pyarrow.Array) -> Iterator[pyarrow.Array]:
+        """Yield masks that mark at least those records of a batch that have the placeholder."""
+        for keys in self._arrays:
+            lists = arrow.struct_field(values, list(keys))
+            yield arrow.equal(arrow.list_value_length(lists), len(_NUMBERS))
+        if any(sign in data for data in _texts_in(values) for sign in _SIGNS):
+            yield from (arrow.match_substring(column, sign) for sign in _SIGNS)
+
+
+def _texts_in(values: pyarrow.Array) -> Iterator[bytes]:
+    """Yield the bytes of each column of strings or binaries."""
+    if pyarrow.types.is_struct(values.type):
+        for field in values.flatten():
+            yield from _texts_in(field)
+    elif pyarrow.types.is_list(values.type):
+        yield from _texts_in(values.values)
+    elif values.type in (pyarrow.string(), pyarrow.binary()):
+        yield bytes(values.buffers()[2] or b"")
+
 
 def _arrays_in(kind: Any, keys: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
     if not isinstance(kind, str):
@@ -131,6 +151,7 @@ class MessageDecoder(JsonDecoder):
         super().__init__(schema, pairs=pairs, options=options)
         self._is_key, self._placeholders = is_key, Placeholders(schema, self.notes)
         self._drops_envelope = is_key and "payload" not in self._names
+        self._batches = BatchDecoder(schema, options, drops_envelope=self._drops_envelope)
         for key in reversed(("payload",) if self._drops_envelope else options.unwrap):
             schema = {"type": "struct", "fields": [{"name": key, "type": schema}]}
         self._resolve = _resolver(schema)
@@ -139,8 +160,11 @@ class MessageDecoder(JsonDecoder):
         return _rebuild, (*self._given, self._is_key)
 
     def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
-        """Leave all records to the decoder of single records."""
-        return pyarrow.nulls(len(column), arrow_type(self._given[0]))
+        """Decode a batch, with null for each record that needs `__call__`. See `Parse`."""
+        values = self._batches(column)
+        if values is None or values.null_count == len(values):
+            return values
+        return without(values, list(self._placeholders.suspects(column, values)))
 
     def _decode(self, data: bytes) -> Any:
         row = super()._decode(data)

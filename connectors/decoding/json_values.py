@@ -364,7 +364,7 @@ _BRACKETS = re.compile(rb"[\[{\]}]")
 # An escaped backslash can begin such an escape in JSON that is wrapped in a string.
 _SURROGATE = re.compile(rb"\\u(?:[dD][89a-fA-F]|005[cC])")
 # A schema registry's serializer writes a zero and a four-byte schema id before the document.
-_REGISTRY_HEADER_BYTES = 5
+REGISTRY_HEADER_BYTES = 5
 
 _HALF_A_PAIR = "has half of a surrogate pair"
 
@@ -517,8 +517,8 @@ def _is_utf8(text: str) -> bool:
 
 def _as_utf8(data: bytes) -> bytes:
     """Remove a schema registry's header or a byte order mark. JSON cannot start like either."""
-    if data.startswith(b"\0") and len(data) > _REGISTRY_HEADER_BYTES:
-        data = data[_REGISTRY_HEADER_BYTES:]
+    if data.startswith(b"\0") and len(data) > REGISTRY_HEADER_BYTES:
+        data = data[REGISTRY_HEADER_BYTES:]
         if not data.lstrip().startswith(b"{"):
             raise Unfit("starts like a schema registry's header, but no JSON object follows")
     elif data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
