@@ -391,6 +391,13 @@ def test_only_the_bad_records_are_left_even_if_together_they_look_whole(registry
     assert topic.left(records) == [10, 11, 20, 31, 41, 50, 51, 52, 53]
 
 
+def test_a_batch_without_any_data_is_left(registry):
+    topic = Topic(registry, ORDER)
+    prefix = topic.prefix(ORDER)
+    for data, header in ((None, None), (None, prefix), (b"", None), (b"", prefix), (prefix, None)):
+        assert len(topic.left([data] * 100, [header] * 100)) == 100
+
+
 def test_a_record_with_debeziums_placeholder_is_left(registry):
     schema = record(text="string", numbers=array("int"))
     topic, rows = Topic(registry, schema), [{"text": "", "numbers": []}] * 100
@@ -399,13 +406,19 @@ def test_a_record_with_debeziums_placeholder_is_left(registry):
     assert topic.left(topic.encoded(schema, *rows)) == [3, *range(50, 100)]
 
 
+def test_a_record_with_the_placeholder_in_a_map_is_left(registry):
+    schema = record(labels=mapping("bytes"))
+    topic, rows = Topic(registry, schema), [{"labels": {"a": PLACEHOLDER}}, *[{"labels": {}}] * 99]
+    assert topic.left(topic.encoded(schema, *rows)) == [0]
+
+
 def test_a_value_that_is_an_array_is_read_by_columns(registry):
     topic = Topic(registry, array("int"))
     assert topic.left(topic.encoded(array("int"), *[[1, 2]] * 100)) == []
 
 
 def test_a_struct_that_only_bad_records_have_leaves_no_note(registry):
-    schema = record(id="long", ship=["null", record("Address", zip="string")])
+    schema = record(ship=["null", record("Address", zip="string")], id="long")
     topic = Topic(registry, "struct<id int, ship struct<absent int>>")
     rows = [{"id": 2**40, "ship": {"zip": ""}}, *[{"id": 1, "ship": None}] * 99]
     assert topic.left(topic.encoded(schema, *rows)) == [0]
