@@ -55,7 +55,8 @@ class Cursors:
         """Return a cursor at the start of each record. None of them may be null."""
         import numpy
 
-        _, offsets, content = records.cast(pyarrow.large_binary()).buffers()
+        records = records.cast(pyarrow.large_binary())
+        _, offsets, content = records.buffers()
         count = len(records)
         bounds = numpy.frombuffer(offsets, "int64")[records.offset :][: count + 1]
         data = numpy.frombuffer(b"".join((content[bounds[0] : bounds[-1]], _PADDING)), "uint8")

@@ -302,6 +302,7 @@ def test_floats_become_the_same_doubles_as_in_single_records(registry):
     numbers = [rng.uniform(-1, 1) * 10 ** rng.randint(-5, 7) for _ in range(2000)]
     numbers += [round(one, 3) for one in numbers] + [n / 1024 for n in range(10**6, 10**6 + 99)]
     numbers += [base**n for base in (2, 10) for n in range(-20, 21)] + FLOATS
+    numbers += [n / 10**9 for n in range(999_900, 10**6)]  # Here, a seventh digit is noise.
     assert topic.left(topic.encoded("float", *numbers)) == []
 
 
@@ -363,9 +364,13 @@ def test_ordinary_records_of_several_versions_are_all_read_by_columns(registry, 
     assert topic.left([one[5:] for one in records], [one[:5] for one in records]) == []
 
 
-def test_the_values_are_those_that_were_sent(registry):
+@pytest.mark.parametrize("has_headers", [False, True])
+def test_the_values_are_those_that_were_sent(registry, has_headers):
     topic = Topic(registry, NEWER)
-    found = topic.decoder().natively(*topic.arrays(topic.encoded(ORDER, *ORDERS)))
+    records, headers = topic.encoded(ORDER, *ORDERS), None
+    if has_headers:
+        records, headers = [one[5:] for one in records], [one[:5] for one in records]
+    found = topic.decoder().natively(*topic.arrays(records, headers))
     assert found.to_pylist() == [
         one | {"labels": [*one["labels"].items()], "either": str(one["either"]), "currency": "EUR"}
         for one in ORDERS
@@ -438,11 +443,11 @@ def test_a_logical_type_that_the_user_has_registered_is_heeded(registry, monkeyp
     assert len(topic.left(topic.encoded(schema, *[{"numbers": [2, 1]}] * 100))) == 100
 
 
-@pytest.mark.parametrize(("missing", "left"), [("windowlog", 0), ("numpy", 100)])
+@pytest.mark.parametrize(("missing", "left"), [("nothing", 0), ("numpy", 100)])
 def test_an_executor_needs_neither_the_kit_nor_numpy(registry, missing, left):
     topic = Topic(registry, ORDER)
     program = (
-        f"import pickle, sys; sys.modules.update(connectors=None, pandas=None, {missing}=None)\n"
+        f"import pickle, sys; sys.modules.update(connectors=None, windowlog=None, {missing}=None)\n"
         "decoder, arrays = pickle.load(sys.stdin.buffer)\n"
         "print(decoder.natively(*arrays).null_count)"
     )
