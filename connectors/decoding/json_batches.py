@@ -208,7 +208,7 @@ _KEY_CHARACTERS_MAX = 60
 
 
 class _Unsupported(Exception):
-    """Arrow's parser cannot read a type of the schema."""
+    """The schema or the options rule out Arrow's parser."""
 
 
 class _Layout(NamedTuple):
@@ -339,6 +339,8 @@ def _converted(values: pyarrow.Array, layout: _Layout) -> tuple[pyarrow.Array, l
 _SAMPLE_RECORDS, _SAMPLE_BYTES = 16, 2**14
 # The share of values for which a form is good enough.
 _MOST = 0.9
+# With about 2,000 states, RE2 runs out of memory for them, and becomes slower than Python's parser.
+_STATES_MAX, _STATES_PER_OBJECT = 1800, 60
 _UTF8 = (
     r"\A(?:[\x00-\x7f]|(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|(?:[\xe1-\xec\xee\xef]"
     r"|\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf])[\x80-\xbf])*\z"
@@ -395,6 +397,8 @@ class BatchDecoder:
         unwrap = self._options.unwrap
         if not types.is_struct(self._wanted) or len(unwrap) > _UNWRAP_KEYS_MAX:
             raise _Unsupported
+        if _states(self._schema) > _STATES_MAX:
+            raise _Unsupported
         names = {field["name"] for field in self._schema["fields"]}
         # Connect's envelope has the keys "schema" and "payload". Refusing one of them rules it out.
         refused, is_described = {"payload"} if self._drops_envelope else set(), False
@@ -425,6 +429,16 @@ class BatchDecoder:
         if all(field.null_count for field in fields):
             doubts.append(reduce(arrow.and_, map(arrow.is_null, fields)))
         return without(values, doubts)
+
+
+def _states(kind: Any) -> int:
+    """Estimate the states of a type's pattern. Each character of a key needs one."""
+    if isinstance(kind, str) or kind["type"] == "map":
+        return 0
+    if kind["type"] == "array":
+        return _states(kind["elementType"])
+    own = (len(json.dumps(one["name"])) - 2 + _states(one["type"]) for one in kind["fields"])
+    return _STATES_PER_OBJECT + sum(own)
 
 
 def _most_frequent(forms: list[_Form], key: str, sample: bytes) -> _Form:

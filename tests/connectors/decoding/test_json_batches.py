@@ -411,12 +411,12 @@ def test_ordinary_records_take_the_native_path(case):
 
 
 def test_bad_records_leave_the_others_native():
-    records = [json.dumps(ORDER)] * 3000
+    records = [json.dumps(ORDER)] * 1200
     records[:5] = ["", "{", '{"id":"x"}', '{"ID":1}', '{"note":"a"}']
     assert check(ORDER_DDL, records) == 5
     # Only Arrow's parser finds this fault, and it does not say in which record.
-    records[2000] = '{"id":1,"id":2}'
-    assert 6 <= check(ORDER_DDL, records) <= 5 + max(messages.NATIVE_RECORDS_MIN, 200)
+    records[900] = '{"id":1,"id":2}'
+    assert 6 <= check(ORDER_DDL, records) <= 5 + max(messages.NATIVE_RECORDS_MIN, 75)
 
 
 def test_a_decoder_follows_a_change_of_form():
@@ -426,8 +426,11 @@ def test_a_decoder_follows_a_change_of_form():
         assert values.to_pylist() == [{"v": 1}] * 3
 
 
-@pytest.mark.parametrize("kind", ["json", "map<string,int>"])
-def test_a_type_that_arrow_lacks_is_not_tried(kind):
+WIDE = f"struct<{', '.join(f'column_{number} int' for number in range(300))}>"
+
+
+@pytest.mark.parametrize("kind", ["json", "map<string,int>", WIDE], ids=["json", "map", "wide"])
+def test_a_schema_that_does_not_suit_arrow_is_not_tried(kind):
     with patch.object(json_batches, "_matches", side_effect=AssertionError):
         assert decoder_of(f"a int, v {kind}").natively(column_of(['{"a":1}'])).null_count == 1
 
