@@ -6,8 +6,12 @@ import codecs
 import json
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import cached_property
 from itertools import accumulate, chain
-from typing import NamedTuple
+
+import pyarrow
+import pyarrow.compute as arrow
 
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._typed import NotThisFormat, read_exactly
@@ -32,11 +36,53 @@ _ARRAY_OF_OBJECTS = re.compile(r"\[\s*(?:[{\]]|null|\Z)")
 _ADJACENT_OBJECTS = re.compile(r"\}\s*\{")
 
 
-class Block(NamedTuple):
+class Block:
     """Consecutive records, and the offset of each."""
 
-    offsets: list[int]
-    texts: list[str]
+    def __init__(self, offsets: list[int], texts: list[str]) -> None:
+        self.offsets, self.texts = offsets, texts
+
+    def __len__(self) -> int:
+        return len(self.texts)
+
+    def __iter__(self) -> Iterator[tuple[int, str]]:
+        return zip(self.offsets, self.texts, strict=True)
+
+    def offset_array(self) -> pyarrow.Int64Array:
+        """Return the offsets for Arrow."""
+        return pyarrow.array(self.offsets, pyarrow.int64())
+
+    def as_lines(self) -> bytes | None:
+        """Return the records as lines of UTF-8, if each is valid text between curly brackets."""
+        with suppress(UnicodeEncodeError):
+            if all(text[0] == "{" and text[-1] == "}" for text in self.texts):
+                return "\n".join(self.texts).encode()
+        return None
+
+
+class _ObjectLines(Block):
+    """Lines of UTF-8 between curly brackets. They become Python objects only on demand."""
+
+    def __init__(self, start: int, data: bytes, lines: pyarrow.LargeBinaryArray) -> None:
+        self._start, self._data, self._lines = start, data, lines
+
+    @cached_property
+    def offsets(self) -> list[int]:  # type: ignore[override]
+        return list(self.offset_array().to_pylist())
+
+    @cached_property
+    def texts(self) -> list[str]:  # type: ignore[override]
+        return self._data.decode().removesuffix("\r").replace("\r\n", "\n").split("\n")
+
+    def __len__(self) -> int:
+        return len(self._lines)
+
+    def offset_array(self) -> pyarrow.Int64Array:
+        sizes = arrow.add(arrow.binary_length(self._lines), 1)
+        return arrow.subtract(arrow.cumulative_sum(sizes, start=self._start), sizes)
+
+    def as_lines(self) -> bytes:
+        return self._data
 
 
 class Source:
@@ -66,6 +112,13 @@ class Source:
         if text.isascii() and not self._wide:
             return len(text)
         return len(text.encode(self._encoding, self._errors))
+
+    def as_utf8(self, text: str) -> bytes | None:
+        """Return a piece of the text as valid UTF-8, if it has the same size in the file."""
+        with suppress(UnicodeEncodeError):
+            if self._encoding == "utf-8" or (text.isascii() and not self._wide):
+                return text.encode()
+        return None
 
 
 # ----------------------------------------------------------------------------
@@ -111,18 +164,18 @@ def is_closed(pieces: Iterable[str]) -> bool:
 def gathered(blocks: Iterable[Block]) -> Iterator[Block]:
     """Join blocks of few records, because each block has a cost for each column."""
     held = Block([], [])
-    for offsets, texts in blocks:
-        held = Block(held.offsets + offsets, held.texts + texts)
-        if len(held.texts) >= _RECORDS_MIN or sum(map(len, held.texts)) >= 8 * BLOCK_BYTES:
+    for block in blocks:
+        held = Block(held.offsets + block.offsets, held.texts + block.texts) if held else block
+        if len(held) >= _RECORDS_MIN or sum(map(len, held.texts)) >= 8 * BLOCK_BYTES:
             yield held
             held = Block([], [])
-    if held.texts:
+    if held:
         yield held
 
 
 def check_sizes(block: Block) -> None:
     """Raise NotThisFormat for a record that would fill the memory once it is parsed."""
-    for offset, text in zip(*block, strict=True):
+    for offset, text in block:
         long = len(text) > RECORD_VALUES_MAX
         if long and next(_outside_strings([text])).count(",") > RECORD_VALUES_MAX:
             raise NotThisFormat(f"a record has over {RECORD_VALUES_MAX:,} values", _SPLIT, offset)
@@ -155,7 +208,12 @@ def line_blocks(source: Source) -> Iterator[Block]:
                 remedy = f"{_SPLIT}, or pass options={{'multiLine': True}} if it holds several"
                 raise NotThisFormat(reason, remedy, at)
             continue
-        lines, held = "".join([*held, before]).split("\n"), [after]
+        text, held = "".join([*held, before]), [after]
+        if (data := source.as_utf8(text)) and (block := _object_lines(at, data)):
+            yield block
+            at += len(data) + feed
+            continue
+        lines = text.split("\n")
         *offsets, at = accumulate([source.size(line) + feed for line in lines], initial=at)
         texts = [line.strip(BLANKS) for line in lines]
         if not all(texts):
@@ -163,6 +221,15 @@ def line_blocks(source: Source) -> Iterator[Block]:
             texts = list(filter(None, texts))
         if texts:
             yield Block(offsets, texts)
+
+
+def _object_lines(start: int, data: bytes) -> Block | None:
+    """Return None if a line is blank, or has anything around its brackets."""
+    lines = arrow.split_pattern(pyarrow.array([data], pyarrow.large_binary()), "\n").values
+    closed = arrow.or_(arrow.ends_with(lines, "}"), arrow.ends_with(lines, "}\r"))
+    if closed.false_count or arrow.starts_with(lines, "{").false_count:
+        return None
+    return _ObjectLines(start, data, lines)
 
 
 # ----------------------------------------------------------------------------

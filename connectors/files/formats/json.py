@@ -12,9 +12,9 @@ from itertools import compress, islice
 from typing import Any, ClassVar
 
 import pyarrow.compute
-import pyarrow.json
 from pyarrow import types
 
+from connectors.decoding.json_batches import read_objects
 from connectors.decoding.json_values import JsonParser, Unfit, other_type
 from connectors.decoding.options import epoch_unit
 from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
@@ -68,11 +68,11 @@ class Json(TypedFormat):
 
         columns = Columns(self, context)
         for block in self._blocks(read, start, end):
-            rows = _clean_rows(block.texts, self, columns)
+            rows = _clean_rows(block, self, columns)
             if rows is None:
                 yield _decoded(block, columns, self.encoding)
             else:
-                yield Decoded(rows, pyarrow.array(block.offsets, pyarrow.int64()))
+                yield Decoded(rows, block.offset_array())
 
     def infer(self, read: Read, end: int) -> pyarrow.Schema:
         """Return a column for each key of the valid records."""
@@ -98,7 +98,7 @@ class Json(TypedFormat):
     def count_records(self, read: Read, start: int, end: int) -> int | None:
         """Count the good and the bad records."""
         with suppress(NotThisFormat, EOFError):
-            return sum(len(block.texts) for block in self._blocks(read, start, end))
+            return sum(map(len, self._blocks(read, start, end)))
         return None
 
     def _head(self, read: Read, end: int = HEAD_BYTES) -> str:
@@ -141,7 +141,7 @@ def _parsed(block: Block, encoding: str | None) -> tuple[Column, dict[int, str]]
     check_sizes(block)
     parse, advice = JsonParser(), ""
     objects, offsets, reasons = [], [], {}
-    for offset, text in zip(*block, strict=True):
+    for offset, text in block:
         try:
             value = parse(text.removesuffix(",").encode())
             if type(value) is not dict:
@@ -164,7 +164,7 @@ def _decoded(block: Block, columns: Columns, encoding: str | None) -> Decoded:
     good = [offset not in unfit for offset in objects.offsets]
     bad = [
         Bad(offset, reasons[offset], _SURROGATES.sub("\ufffd", text))
-        for offset, text in zip(*block, strict=True)
+        for offset, text in block
         if offset in reasons
     ]
     offsets = pyarrow.array(compress(objects.offsets, good), pyarrow.int64())
@@ -181,17 +181,17 @@ _TINY_NUMBER = r'"\s*:\s*-?(?:0\.0{30}|[0-9.]+[eE]-0*[1-9][0-9])'
 _ROUNDED_NUMBER = r'"\s*:\s*-?(?:\d{7}[\d.]{9}|0\.0*[1-9]\d{17}|[1-9][\d.]{18})'
 
 
-def _clean_rows(texts: list[str], owner: Json, columns: Columns) -> pyarrow.RecordBatch | None:
+def _clean_rows(block: Block, owner: Json, columns: Columns) -> pyarrow.RecordBatch | None:
     """Return the rows, or None if the block needs Python's parser."""
     schema = owner.schema
     if any(types.is_nested(f.type) or types.is_binary(f.type) or is_json(f) for f in schema):
         return None
     try:
-        table = _read_with_arrow(texts, schema, is_inferred=bool(owner.guesses.columns))
+        table = _read_with_arrow(block, schema, is_inferred=bool(owner.guesses.columns))
         if table is None:
             return None
         arrays = [_clean_column(table[f.name].combine_chunks(), f, columns) for f in schema]
-    except (pyarrow.ArrowInvalid, UnicodeEncodeError, AmbiguousValue):
+    except (pyarrow.ArrowInvalid, AmbiguousValue):
         return None
     if any(array is None for array in arrays):
         return None
@@ -199,24 +199,18 @@ def _clean_rows(texts: list[str], owner: Json, columns: Columns) -> pyarrow.Reco
 
 
 def _read_with_arrow(
-    texts: list[str], schema: pyarrow.Schema, *, is_inferred: bool
+    block: Block, schema: pyarrow.Schema, *, is_inferred: bool
 ) -> pyarrow.Table | None:
     # Arrow ignores line ends. With these brackets and the count below, each text is one object.
-    if not all(text[0] == "{" and text[-1] == "}" for text in texts):
+    if (data := block.as_lines()) is None:
         return None
-    data = "\n".join(texts).encode()
     for_floats = f"{_TINY_NUMBER}|{_ROUNDED_NUMBER}" if is_inferred else _TINY_NUMBER
     for is_affected, trap in ((types.is_decimal, _LONG_NUMBER), (types.is_floating, for_floats)):
         affected = any(map(is_affected, schema.types))
         if affected and pyarrow.compute.match_substring_regex(data, trap).as_py():
             return None
     plain = pyarrow.schema({field.name: _plain_type(field.type) for field in schema})
-    table = pyarrow.json.read_json(
-        pyarrow.BufferReader(data),
-        pyarrow.json.ReadOptions(use_threads=False, block_size=len(data) + 1),
-        pyarrow.json.ParseOptions(explicit_schema=plain, unexpected_field_behavior="error"),
-    )
-    return table if table.num_rows == len(texts) else None
+    return read_objects(data, len(block), plain, "error")
 
 
 def _plain_type(kind: pyarrow.DataType) -> pyarrow.DataType:

@@ -380,7 +380,8 @@ def test_rows_and_offsets_do_not_depend_on_blocks(names, as_array, encoding, blo
 
 ODD_VALUES = """0 -0 -0.0 01 1. .5 +1 1E2 0.1 0.0000001 99999999999999.9 2147483648 1e308 2e308
 1e-400 16777217 1.00000005960464478 Inf -NaN NaN true null "" "1" "x" "2026-12-24" "\\u0000"
-"\\ud800" [] {} 1,"v":2 null,"v":2 1,"V":2 1, 1}\0{ 1}\0} 1/**/ 1e-50 9007199254740993"""
+"\\ud800" [] {} 1,"v":2 null,"v":2 1,"V":2 1, 1}\0{ 1}\0} 1/**/ 1e-50 9007199254740993
+nul nulll tru"""
 
 
 @pytest.mark.parametrize(
@@ -391,6 +392,16 @@ def test_the_fast_path_agrees_with_pythons_parser(kind):
     fast = [repr(decode(content, f"v {kind}")) for content in contents]
     with patch.object(json_format, "_clean_rows", return_value=None):
         assert fast == [repr(decode(content, f"v {kind}")) for content in contents]
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n"])
+def test_plain_lines_are_not_taken_apart_in_python(end):
+    lines = [f'{{"v": "é{number}"}}{end}'.encode() for number in range(3)]
+    data, size = b"".join(lines), len(lines[0])
+    with patch.object(_json_records, "accumulate", wraps=_json_records.accumulate) as sizes:
+        rows, offsets, _ = decode(data, "v string")
+    assert sizes.call_count == 1  # For the empty rest after the last line.
+    assert (rows, offsets) == ([{"v": "é0"}, {"v": "é1"}, {"v": "é2"}], [0, size, 2 * size])
 
 
 @quick
