@@ -6,224 +6,29 @@ This also runs in Spark's tasks.
 from __future__ import annotations
 
 import gc
-import re
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
-from itertools import accumulate, groupby
+from itertools import chain, groupby
 from typing import Any, TypeAlias, TypeVar
 
 import pyarrow
 
+from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
 from connectors.kafka.cluster.credentials import prepare_options
-
-# ----------------------------------------------------------------------------
-# Parsing a record batch into columns
-#
-# A record (https://kafka.apache.org/documentation/#record) consists of its length, an attribute
-# byte, timestamp delta, offset delta, key length, key, value length, value, header count, and each
-# header's name and value with their lengths. Numbers are zigzag varints. A batch that deviates in
-# any way is left to kafka-python.
-
-HEADERS = pyarrow.list_(pyarrow.struct([("key", pyarrow.string()), ("value", pyarrow.binary())]))
-# The limit of Arrow's 32-bit offsets.
-_BYTES_MAX = 2**31 - 1
-_LOG_APPEND_TIME = 1
-# Varints of 32 and 64 bits.
-_INT, _LONG = (rb"([\x80-\xff]{0,%d}[\x00-\x7f])" % more for more in (4, 9))
-# Matches a record up to its key length, or up to its value length if the key is null (-1). Matching
-# four numbers at once and caching their values is what makes the parser fast.
-_start_of = re.compile(
-    rb"%b[\x00-\x7f]%b%b(?:\x01%b|%b)" % (_INT, _LONG, _INT, _INT, _INT), re.DOTALL
-).match
-_number_at = re.compile(_INT, re.DOTALL).match
-
-
-class _Varints(dict[bytes, int]):
-    """A cache of decoded varints. Long ones are too numerous to keep."""
-
-    def __missing__(self, digits: bytes) -> int:
-        raw = sum((digit & 0x7F) << 7 * at for at, digit in enumerate(digits))
-        number = (raw >> 1) ^ -(raw & 1)
-        if len(digits) < 3:
-            self[digits] = number
-        return number
-
-    def __reduce__(self) -> Any:
-        return type(self), ()
-
-
-_numbers = _Varints()
-
-
-@dataclass(frozen=True, slots=True)
-class Columns:
-    """Consecutive records as columns. `times` are in milliseconds, as they were sent."""
-
-    offsets: list[int]
-    times: list[int]
-    time_types: list[int]
-    keys: pyarrow.Array
-    values: pyarrow.Array
-    headers: pyarrow.Array
-
-    def __len__(self) -> int:
-        return len(self.offsets)
-
-
-def parse_columns(batch: Any, start: int, end: int) -> Columns | None:
-    """Parse the records in [start, end) of a kafka-python batch.
-
-    Returns None if the batch is malformed or kafka-python's internals have changed.
-    """
-    try:
-        batch._maybe_uncompress()
-        data, at = bytes(batch._buffer), batch._pos
-        if len(data) > _BYTES_MAX:
-            return None
-        return _BatchParser(data).columns(batch, at, start, end)
-    except (AttributeError, LookupError, ValueError):
-        return None
-
-
-class _Slices:
-    """Byte slices that form a column. `ends` alternates between the ends of gaps and of slices."""
-
-    __slots__ = ("absent", "ends")
-
-    def __init__(self) -> None:
-        self.ends = [0]
-        self.absent: list[int] = []
-
-    def add(self, at: int, length: int) -> int:
-        """Add a slice and return its end. Length -1 means null; a lower one is a ValueError."""
-        if length < 0:
-            if length < -1:
-                raise ValueError(length)
-            self.absent.append(len(self.ends) // 2)
-            length = 0
-        over = at + length
-        self.ends += (at, over)
-        return over
-
-    def array(self, data: pyarrow.Buffer) -> pyarrow.Array:
-        """Let Arrow copy the slices. A Python object for each would dominate the parsing time."""
-        count = len(self.ends) // 2
-        if len(self.absent) == count:
-            return pyarrow.nulls(count, pyarrow.binary())
-        buffers = [None, pyarrow.array(self.ends, pyarrow.int32()).buffers()[1], data]
-        every = pyarrow.BinaryArray.from_buffers(pyarrow.binary(), 2 * count, buffers)
-        chosen: list[int | None] = list(range(1, 2 * count, 2))
-        for number in self.absent:
-            chosen[number] = None
-        return every.take(pyarrow.array(chosen, pyarrow.int64()))
-
-
-class _BatchParser:
-    """Parses the bytes of one batch. Malformed data raises ValueError or LookupError."""
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-        self._offsets: list[int] = []
-        self._times: list[int] = []
-        self._keys, self._values = _Slices(), _Slices()
-        self._names, self._contents = _Slices(), _Slices()
-        self._header_counts: list[int] = []
-
-    def columns(self, batch: Any, at: int, start: int, end: int) -> Columns:
-        """Parse the records from byte `at` on."""
-        self._records(batch, at, start, end)
-        count, kind = len(self._offsets), batch.timestamp_type
-        times = self._times
-        if kind == _LOG_APPEND_TIME:
-            times = [batch.max_timestamp] * count
-        data = pyarrow.py_buffer(self._data)
-        keys, values = self._keys.array(data), self._values.array(data)
-        return Columns(self._offsets, times, [kind] * count, keys, values, self._headers(data))
-
-    def _records(self, batch: Any, at: int, start: int, end: int) -> None:
-        data, numbers, base, last = self._data, _numbers, batch.base_offset, -1
-        first_time = batch.first_timestamp
-        for _ in range(batch.records_count):
-            found = _start_of(data, at)
-            if found is None:
-                raise ValueError(at)
-            length, since, delta, value, key = found.groups()
-            over, offset = found.end(1) + numbers[length], base + numbers[delta]
-            if offset <= last or over < found.end():
-                raise ValueError(at)
-            if offset >= end:
-                return
-            if offset >= start:
-                self._offsets.append(offset)
-                self._times.append(first_time + numbers[since])
-                if self._body(found.end(), key, value) != over:
-                    raise ValueError(at)
-            at, last = over, offset
-        if at != len(data):
-            raise ValueError(at)
-
-    def _body(self, at: int, key: bytes | None, value: bytes | None) -> int:
-        """Parse key, value and headers, given the key's or the value's length. Return the end."""
-        if value is None:
-            assert key is not None, "it is one of the two"
-            at = self._keys.add(at, _numbers[key])
-            at, length = self._length(at)
-        else:
-            self._keys.add(at, -1)
-            length = _numbers[value]
-        at = self._values.add(at, length)
-        if self._data[at]:
-            return self._some_headers(at)
-        self._header_counts.append(0)
-        return at + 1
-
-    def _some_headers(self, at: int) -> int:
-        at, count = self._length(at)
-        if count < 0:
-            raise ValueError(count)
-        self._header_counts.append(count)
-        for _ in range(count):
-            at, length = self._length(at)
-            if length < 0:
-                raise ValueError(length)
-            at = self._names.add(at, length)
-            at = self._contents.add(*self._length(at))
-        return at
-
-    def _length(self, at: int) -> tuple[int, int]:
-        """Read a length. Return the position after it and its value."""
-        found = _number_at(self._data, at)
-        if found is None:
-            raise ValueError(at)
-        return found.end(), _numbers[found[1]]
-
-    def _headers(self, data: pyarrow.Buffer) -> pyarrow.Array:
-        """Build the headers column. A name that is not UTF-8 raises ArrowInvalid, a ValueError."""
-        counts = self._header_counts
-        if not any(counts):
-            return pyarrow.nulls(len(counts), HEADERS)
-        names = self._names.array(data).cast(pyarrow.string())
-        fields = list(HEADERS.value_type)
-        every = pyarrow.StructArray.from_arrays([names, self._contents.array(data)], fields=fields)
-        ends = pyarrow.array(list(accumulate(counts, initial=0)), pyarrow.int32())
-        none = pyarrow.array([count == 0 for count in counts])
-        return pyarrow.ListArray.from_arrays(ends, every, HEADERS, mask=none)
-
 
 # ----------------------------------------------------------------------------
 # Getting whole batches from the consumer
 #
 # kafka-python still handles fetching, sessions, leaders, checksums and aborted transactions. But it
-# spends 8 µs on the objects for each record of 100 bytes, where `parse_columns` needs 2 µs. So the
+# spends over ten times as long on the objects for each record as `parse_columns` needs. So the
 # consumer is made to return whole batches. This uses internals of version 3.0.12, and only speed
 # depends on them: if they change, the same records arrive one by one.
 
 # The batch format since 2017. Older formats are left to kafka-python.
 _FORMAT = 2
-# Smaller batches are read just as fast one by one.
+# Fewer records are read just as fast one by one.
 _COLUMNAR_RECORDS_MIN = 16
 
 
@@ -277,27 +82,23 @@ def keep_batches(consumer: Any) -> None:
     fetcher.PartitionRecords = Unopened
 
 
-def open_batch(record: Any, start: int, end: int) -> Iterator[Any]:
-    """Yield the records in [start, end) of a polled item, as Columns or one by one.
+def open_next(polled: deque[Any], start: int, end: int) -> Iterator[Any]:
+    """Remove the next polled items, and yield their records in [start, end).
 
-    Records that precede a corrupt one are yielded before kafka-python's error is raised.
+    They come as Columns or one by one. Records that precede a corrupt one are yielded before
+    kafka-python's error is raised.
     """
-    batch = record.value.inner if isinstance(record.value, Batch) else None
-    if batch is None:
-        found = iter([record])
-    elif batch.base_offset >= end or batch.last_offset < start:
-        return
-    else:
-        whole = (
-            parse_columns(batch, start, end)
-            if batch.records_count >= _COLUMNAR_RECORDS_MIN
-            else None
-        )
+    if isinstance(polled[0].value, Batch):
+        batches = _next_batches(polled, start, end)
+        many = sum(batch.records_count for batch in batches) >= _COLUMNAR_RECORDS_MIN
+        whole = parse_columns(batches, start, end) if many else None
         if whole is not None:
             if len(whole):
                 yield whole
             return
-        found = iter(batch)
+        found: Iterable[Any] = chain.from_iterable(batches)
+    else:
+        found = [polled.popleft()]
     for one in found:
         if one.offset >= end:
             return
@@ -305,9 +106,21 @@ def open_batch(record: Any, start: int, end: int) -> Iterator[Any]:
             yield one
 
 
+def _next_batches(polled: deque[Any], start: int, end: int) -> list[Any]:
+    """Remove whole batches up to BYTES_AT_ONCE, and return those that overlap [start, end)."""
+    found, size = [], 0
+    while polled and size < BYTES_AT_ONCE and isinstance(polled[0].value, Batch):
+        batch = polled.popleft().value.inner
+        if batch.base_offset < end and batch.last_offset >= start:
+            found.append(batch)
+            data = unpacked(batch)
+            size += BYTES_AT_ONCE if data is None else len(data)
+    return found
+
+
 def last_offset(one: Any) -> int:
     """Return the last offset of Columns, or the offset of a single record."""
-    return int(one.offsets[-1] if isinstance(one, Columns) else one.offset)
+    return int(one.offsets[-1].as_py() if isinstance(one, Columns) else one.offset)
 
 
 class _Batches:
@@ -374,7 +187,7 @@ def to_chunks(records: Sequence[Any], topic: str, partition: int) -> Iterator[py
 
     As in Spark, `headers` is null for a record without any. May raise Unreadable.
     """
-    chunks = (_chunk(one, topic, partition) for one in _columns(records))
+    chunks = (_chunk(one, topic, partition) for one in _columns(records, topic, partition))
     for group in _group_by_size(chunks, lambda chunk: chunk.nbytes):
         if len(group) == 1:
             yield group[0]
@@ -382,12 +195,13 @@ def to_chunks(records: Sequence[Any], topic: str, partition: int) -> Iterator[py
             yield from pyarrow.Table.from_batches(group, SCHEMA).combine_chunks().to_batches()
 
 
-def _columns(records: Sequence[Any]) -> Iterator[Columns]:
+def _columns(records: Sequence[Any], topic: str, partition: int) -> Iterator[Columns]:
     for in_columns, group in groupby(records, lambda one: isinstance(one, Columns)):
         if in_columns:
             yield from group
         else:
-            yield from map(_to_columns, _group_by_size(group, size_of))
+            for some in _group_by_size(group, size_of):
+                yield _to_columns(some, topic, partition)
 
 
 def _group_by_size(items: Iterable[_One], measure: Callable[[_One], int]) -> Iterator[list[_One]]:
@@ -424,11 +238,13 @@ def _size_of_columns(keys: pyarrow.Array, values: pyarrow.Array, headers: pyarro
     return sum(one.view(pyarrow.binary()).total_values_length for one in columns)
 
 
-def _to_columns(records: Sequence[Any]) -> Columns:
+def _to_columns(records: Sequence[Any], topic: str, partition: int) -> Columns:
+    for record in records:
+        _check_time(topic, partition, record.offset, record.timestamp)
     return Columns(
-        [record.offset for record in records],
-        [record.timestamp for record in records],
-        [record.timestamp_type for record in records],
+        integers(record.offset for record in records),
+        pyarrow.array([record.timestamp for record in records], pyarrow.int64()),
+        pyarrow.array([record.timestamp_type for record in records], pyarrow.int32()),
         pyarrow.array([record.key for record in records], pyarrow.binary()),
         pyarrow.array([record.value for record in records], pyarrow.binary()),
         _headers(records),
@@ -442,9 +258,9 @@ def _chunk(columns: Columns, topic: str, partition: int) -> pyarrow.RecordBatch:
         columns.values,
         pyarrow.repeat(pyarrow.scalar(topic, pyarrow.string()), count),
         pyarrow.repeat(pyarrow.scalar(partition, pyarrow.int32()), count),
-        pyarrow.array(columns.offsets, pyarrow.int64()),
+        columns.offsets,
         _timestamps(columns, topic, partition),
-        pyarrow.array(columns.time_types, pyarrow.int32()),
+        columns.time_types,
         columns.headers,
     ]
     return pyarrow.RecordBatch.from_arrays(found, schema=SCHEMA)
@@ -452,15 +268,18 @@ def _chunk(columns: Columns, topic: str, partition: int) -> pyarrow.RecordBatch:
 
 def _timestamps(columns: Columns, topic: str, partition: int) -> pyarrow.Array:
     try:
-        milliseconds = pyarrow.array(columns.times, pyarrow.int64())
-        return milliseconds.cast(pyarrow.timestamp("ms", tz="UTC")).cast(SCHEMA.field(_TIME).type)
-    except (pyarrow.ArrowInvalid, OverflowError):
-        # Some producers send nanoseconds.
+        return columns.times.cast(pyarrow.timestamp("ms", tz="UTC")).cast(SCHEMA.field(_TIME).type)
+    except pyarrow.ArrowInvalid:
         for offset, time_ in zip(columns.offsets, columns.times, strict=True):
-            if abs(time_ or 0) > _MILLISECONDS_MAX:
-                why = f"has the timestamp {time_}, which is out of range for milliseconds"
-                raise Unreadable(topic, partition, offset, why) from None
+            _check_time(topic, partition, offset.as_py(), time_.as_py())
         raise
+
+
+def _check_time(topic: str, partition: int, offset: int, time_: int | None) -> None:
+    """Raise Unreadable if the timestamp is too large. Some producers send nanoseconds."""
+    if abs(time_ or 0) > _MILLISECONDS_MAX:
+        why = f"has the timestamp {time_}, which is out of range for milliseconds"
+        raise Unreadable(topic, partition, offset, why) from None
 
 
 def _headers(records: Sequence[Any]) -> pyarrow.Array:
@@ -630,7 +449,7 @@ def _wanted(tp: Any, records: deque[Any], start: int, end: int) -> list[Any]:
     try:
         while records and size < BYTES_AT_ONCE:
             # Keep the records before an error, because they show where it is.
-            for one in open_batch(records.popleft(), start, end):
+            for one in open_next(records, start, end):
                 found.append(one)
                 size += size_of(one)
     except CorruptRecordError as error:

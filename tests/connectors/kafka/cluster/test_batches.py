@@ -15,7 +15,8 @@ from kafka.errors import CorruptRecordError
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 
 from connectors.kafka.cluster import fetch
-from connectors.kafka.cluster.fetch import HEADERS, Columns, Unreadable, parse_columns, to_chunks
+from connectors.kafka.cluster.columns import HEADERS, Columns, parse_columns
+from connectors.kafka.cluster.fetch import Unreadable, to_chunks
 
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 FAR = 2**62
@@ -46,7 +47,7 @@ def of_kafka_python(data: bytearray, start: int = 0, end: int = FAR) -> pyarrow.
 
 def of_ours(data: bytearray, start: int = 0, end: int = FAR) -> pyarrow.RecordBatch | None:
     """The columns, as rows."""
-    found = parse_columns(DefaultRecordBatch(data), start, end)
+    found = parse_columns([DefaultRecordBatch(data)], start, end)
     return None if found is None else next(to_chunks([found], "t", 3))
 
 
@@ -80,10 +81,35 @@ def test_only_the_range_is_taken(records: Any, gaps: list[int], bounds: Any, bas
     struct.pack_into(">q", data, BASE, base)
     start, end = (base + bound for bound in bounds)
     expected = [base + offset for offset in offsets if start <= base + offset < end]
-    found = parse_columns(DefaultRecordBatch(data), start, end)
+    found = parse_columns([DefaultRecordBatch(data)], start, end)
     assert found is not None
-    assert found.offsets == expected
+    assert found.offsets.to_pylist() == expected
     assert len(found.keys) == len(found.values) == len(found.headers) == len(expected)
+
+
+@given(
+    batches=st.lists(st.tuples(_records.filter(bool), st.booleans()), min_size=2, max_size=4),
+    start=st.integers(0, 40),
+    length=st.integers(1, 100),
+)
+def test_several_batches_are_parsed_together(batches: Any, start: int, length: int) -> None:
+    """Each has its own base offset, first timestamp and type of timestamp."""
+    every = []
+    for number, (records, appended) in enumerate(batches):
+        every.append(packed(records))
+        struct.pack_into(">q", every[-1], BASE, 21 * number)
+        struct.pack_into(">h", every[-1], ATTRIBUTES, 0x08 * appended)
+    records = [one for data in every for one in DefaultRecordBatch(data)]
+    wanted = [one for one in records if start <= one.offset < start + length]
+    found = parse_columns(list(map(DefaultRecordBatch, every)), start, start + length)
+    assert found is not None
+    assert list(to_chunks([found] if found else [], "t", 3)) == list(to_chunks(wanted, "t", 3))
+
+
+@pytest.mark.parametrize("size", [56, 57, 58, 8183, 8184, 8185, 2**20 - 20, 2**21])
+def test_lengths_of_one_to_four_bytes(size: int) -> None:
+    data = packed([(SENT_MS, None, b"x" * size, [])])
+    assert of_ours(data) == of_kafka_python(data)
 
 
 def test_log_append_time_comes_from_the_batch() -> None:
@@ -162,7 +188,7 @@ def test_what_is_not_odd_is_taken() -> None:
 def test_a_batch_of_another_length_is_left_to_kafka_python(cut: Any) -> None:
     """Which refuses it."""
     data = cut(packed([(SENT_MS, None, b"value", [])] * 20))
-    assert parse_columns(DefaultRecordBatch(data), 0, FAR) is None
+    assert parse_columns([DefaultRecordBatch(data)], 0, FAR) is None
     with pytest.raises(CorruptRecordError):
         list(DefaultRecordBatch(data))
 
@@ -171,14 +197,14 @@ def test_a_batch_without_records_has_none() -> None:
     """As compaction leaves one."""
     data = packed([(SENT_MS, None, b"", [])])[: DefaultRecordBatch.HEADER_STRUCT.size]
     struct.pack_into(">i", data, len(data) - 4, 0)
-    found = parse_columns(DefaultRecordBatch(data), 0, FAR)
+    found = parse_columns([DefaultRecordBatch(data)], 0, FAR)
     assert found is not None
     assert not found
 
 
 def test_what_kafka_python_no_longer_has_inside_is_not_needed() -> None:
     """Another version's batches come one by one."""
-    assert parse_columns(object(), 0, FAR) is None
+    assert parse_columns([object()], 0, FAR) is None
 
 
 MIB = 2**20
@@ -192,9 +218,8 @@ def columns_of(count: int, size: int, first: int) -> Columns:
         pyarrow.binary(), count, [None, ends.buffers()[1], data]
     )
     keys, headers = pyarrow.nulls(count, pyarrow.binary()), pyarrow.nulls(count, HEADERS)
-    return Columns(
-        list(range(first, first + count)), [0] * count, [0] * count, keys, values, headers
-    )
+    offsets, zeros = pyarrow.array(range(first, first + count)), pyarrow.array([0] * count)
+    return Columns(offsets, zeros, zeros.cast(pyarrow.int32()), keys, values, headers)
 
 
 def records(*sizes: int) -> list[Any]:
@@ -233,4 +258,4 @@ def test_a_time_beyond_64_bits_is_reported_with_its_position(
     data = packed([(0, None, b"one", []), (since, None, b"two", [])])
     struct.pack_into(">q", data, TIMES, first)
     with pytest.raises(Unreadable, match="t:3@0 has the timestamp"):
-        way(data)
+        way(data) or of_kafka_python(data)

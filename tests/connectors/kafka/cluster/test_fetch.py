@@ -13,14 +13,13 @@ from kafka import KafkaProducer
 
 from connectors.kafka.cluster import fetch
 from connectors.kafka.cluster.client import Connection, consumer_options
+from connectors.kafka.cluster.columns import Columns, parse_columns
 from connectors.kafka.cluster.fetch import (
     Batch,
-    Columns,
     Range,
     Undecodable,
     fetch_ranges,
     open_consumer,
-    parse_columns,
     to_chunks,
 )
 from tests.connectors.kafka.broker import Broker, numbered
@@ -104,7 +103,7 @@ def test_no_more_is_unpacked_than_a_small_window_needs(
 
 @pytest.mark.parametrize("where", ["driver", "task"])
 def test_this_kafka_python_gives_batches(broker: Broker, where: str) -> None:
-    """Many records come as columns, few one by one; markers and aborted records not at all."""
+    """Records come as columns; markers and aborted records not at all."""
     topic = broker.create()
     for count, commit in ((40, True), (30, False), (5, True)):
         broker.transact(topic, *numbered(count), commit=commit, linger_ms=20_000)
@@ -112,9 +111,9 @@ def test_this_kafka_python_gives_batches(broker: Broker, where: str) -> None:
     made = Connection(settings, "t").consumer if where == "driver" else None
     with closing(made or open_consumer(consumer_options(settings))) as consumer:
         found = [one for _, some in fetch_ranges(consumer, [(topic, 0, 2, 78)], 60) for one in some]
-    assert isinstance(found[0], Columns)
-    assert found[0].offsets == list(range(2, 40))
-    assert [one.offset for one in found[1:]] == list(range(72, 77))
+    [columns] = found
+    assert isinstance(columns, Columns)
+    assert columns.offsets.to_pylist() == [*range(2, 40), *range(72, 77)]
 
 
 @pytest.mark.parametrize("before", [3, 30])
