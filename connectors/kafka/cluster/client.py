@@ -10,14 +10,14 @@ import ssl
 import threading
 import time
 import warnings
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.credentials import TLS, Secret, Unfit, prepare_options
-from connectors.kafka.cluster.fetch import keep_batches
+from connectors.kafka.cluster.fetch import Range, keep_batches
 from connectors.kafka.cluster.offsets import (
     Offsets,
     OpenTransaction,
@@ -25,6 +25,7 @@ from connectors.kafka.cluster.offsets import (
     Snapshot,
     TopicSnapshot,
 )
+from connectors.kafka.cluster.ranges import Chunks, read_ranges
 from connectors.kafka.cluster.security import TlsFailure, preflight
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import (
@@ -155,6 +156,7 @@ class Connection:
         self.name = name
         self._admin: KafkaAdminClient | None = None
         self._consumer: KafkaConsumer | None = None
+        self._consumer_options: dict[str, Any] = {}
         self._outage = Outage(name, settings.where, self.role)
         self._preflight_passed = False
         # The server that last passed the pre-flight check, and the brokers that it could not reach.
@@ -176,9 +178,17 @@ class Connection:
         if self._consumer is None:
             from kafka import KafkaConsumer
 
-            self._consumer = self.connect(KafkaConsumer, consumer_options(self.settings))
+            self._consumer_options = consumer_options(self.settings)
+            self._consumer = self.connect(KafkaConsumer, self._consumer_options)
             keep_batches(self._consumer)
         return self._consumer
+
+    def read(
+        self, ranges: Sequence[Range], when_quiet: Callable[[], None] = lambda: None
+    ) -> Chunks:
+        """Return `read_ranges` for this connection. Use it inside `call`."""
+        consumer, timeout_s = self.consumer, self.settings.stall_timeout_s
+        return read_ranges(consumer, self._consumer_options, ranges, timeout_s, when_quiet)
 
     def connect(self, kind: Any, given: Mapping[str, Any], *, recheck: bool = False) -> Any:
         """Create a client for the one server that passed the pre-flight check.

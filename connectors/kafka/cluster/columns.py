@@ -39,6 +39,8 @@ class Columns:
     keys: pyarrow.Array
     values: pyarrow.Array
     headers: pyarrow.Array
+    # How many batches they were parsed from, if they were.
+    batch_count: int = 0
 
     def __len__(self) -> int:
         return len(self.offsets)
@@ -133,6 +135,7 @@ def _parse(
         fields.copy(*keys),
         fields.copy(*values),
         _header_lists(fields, header_counts, headers),
+        len(batches),
     )
 
 

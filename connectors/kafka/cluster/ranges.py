@@ -7,43 +7,89 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
+from itertools import groupby
 from typing import Any
 
 import pyarrow
 
+from connectors.kafka.cluster.columns import Columns
 from connectors.kafka.cluster.fetch import (
     BYTES_AT_ONCE,
     SCHEMA,
     Range,
     fetch_ranges,
+    last_offset,
     open_consumer,
     to_chunks,
 )
+from connectors.kafka.cluster.native import fetch_natively, is_faster, is_usable
 
 # A batch is passed on once it has this many records, or BYTES_AT_ONCE.
 BATCH_RECORDS = 20_000
 # Partitions are read together only while their unfinished batches stay within this many batches.
 _BATCHES_HELD = 4
+# Fewer records do not pay for the connections of another client.
+_NATIVE_RECORDS_MIN = 5_000
 
 Chunks = Generator[pyarrow.RecordBatch, None, None]
+# The ranges that are being read together, the index of one of them, and its next records.
+_Step = tuple[Sequence[Range], int, list[Any]]
 
 
 def read_ranges(
     consumer: Any,
+    options: Mapping[str, Any],
     ranges: Sequence[Range],
     stall_timeout_s: float,
     when_quiet: Callable[[], None] = lambda: None,
+    *,
+    together: bool = True,
 ) -> Chunks:
     """Yield the rows of the ranges. Each batch is of one range, and each partition is in order.
 
-    Raises what `fetch_ranges` and `to_chunks` raise.
+    `consumer` is kafka-python's, with these `consumer_options`. confluent-kafka takes over where it
+    is faster. Unless `together`, the ranges are read one after the other. Raises what
+    `fetch_ranges` and `to_chunks` raise.
     """
-    for some in in_rounds(ranges):
-        yield from _joined(
-            (at, chunk)
-            for at, records in fetch_ranges(consumer, some, stall_timeout_s, when_quiet)
-            for chunk in to_chunks(records, *some[at][:2])
-        )
+    positions: dict[tuple[str, int], int] = {}
+
+    def rounds() -> Iterable[list[Range]]:
+        left = unread(ranges, positions)
+        return in_rounds(left) if together else [[one] for one in left]
+
+    def plainly() -> Iterator[_Step]:
+        for some in rounds():
+            for at, records in fetch_ranges(consumer, some, stall_timeout_s, when_quiet):
+                yield some, at, records
+
+    def steps() -> Generator[_Step, None, None]:
+        count = sum(end - start for _, _, start, end in ranges)
+        if (yield from _until_native_is_faster(plainly(), count, options)):
+            yield from fetch_natively(options, rounds())
+            yield from plainly()
+
+    def chunks(of_round: Iterable[_Step]) -> Iterator[tuple[int, pyarrow.RecordBatch]]:
+        for some, at, records in of_round:
+            topic, partition, _, _ = some[at]
+            yield from ((at, chunk) for chunk in to_chunks(records, topic, partition))
+            positions[topic, partition] = last_offset(records[-1]) + 1
+
+    with closing(steps()) as every:
+        for _, of_round in groupby(every, lambda step: step[0]):
+            yield from _joined(chunks(of_round))
+
+
+def _until_native_is_faster(
+    steps: Iterable[_Step], count: int, options: Mapping[str, Any]
+) -> Generator[_Step, None, bool]:
+    """Pass on the steps of `count` offsets. Return True if confluent-kafka should take over."""
+    usable = count >= _NATIVE_RECORDS_MIN and is_usable(options)
+    for some, at, records in steps:
+        yield some, at, records
+        count -= sum(len(one) if isinstance(one, Columns) else 1 for one in records)
+        if usable and count >= _NATIVE_RECORDS_MIN and is_faster(records[-1]):
+            return True
+    return False
 
 
 def read_task(
@@ -51,8 +97,7 @@ def read_task(
 ) -> Chunks:
     """Connect with `consumer_options`, and yield the rows of one range after the other."""
     with closing(open_consumer(options)) as consumer:
-        for one in ranges:
-            yield from read_ranges(consumer, [one], stall_timeout_s)
+        yield from read_ranges(consumer, options, ranges, stall_timeout_s, together=False)
 
 
 def in_rounds(ranges: Sequence[Range]) -> Iterator[list[Range]]:
@@ -71,12 +116,11 @@ def in_rounds(ranges: Sequence[Range]) -> Iterator[list[Range]]:
         yield list(found.values())
 
 
-def unread(ranges: Sequence[Range], chunk: pyarrow.RecordBatch) -> list[Range]:
-    """Return what is left of the ranges once a partition has been read up to this chunk's end."""
-    *place, last = place_of(chunk, -1)
+def unread(ranges: Sequence[Range], positions: Mapping[tuple[str, int], int]) -> list[Range]:
+    """Return what is left of the ranges, given the next offset of some topics and partitions."""
     left = [
-        (topic, number, max(start, last + 1) if [topic, number] == place else start, end)
-        for topic, number, start, end in ranges
+        (topic, partition, max(start, positions.get((topic, partition), start)), end)
+        for topic, partition, start, end in ranges
     ]
     return [one for one in left if one[2] < one[3]]
 
@@ -92,15 +136,18 @@ def _joined(chunks: Iterable[tuple[int, pyarrow.RecordBatch]]) -> Chunks:
     held: dict[int, list[pyarrow.RecordBatch]] = {}
     counts: dict[int, int] = {}
     sizes: dict[int, int] = {}
+    total = 0
     for at, chunk in chunks:
         held.setdefault(at, []).append(chunk)
         counts[at] = counts.get(at, 0) + chunk.num_rows
-        sizes[at] = sizes.get(at, 0) + chunk.get_total_buffer_size()
+        size = chunk.get_total_buffer_size()
+        sizes[at], total = sizes.get(at, 0) + size, total + size
         if counts[at] < BATCH_RECORDS and sizes[at] < BYTES_AT_ONCE:
-            if sum(sizes.values()) < _BATCHES_HELD * BYTES_AT_ONCE:
+            if total < _BATCHES_HELD * BYTES_AT_ONCE:
                 continue
             at = max(sizes, key=sizes.__getitem__)
-        del counts[at], sizes[at]
+        total -= sizes.pop(at)
+        del counts[at]
         yield from _join(held.pop(at))
     for at in sorted(held):
         yield from _join(held.pop(at))

@@ -28,7 +28,7 @@ from connectors.kafka.cluster.fetch import (
     size_of_rows,
 )
 from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.ranges import Chunks, place_of, read_ranges, unread
+from connectors.kafka.cluster.ranges import Chunks, place_of, unread
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.reading.decode import explain_read_error
@@ -443,9 +443,7 @@ class Measurer:
         bytes_max = min(WHOLE_BYTES_MAX, settings.max_bytes_per_window)
 
         def fetch() -> pyarrow.Table:
-            timeout_s = settings.stall_timeout_s
-            whole = [as_range(one) for one in join_ranges(pieces)]
-            chunks = read_ranges(connection.consumer, whole, timeout_s)
+            chunks = connection.read([as_range(one) for one in join_ranges(pieces)])
             return in_order(within(chunks, bytes_max), pieces)
 
         # The last window's record size keeps a topic of large records from being fetched twice.
@@ -516,20 +514,22 @@ class Reading:
         if self._fetched is not None:
             yield from self._fetched.to_batches()
             return
-        left = [as_range(one) for one in join_ranges(self._pieces)]
-        attempt = self._read(left)
+        ranges = [as_range(one) for one in join_ranges(self._pieces)]
+        positions: dict[tuple[str, int], int] = {}
+        attempt = self._read(ranges)
 
         def next_chunk() -> pyarrow.RecordBatch | None:
             nonlocal attempt
             try:
                 return next(attempt, None)
             except Exception:
-                attempt = self._read(left)
+                attempt = self._read(unread(ranges, positions))
                 raise
 
         try:
             while (chunk := self._connection.call(A_READ, next_chunk)) is not None:
-                left = unread(left, chunk)
+                topic, partition, last = place_of(chunk, -1)
+                positions[topic, partition] = last + 1
                 yield chunk
         finally:
             attempt.close()
@@ -622,10 +622,8 @@ class Reading:
     def _read(self, ranges: Sequence[Range]) -> Chunks:
         from kafka.errors import LogTruncationError, OffsetOutOfRangeError, UnsupportedCodecError
 
-        stall_timeout_s = self._connection.settings.stall_timeout_s
-        consumer = self._connection.consumer
         try:
-            yield from read_ranges(consumer, ranges, stall_timeout_s, self._check_losses_separately)
+            yield from self._connection.read(ranges, self._check_losses_separately)
         except (OffsetOutOfRangeError, LogTruncationError):
             self._check_losses_separately()
             raise

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from connectors.kafka.cluster import ranges
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.kafka.inputs import READERS, variant
+from tests.connectors.kafka.inputs import READERS, begin_natively, variant
 from windowed.testing.services import KafkaService
 
 if TYPE_CHECKING:
@@ -30,6 +31,17 @@ def how(request: pytest.FixtureRequest) -> dict[str, Any]:
     if request.param != "driver":
         spark = request.getfixturevalue("spark")
     return {"reader": request.param, "spark": spark}
+
+
+@pytest.fixture(params=["kafka-python", "confluent-kafka"])
+def first_client(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client with which each read in the driver begins, however short it is."""
+    if request.param == "kafka-python":
+        monkeypatch.setattr(ranges, "is_usable", lambda _: False)
+        return
+    if request.node.callspec.params.get("how", "driver") != "driver":
+        pytest.skip("This reader does not run in the driver.")
+    begin_natively(monkeypatch)
 
 
 @pytest.fixture(autouse=True)

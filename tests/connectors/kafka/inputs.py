@@ -4,7 +4,7 @@ consumer."""
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from connectors import KafkaInput
+from connectors.kafka.cluster import native, ranges
 from connectors.kafka.cluster.settings import Decoding, Settings, checked_settings
 from tests.connectors.kafka.broker import Broker
 from windowed.testing.input_contract import NAME, InputRun
@@ -49,6 +50,31 @@ def running(
     finally:
         for one in made:
             one.close()
+
+
+def begin_natively(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Have confluent-kafka begin each read. Return the list of the offsets that it delivers."""
+
+    def at_once(*_: Any) -> Generator[Any, None, bool]:
+        yield from ()
+        return True
+
+    monkeypatch.setattr(ranges, "_until_native_is_faster", at_once)
+    monkeypatch.setattr(native, "_SILENCE_S", 0.5)
+    return native_offsets(monkeypatch)
+
+
+def native_offsets(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that receives the offsets that confluent-kafka delivers."""
+    found: list[int] = []
+
+    def noting(*given: Any) -> Iterator[Any]:
+        for step in native.fetch_natively(*given):
+            found.extend(step[2][0].offsets.to_pylist())
+            yield step
+
+    monkeypatch.setattr(ranges, "fetch_natively", noting)
+    return found
 
 
 def expected(broker: Broker, topic: str, start: int, end: int, partition: int = 0) -> list[Row]:

@@ -24,6 +24,8 @@ from tests.connectors.kafka.inputs import readers, running, skipping, values
 from tests.connectors.kafka.pipelines import KafkaWorld, commands
 from windowlog.errors import BadArgument, SourceChanged
 
+pytestmark = pytest.mark.usefixtures("first_client")
+
 
 def caught(kind: type[Exception], work: Callable[[], Any], *words: object) -> list[str]:
     """The commands of the error, whose message has the words."""

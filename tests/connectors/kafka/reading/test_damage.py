@@ -44,6 +44,7 @@ def change_on_disk(kafka: KafkaService, topic: str, partition: int, value: bytes
 @pytest.mark.parametrize(
     ("how", "count"), variants("driver", "executors", "spark"), indirect=["how"]
 )
+@pytest.mark.usefixtures("first_client")
 def test_corrupt_records_are_reported_with_their_offsets(
     kafka: KafkaService, broker: Broker, how: dict[str, Any], count: int
 ) -> None:
@@ -71,6 +72,7 @@ def test_corrupt_records_are_reported_with_their_offsets(
 
 
 @pytest.mark.parametrize(("how", "count"), variants("driver"), indirect=["how"])
+@pytest.mark.usefixtures("first_client")
 def test_a_window_that_ends_before_the_damage_is_read(
     kafka: KafkaService, broker: Broker, how: dict[str, Any], count: int
 ) -> None:

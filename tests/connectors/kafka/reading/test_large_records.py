@@ -35,6 +35,7 @@ def measuring(request, monkeypatch):
 
 
 @pytest.mark.parametrize(("before", "after"), [(0, 0), (1000, 0), (0, 1000)])
+@pytest.mark.usefixtures("first_client")
 def test_a_window_is_limited_by_bytes(broker: Broker, before, after) -> None:
     sent = [*numbered(before), *LARGE, *numbered(after)]
     with running(broker, compressed(broker, sent), max_bytes_per_window=500_000) as run:
@@ -44,6 +45,7 @@ def test_a_window_is_limited_by_bytes(broker: Broker, before, after) -> None:
     assert len(windows) < 20
 
 
+@pytest.mark.usefixtures("first_client")
 def test_a_record_above_the_limit_gets_its_own_window(broker: Broker) -> None:
     with running(broker, compressed(broker, LARGE[:2]), max_bytes_per_window=1) as run:
         assert [values(run.window()), values(run.window())] == [LARGE[:1], LARGE[1:2]]
@@ -58,6 +60,7 @@ def test_the_estimate_includes_keys_and_headers(broker: Broker, length) -> None:
 
 
 @pytest.mark.usefixtures("measuring")
+@pytest.mark.usefixtures("first_client")
 def test_unreadable_records_are_still_planned(broker: Broker) -> None:
     """Only a logged window can be skipped."""
     topic = compressed(broker, LARGE, headers=[(Latin("stra\xdfe"), b"")])

@@ -19,6 +19,8 @@ from tests.connectors.kafka.inputs import (
     values,
 )
 
+pytestmark = pytest.mark.usefixtures("first_client")
+
 
 @readers("driver", "spark")
 def test_an_empty_topic_gives_an_empty_plan_and_no_rows(

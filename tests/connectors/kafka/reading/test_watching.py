@@ -147,7 +147,7 @@ def test_rows_fetched_for_one_plan_are_not_used_for_another(broker):
 
 def test_large_records_are_sampled_after_one_attempt_to_fetch_them_all(broker, monkeypatch):
     monkeypatch.setattr(read, "WHOLE_BYTES_MAX", 1000)
-    attempts = calls_of(monkeypatch, read, "read_ranges")
+    attempts = calls_of(monkeypatch, read, "within")
     topic = broker.create()
     broker.send(topic, *[b"x" * 50] * 200)
     with running(broker, topic) as run:
