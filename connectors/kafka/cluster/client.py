@@ -6,6 +6,7 @@ kafka-python is optional, so it is imported only when it is used.
 from __future__ import annotations
 
 import logging
+import math
 import ssl
 import threading
 import time
@@ -376,6 +377,10 @@ _NO_ERROR, _UNKNOWN_TOPIC, _NO_LEADER, _INVALID_TOPIC, _REFUSED_TOPIC = 0, 3, 5,
 _EARLIEST, _LATEST = -2, -1
 # The isolation levels of ListOffsets and Fetch requests.
 READ_UNCOMMITTED, READ_COMMITTED = 0, 1
+# The earliest, latest and last stable offset. In this order, a record that arrives between two
+# answers does not look like an open transaction.
+_LOOKUPS = (_EARLIEST, READ_UNCOMMITTED), (_LATEST, READ_UNCOMMITTED), (_LATEST, READ_COMMITTED)
+TRANSACTIONS_EVERY_S = 1.0
 
 
 class Client:
@@ -384,6 +389,10 @@ class Client:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._settings = connection.settings
+        self._cluster = ""
+        # When open transactions were last looked up, and for which last stable offsets.
+        self._asked_s = -math.inf
+        self._held_at: set[tuple[str, int, int]] = set()
 
     def look(self, known: Collection[str] = ()) -> Snapshot:
         """Return a snapshot of the input's topics. Missing topics are left out.
@@ -472,13 +481,20 @@ class Client:
         return GroupTaken(input=self._connection.name, group=group, reason=reason)
 
     def open_transactions(self, snapshot: Snapshot) -> list[OpenTransaction]:
-        """Return the transactions that hold back a partition's last stable offset."""
-        waiting = [(t, n) for t, n, partition in snapshot.partitions() if partition.held_back]
+        """Return the transactions that hold back a partition's last stable offset.
+
+        While those offsets move, the brokers are asked only once in TRANSACTIONS_EVERY_S.
+        """
+        held = {(t, n, one.stable) for t, n, one in snapshot.partitions() if one.held_back}
+        stuck, self._held_at = held & self._held_at, held
+        if not held or (not stuck and time.monotonic() - self._asked_s < TRANSACTIONS_EVERY_S):
+            return []
+        self._asked_s = time.monotonic()
 
         def request() -> list[OpenTransaction]:
             from kafka import TopicPartition
 
-            tps = [TopicPartition(topic, number) for topic, number in waiting]
+            tps = [TopicPartition(topic, number) for topic, number, _ in sorted(held)]
             states = self._connection.admin.describe_producers(tps)
             return [
                 OpenTransaction(
@@ -492,7 +508,7 @@ class Client:
                 if one.current_transaction_start_offset >= 0
             ]
 
-        return self._connection.call("a lookup of open transactions", request) if waiting else []
+        return self._connection.call("a lookup of open transactions", request)
 
     def _look(self, known: Collection[str]) -> Snapshot:
         pattern = self._settings.pattern
@@ -510,34 +526,27 @@ class Client:
     def _look_at(self, described: Mapping[str, Mapping[str, Any]]) -> Snapshot:
         _check_leaders(described)
         leaders = _leaders(described)
-        earliest = self._ask_leaders(leaders, _EARLIEST, READ_UNCOMMITTED)
-        stable = self._ask_leaders(leaders, _LATEST, READ_COMMITTED)
-        latest = self._ask_leaders(leaders, _LATEST, READ_UNCOMMITTED)
+        earliest, latest, stable = self._ask_leaders(leaders)
         found: dict[str, list[PartitionSnapshot]] = {name: [] for name in described}
         for tp in sorted(leaders):
-            offsets = earliest[tp], min(stable[tp], latest[tp]), latest[tp]
+            offsets = earliest[tp], stable[tp], max(stable[tp], latest[tp])
             found[tp.topic].append(PartitionSnapshot(*offsets, leader=leaders[tp]))
         return Snapshot(
-            self._cluster(),
+            self._cluster,
             {
                 name: TopicSnapshot(described[name]["topic_id"], tuple(found[name]))
                 for name in found
             },
         )
 
-    def _cluster(self) -> str:
-        try:
-            return str(self._connection.admin.describe_cluster()["cluster_id"])
-        except KeyError:
-            # kafka-python 3.0.12 expects a field that was added in Kafka 3.7. It has also received
-            # the cluster id with the topic metadata.
-            return str(self._connection.admin._manager.cluster.cluster_id)
-
     def describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
         """Describe the named topics that exist, or all if `names` is None. Use it inside `call`."""
         from kafka.errors import TopicAuthorizationFailedError, for_code
 
-        topics = self._connection.admin.describe_topics(names)
+        # `describe_topics` drops the cluster's id, which would then take a request of its own.
+        admin = self._connection.admin
+        metadata = admin._manager.run(admin._get_cluster_metadata, names)
+        topics, self._cluster = metadata["topics"], str(metadata.get("cluster_id"))
         refused = [topic["name"] for topic in topics if topic["error_code"] == _REFUSED_TOPIC]
         if refused and names is not None:
             raise TopicAuthorizationFailedError(f"topic {', '.join(refused)}")
@@ -556,21 +565,18 @@ class Client:
         return found
 
     def _ask_leaders(
-        self, leaders: Mapping[TopicPartition, int], timestamp: int, isolation: int
-    ) -> dict[TopicPartition, int]:
-        """Like `_offsets`, but look the leaders up again only if one of them has changed."""
-        from kafka.errors import NotLeaderForPartitionError
+        self, leaders: Mapping[TopicPartition, int]
+    ) -> list[dict[TopicPartition, int]]:
+        """Return the answers to _LOOKUPS. The leaders are looked up again only if one changed."""
+        from kafka.errors import NodeNotReadyError, NotLeaderForPartitionError
 
         admin = self._connection.admin
-        found: dict[TopicPartition, int] = {}
-        for leader in set(leaders.values()):
-            wanted = {tp: timestamp for tp in leaders if leaders[tp] == leader}
-            try:
-                found |= admin._manager.run(_list_offsets, admin, leader, wanted, isolation)
-            except (NotLeaderForPartitionError, AttributeError, TypeError):
-                # The last two mean that a version of kafka-python has changed its internals.
-                found |= self._offsets(wanted, isolation)
-        return found
+        try:
+            return list(admin._manager.run(_list_offsets, admin, leaders))
+        except (NotLeaderForPartitionError, NodeNotReadyError, AttributeError, TypeError):
+            # The second means too many requests at once, and the last two mean that a version of
+            # kafka-python has changed its internals.
+            return [self._offsets(dict.fromkeys(leaders, at), level) for at, level in _LOOKUPS]
 
     def _offsets(
         self, wanted: Mapping[TopicPartition, int], isolation: int
@@ -583,13 +589,23 @@ class Client:
 
 
 async def _list_offsets(
-    admin: Any, leader: int, wanted: Mapping[TopicPartition, int], isolation: int
-) -> dict[TopicPartition, int]:
-    """Ask one broker. kafka-python's public method always requests the metadata first."""
-    request = admin._list_partition_offsets_request(wanted, isolation)
-    response = await admin._manager.send(request, leader)
-    found = admin._list_partition_offsets_process_response(response)
-    return {tp: at.offset for tp, at in found.items()}
+    admin: Any, leaders: Mapping[TopicPartition, int]
+) -> list[dict[TopicPartition, int]]:
+    """Send all _LOOKUPS at once. Each broker answers them in order.
+
+    kafka-python's public method takes two round trips for each, because it requests the metadata.
+    """
+    found: list[dict[TopicPartition, int]] = [{} for _ in _LOOKUPS]
+    sent = []
+    for leader in set(leaders.values()):
+        own = [tp for tp in leaders if leaders[tp] == leader]
+        for offsets, (timestamp, level) in zip(found, _LOOKUPS, strict=True):
+            request = admin._list_partition_offsets_request(dict.fromkeys(own, timestamp), level)
+            sent.append((offsets, admin._manager.send(request, leader)))
+    for offsets, response in sent:
+        answers = admin._list_partition_offsets_process_response(await response)
+        offsets.update((tp, at.offset) for tp, at in answers.items())
+    return found
 
 
 def _check_leaders(described: Mapping[str, Mapping[str, Any]]) -> None:

@@ -29,7 +29,7 @@ from connectors.kafka.cluster.credentials import prepare_options
 # The batch format since 2017. Older formats are left to kafka-python.
 _FORMAT = 2
 # Fewer records are read just as fast one by one.
-_COLUMNAR_RECORDS_MIN = 16
+_COLUMNAR_RECORDS_MIN = 128
 
 
 class Batch:

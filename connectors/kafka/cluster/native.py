@@ -122,7 +122,7 @@ def fetch_natively(
         with closing(Consumer(connection_options(options) | tuning | _SETTINGS)) as consumer:
             for ranges in rounds:
                 yield from _fetch(consumer, ranges)
-    except (_Doubt, KafkaException) as error:
+    except (_Doubt, KafkaException, SystemError, UnicodeError) as error:
         logger.debug("kafka-python reads on after confluent-kafka: %s", error)
 
 
@@ -153,9 +153,9 @@ def _poll(consumer: Any) -> Iterator[tuple[tuple[str, int], list[Any]]]:
     from confluent_kafka import Message
 
     messages = consumer.consume(_RECORDS_AT_ONCE, POLL_MS / 1000)
-    errors = list(map(Message.error, messages))
-    if errors.count(None) < len(errors):
-        failed = [one for one in messages if one.error() is not None]
+    # Comparing the client's errors with None by == leaves Python in a broken state.
+    failed = [one for one in messages if one.error() is not None]
+    if failed:
         for one in sorted(failed, key=lambda one: one.error().code() != _LOG_TRUNCATED):
             _check_error(one)
         messages = [one for one in messages if one.error() is None]
@@ -182,12 +182,8 @@ def _columns(messages: Sequence[Any], position: int) -> Columns:
     offsets = list(map(Message.offset, messages))
     if offsets != list(range(position, position + count)):
         raise _Doubt("the offsets have a gap")
-    # The client cuts a header's name at a NUL, and fails in its own ways at one that is not UTF-8.
-    try:
-        has_headers = any(map(Message.headers, messages))
-    except (SystemError, UnicodeError):
-        has_headers = True
-    if has_headers:
+    # The client cuts a header's name at a NUL, and raises SystemError if it is not UTF-8.
+    if any(map(Message.headers, messages)):
         raise _Doubt("a record has headers")
     stamps = list(chain.from_iterable(map(Message.timestamp, messages)))
     # Its types are those of Kafka plus one, and 0 for a missing timestamp.

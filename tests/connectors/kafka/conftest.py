@@ -48,3 +48,9 @@ def first_client(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Snapshot for the cause of a silent read sooner than production does."""
     monkeypatch.setattr("connectors.kafka.cluster.fetch.QUIET_S", 0.5)
+
+
+@pytest.fixture(autouse=True)
+def _short_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Parse even the few records of a test as columns."""
+    monkeypatch.setattr("connectors.kafka.cluster.fetch._COLUMNAR_RECORDS_MIN", 16)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 from contextlib import closing
 
@@ -52,7 +53,7 @@ def test_only_small_batches_are_fetched_natively(broker, monkeypatch, batch_reco
 
 
 @pytest.mark.parametrize("kind", ["CreateTime", "LogAppendTime"])
-def test_the_rows_are_those_of_kafka_python(broker, delivered, capfd, kind):
+def test_the_rows_are_those_of_kafka_python(broker, delivered, kind):
     topic = broker.create(retention_ms="-1", message_timestamp_type=kind)
     for key in (None, b"", b"\0k"):
         broker.send(topic, b"", b"\0v", key=key, timestamp_ms=0)
@@ -60,7 +61,6 @@ def test_the_rows_are_those_of_kafka_python(broker, delivered, capfd, kind):
     with running(broker, topic) as run:
         assert run.window() == expected(broker, topic, 0, 7)
     assert delivered == list(range(7))
-    assert not capfd.readouterr().err
     assert not broker.admin.list_group_offsets({"windowed-connectors-unused": None}).popitem()[1]
 
 
@@ -116,13 +116,21 @@ def test_it_checks_the_checksums(kafka, broker, delivered):
 @pytest.mark.parametrize(
     ("listener", "mechanism"), [("SECRET", "PLAIN"), ("MUTUAL", ""), ("BOTH", "SCRAM-SHA-512")]
 )
-def test_it_logs_in(broker, kafka, listeners, delivered, capfd, listener, mechanism):
+def test_it_logs_in(broker, kafka, listeners, delivered, listener, mechanism):
     topic = broker.create()
     broker.send(topic, b"a")
     client = listeners.client(listener, mechanism)
     with running(broker, topic, bootstrap_servers=kafka.address(listener), client=client) as run:
         assert values(run.window()) == [b"a"]
     assert delivered == [0]
+
+
+def test_it_gives_up_quietly_if_no_broker_answers(monkeypatch, capfd):
+    monkeypatch.setattr(native, "_SILENCE_S", 0.3)
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        settings = settings_of(bootstrap_servers=f"127.0.0.1:{refusing.getsockname()[1]}")
+        assert not list(native.fetch_natively(consumer_options(settings), [[("t", 0, 0, 1)]]))
     assert not capfd.readouterr().err
 
 

@@ -117,11 +117,33 @@ def test_pauses_share_one_fetch_and_closing_ends_it(broker, monkeypatch):
     assert set(threading.enumerate()) <= before
 
 
-def test_a_poll_requests_the_metadata_once(broker, monkeypatch):
+def test_a_poll_requests_only_the_metadata_and_three_offsets(broker, monkeypatch):
     with running(broker, broker.create(2)) as run:
-        requests = calls_of(monkeypatch, KafkaAdminClient, "_get_cluster_metadata")
-        run.input.bounds()
-        assert len([topics for _, topics in requests if topics]) == 1
+        sent = calls_of(monkeypatch, run.input._connection.admin._manager, "send")
+        snapshot = run.input.bounds().detail
+        kinds = [type(request).__name__ for request, *_ in sent]
+    assert kinds == ["MetadataRequest", *["ListOffsetsRequest"] * 3]
+    assert snapshot.cluster == broker.admin.describe_cluster()["cluster_id"]
+
+
+def test_a_poll_works_with_one_request_at_a_time(broker):
+    topic = broker.create()
+    broker.send(topic, b"a")
+    with running(broker, topic, client={"max_in_flight_requests_per_connection": 1}) as run:
+        assert [run.plan().records, run.plan().records] == [1, 1]
+
+
+def test_transactions_that_end_are_not_looked_up_at_each_poll(broker, monkeypatch):
+    monkeypatch.setattr("connectors.kafka.cluster.client.TRANSACTIONS_EVERY_S", 3600)
+    lookups, topic = calls_of(monkeypatch, KafkaAdminClient, "describe_producers"), broker.create()
+    with running(broker, topic) as run, broker.transactions() as producer:
+        for polls, total in ((1, 1), (1, 1), (2, 2)):
+            begin(producer, topic, b"a")
+            for _ in range(polls):
+                run.input.bounds()
+            assert len(lookups) == total
+            producer.commit_transaction()
+            broker.settle(topic)
 
 
 def test_a_small_window_is_fetched_once(broker, monkeypatch):
