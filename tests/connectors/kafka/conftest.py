@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from connectors.kafka.cluster import ranges
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.kafka.inputs import READERS, variant
+from tests.connectors.kafka.inputs import READERS, begin_natively, variant
 from windowed.testing.services import KafkaService
 
 if TYPE_CHECKING:
@@ -32,7 +33,24 @@ def how(request: pytest.FixtureRequest) -> dict[str, Any]:
     return {"reader": request.param, "spark": spark}
 
 
+@pytest.fixture(params=["kafka-python", "confluent-kafka"])
+def first_client(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client with which each read in the driver begins, however short it is."""
+    if request.param == "kafka-python":
+        monkeypatch.setattr(ranges, "is_usable", lambda _: False)
+        return
+    if request.node.callspec.params.get("how", "driver") != "driver":
+        pytest.skip("This reader does not run in the driver.")
+    begin_natively(monkeypatch)
+
+
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Snapshot for the cause of a silent read sooner than production does."""
     monkeypatch.setattr("connectors.kafka.cluster.fetch.QUIET_S", 0.5)
+
+
+@pytest.fixture(autouse=True)
+def _short_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Parse even the few records of a test as columns."""
+    monkeypatch.setattr("connectors.kafka.cluster.fetch._COLUMNAR_RECORDS_MIN", 16)
