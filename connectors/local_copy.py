@@ -11,6 +11,7 @@ collector decides when the file is deleted, as it does for Spark's shuffle files
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import re
 import shutil
@@ -22,12 +23,15 @@ from functools import cache, reduce
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
+from pyarrow import types
 
 from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
-    from pyspark.sql.types import StructType
+    from pyspark.sql.types import DataType, StructType
+
+logger = logging.getLogger(__name__)
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
@@ -42,6 +46,16 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
+# The JVM holds a row group for each task, and a batch of its reader cannot exceed 2 GiB.
+_ROW_GROUP_BYTES = 2**21
+# The types that Spark reads from Parquet as it does from Arrow, besides decimals and timestamps.
+_PLAIN_TYPES = frozenset(
+    map(
+        pyarrow.type_for_alias,
+        ("bool", "int8", "int16", "int32", "int64", "float32", "float64", "date32", "string",
+         "large_string", "binary", "large_binary"),
+    )
+)  # fmt: skip
 _Task = TypeVar("_Task")
 
 
@@ -61,16 +75,62 @@ def can_copy(spark: SparkSession) -> bool:
     return default_reader and _cleaner(spark._jvm).make_room()
 
 
-def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame:
-    """Like `copy_tasks`, for a table without nested columns whose types in Spark are `schema`."""
+def is_copyable(columns: pyarrow.Schema, schema: StructType) -> bool:
+    """Tell whether a copy of these columns has the types of `schema` without any conversion."""
+    # Spark makes everything nullable that it reads from a file.
+    return (
+        columns.names == schema.names
+        and schema == schema.toNullable()
+        and all(map(_is_read_as, columns.types, (field.dataType for field in schema)))
+    )
+
+
+def _is_read_as(kind: pyarrow.DataType, wanted: DataType) -> bool:
+    from pyspark.sql.pandas.types import from_arrow_type
+    from pyspark.sql.types import ArrayType, MapType, StructType
+
+    if isinstance(wanted, StructType):
+        # Spark's reader ignores the case of names, and Parquet joins them with dots.
+        names = {name.upper().lower() for name in wanted.names if re.fullmatch("[^.`]+", name)}
+        is_clear = 0 < len(names) == len(wanted)
+        return is_clear and types.is_struct(kind) and is_copyable(pyarrow.schema(kind), wanted)
+    if isinstance(wanted, ArrayType):
+        return types.is_list(kind) and _is_read_as(kind.value_type, wanted.elementType)
+    if isinstance(wanted, MapType):
+        return (
+            types.is_map(kind)
+            and _is_read_as(kind.key_type, wanted.keyType)
+            and _is_read_as(kind.item_type, wanted.valueType)
+        )
+    is_known = (
+        kind in _PLAIN_TYPES
+        or (types.is_decimal128(kind) and 0 <= kind.scale <= kind.precision)
+        or (types.is_timestamp(kind) and kind.unit in ("ms", "us"))
+    )
+    return is_known and from_arrow_type(kind, prefer_timestamp_ntz=True) == wanted
+
+
+def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame | None:
+    """Return the frame that `createDataFrame` would, or None if a copy cannot provide it."""
     from pyspark.sql.types import StructField, StructType
 
+    cores = local_cores(spark)
+    if not (cores and 0 < table.nbytes <= COPY_BYTES_MAX and is_copyable(table.schema, schema)):
+        return None
     # Spark's reader ignores the case of names, so two columns could be confused.
-    names = [f"c{at}" for at in range(table.num_columns)]
-    stored = StructType([StructField(name, schema[at].dataType) for at, name in enumerate(names)])
-    rows, share = table.rename_columns(names), -(-len(table) // local_cores(spark))
+    stored = StructType(
+        [StructField(f"c{at}", f.dataType, metadata=f.metadata) for at, f in enumerate(schema)]
+    )
+    rows, share = table.rename_columns(stored.names), -(-len(table) // cores)
     tasks = [rows.slice(start, share) for start in range(0, len(rows), share)]
-    return copy_tasks(spark, tasks, _write_table, stored)[0].toDF(*table.column_names)
+    try:
+        if not can_copy(spark):
+            return None
+        frame = copy_tasks(spark, tasks, _write_table, stored)[0].toDF(*schema.names)
+    except (OSError, pyarrow.ArrowException) as error:
+        logger.warning("Spark gets this window more slowly, as a temporary copy failed: %s", error)
+        return None
+    return frame if frame.schema == schema else None
 
 
 def copy_tasks(
@@ -145,7 +205,8 @@ def _write_table(path: str, table: pyarrow.Table) -> int:
     from pyarrow.parquet import write_table
 
     options = {"compression": "none", "use_dictionary": False, "write_statistics": False}
-    write_table(table, path, store_decimal_as_integer=True, **options)
+    group_rows = max(1, len(table) * _ROW_GROUP_BYTES // table.nbytes)
+    write_table(table, path, group_rows, store_decimal_as_integer=True, **options)
     return len(table)
 
 
@@ -170,6 +231,8 @@ def _scan(spark: SparkSession, paths: Sequence[str], schema: StructType | str) -
     reader = spark.read.schema(schema).option("datetimeRebaseMode", "CORRECTED")
     # Whatever the session says, a lost copy must fail the job instead of giving fewer rows.
     reader = reader.options(ignoreMissingFiles=False, ignoreCorruptFiles=False)
+    # Parquet's own filter, which a session can enable, would tell -0.0 from 0.0.
+    reader = reader.option("parquet.filter.record-level.enabled", "false")
     urls = ["file://" + re.sub(r"[][{}*?\\]", r"\\\g<0>", path) for path in paths]
     scan = reader.parquet(*urls)
     _cleaner(spark._jvm).track(scan, paths)

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import pyarrow
 
+from connectors.local_copy import copy_table
+
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
@@ -18,6 +20,8 @@ CHUNK_BYTES = 2**23
 # foreachBatch for 1,000 lines, instead of 0.49 x. Spark's own readers do the same with files up to
 # 4 MiB (spark.sql.files.openCostInBytes). A transform that is slow row by row calls repartition().
 ONE_TASK_BYTES = 2**18
+# From here on, a local Spark reads Parquet in under half the time that it needs for Arrow.
+COPY_BYTES_MIN = 2**21
 
 
 class Range(Protocol):
@@ -35,6 +39,12 @@ def as_dataframe(
     spark: SparkSession, table: pyarrow.Table, schema: StructType | None = None
 ) -> DataFrame:
     """Convert a table to a DataFrame with few partitions. `schema` overrides the inferred types."""
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    if table.nbytes >= COPY_BYTES_MIN:
+        columns = from_arrow_schema(table.schema) if schema is None else schema
+        if (copy := copy_table(spark, table, columns)) is not None:
+            return copy
     chunks = Chunks(table.schema)
     for chunk in table.to_batches():
         chunks.add(chunk)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, local_cores
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.holdback import ASSUMED_LAG_S, HoldBack, Top
@@ -45,8 +44,6 @@ PART = "rows"
 _WINDOW_ROWS = 1_000_000
 # A run counts its backlog after each window, which must stay cheap.
 _LAG_ROWS_MAX = 100_000
-# A local Spark reads a large window from Parquet in under half the time that it needs for Arrow.
-_COPY_BYTES_MIN = 2**21
 # A column of whole seconds may round the present up.
 _PRESENT = timedelta(seconds=1)
 # The checks that an idle run repeats are made at most this often.
@@ -137,6 +134,7 @@ class TableInput(Input):
         self._waiting: list[str] = []
         self._has_warned = False
         self._has_warned_of_position = False
+        self._rows: pyarrow.Table | None = None
 
     @property
     def _opened(self) -> InputContext:
@@ -339,13 +337,22 @@ class TableInput(Input):
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
         rows = rows.drop_columns(list(end.unlisted))
-        return rows if context.spark is None else _frame(context.spark, rows)
+        if context.spark is None:
+            return rows
+        self._rows = rows
+        return _frame(context.spark, rows)
+
+    def take_rows(self) -> pyarrow.Table | None:
+        """Hand over and forget the rows of the last read's DataFrame."""
+        rows, self._rows = self._rows, None
+        return rows
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Note the newest window. Its plan's end is the whole position."""
+        self._rows = None
         for window_id, _ in windows:
             self._last_committed = max(window_id, self._last_committed or 0)
 
@@ -398,19 +405,14 @@ class TableInput(Input):
         """Close the connection. The input can be opened again."""
         self._read_ahead.cancel()
         self._source.close()
-        self._context = None
+        self._context = self._rows = None
 
 
 def _frame(spark: SparkSession, rows: pyarrow.Table) -> DataFrame:
     from pyspark.sql.pandas.types import from_arrow_schema
 
     # Spark would otherwise read a timestamp without a zone in the session's zone.
-    schema = from_arrow_schema(rows.schema, prefer_timestamp_ntz=True)
-    is_flat = not any(map(pyarrow.types.is_nested, rows.schema.types))
-    is_large = _COPY_BYTES_MIN <= rows.nbytes <= COPY_BYTES_MAX
-    if is_flat and is_large and local_cores(spark) and can_copy(spark):
-        return copy_table(spark, rows, schema)
-    return as_dataframe(spark, rows, schema)
+    return as_dataframe(spark, rows, from_arrow_schema(rows.schema, prefer_timestamp_ntz=True))
 
 
 def _digest(text: str) -> str:

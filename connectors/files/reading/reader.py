@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -23,12 +24,13 @@ from connectors.files.formats._typed import FileFault, LeftOut, TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.planning.planner import encoding_of
 from connectors.files.reading.checker import Checker
+from connectors.files.reading.in_driver import TooLarge, decode_pieces, is_native
 from connectors.files.reading.left_out import LeftOutReport, Lines, summarised
 from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
 from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.files.settings import Settings, check_metadata
-from connectors.local_copy import COPY_BYTES_MAX, can_copy, local_cores
-from connectors.tasks import as_dataframe, split_evenly
+from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable, local_cores
+from connectors.tasks import COPY_BYTES_MIN, as_dataframe, split_evenly
 from windowlog.errors import SourceChanged
 
 if TYPE_CHECKING:
@@ -44,6 +46,11 @@ logger = logging.getLogger("connectors.files.input")
 # driver against executors: 0.54 and 0.66 with 30 kB, 1.10 and 0.99 with 1 MB, 2.04 and 1.42 with
 # 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
 DRIVER_BYTES_MAX = 2**20
+# For a local session, the driver decodes native formats up to this size. That saves seconds and a
+# gigabyte for Python workers, but the driver holds all rows for a moment, while tasks stream them.
+LOCAL_BYTES_MAX = 128 * 2**20
+# The same limit for the decoded rows, which for Parquet and ORC can be far larger than the files.
+DECODED_BYTES_MAX = 256 * 2**20
 
 # The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
 # four, 1.8 s in eight), but a window should keep several cores busy.
@@ -77,6 +84,13 @@ def infer_file(
         reporter = Reporter(name, file_format, LineFinder())
         raise reporter.error(Problem.of(fault, file.path, 0), file, encoding) from None
     return with_folder_columns(file_format, found, file.path)
+
+
+def _spark_schema(columns: pyarrow.Schema) -> StructType:
+    """Left to itself, Spark would give the session's time zone to timestamp_ntz columns."""
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    return from_arrow_schema(columns, prefer_timestamp_ntz=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +137,8 @@ class Reader:
         self._ahead: tuple[Request, _Tables] | None = None
         self._lazy: tuple[Reporter, Checker] | None = None
         self._cached: DataFrame | None = None
+        self._rows: pyarrow.Table | None = None
+        self._overflowed_bytes = math.inf
         self._driver_records: int | None = 0
         self._driver_left_out: list[Lines] = []
         self._last: tuple[Reporter, Checker] | None = None
@@ -135,10 +151,10 @@ class Reader:
         A faulty file then raises its error while the user can still simply correct or remove it.
         """
         self._ahead = None
-        typed = isinstance(self._settings.format, TypedFormat)
-        if typed and request.pieces and (spark is None or not self._in_executors(request.pieces)):
+        if isinstance(self._settings.format, TypedFormat) and request.pieces:
             with suppress(SourceChanged):  # its remedies need a logged window, so `read` raises it
-                self._ahead = request, self._tables(request, checker, None)
+                if (tables := self._in_driver(spark, request, checker, None)) is not None:
+                    self._ahead = request, tables
 
     def all_fit(self, untyped: Collection[str]) -> bool:
         """Return whether a window was read ahead without rejects, and without `untyped` values."""
@@ -152,20 +168,26 @@ class Reader:
         ahead = self._ahead[1] if self._ahead and self._ahead[0] == request else None
         self.release()
         self._last, self._driver_left_out = (self._reporter(request, checker.window), checker), []
+        tables = ahead or self._in_driver(spark, request, checker, checker.window)
         message = "Input %s: reading %d range(s) in %s"
-        if spark is not None and self._in_executors(request.pieces):
-            copy = self._copied_frame(spark, request, checker)
-            if copy is not None:
-                logger.debug(message, request.name, len(request.pieces), "a temporary copy")
-                return copy
-            logger.debug(message, request.name, len(request.pieces), "executors")
-            self._driver_records = None
-            return self._lazy_frame(spark, request, checker)
-        logger.debug(message, request.name, len(request.pieces), "the driver")
-        tables = ahead or self._tables(request, checker, checker.window)
-        rows, self.rejects, self._driver_left_out = tables
-        self._driver_records = len(rows) + len(self.rejects)
-        return rows if spark is None else as_dataframe(spark, rows, self._spark_schema(rows))
+        if tables is not None and (frame := self._frame(spark, request, tables.rows)) is not None:
+            logger.debug(message, request.name, len(request.pieces), "the driver")
+            rows, self.rejects, self._driver_left_out = tables
+            self._rows = None if spark is None else rows
+            self._driver_records = len(rows) + len(self.rejects)
+            return frame
+        assert spark is not None
+        if (copy := self._copied_frame(spark, request, checker)) is not None:
+            logger.debug(message, request.name, len(request.pieces), "a temporary copy")
+            return copy
+        logger.debug(message, request.name, len(request.pieces), "executors")
+        self._driver_records = None
+        return self._lazy_frame(spark, request, checker)
+
+    def take_rows(self) -> pyarrow.Table | None:
+        """Hand over and forget the rows of the last read's DataFrame, if the driver has them."""
+        rows, self._rows = self._rows, None
+        return rows
 
     def record_count(self) -> int:
         """Return how many records were read, including rejects and lines that were left out."""
@@ -230,7 +252,7 @@ class Reader:
     def release(self) -> None:
         """Free the data of the last window. Its frames read the files again if they are used."""
         cached = self._cached
-        self._cached = self._ahead = self._lazy = self._last = None
+        self._cached = self._ahead = self._lazy = self._last = self._rows = None
         if cached is not None:
             with suppress(Exception):  # a stopped session raises, but has no cache left either
                 cached.unpersist()
@@ -241,7 +263,44 @@ class Reader:
 
         return RowCounter()
 
-    def _in_executors(self, pieces: Sequence[FileRange]) -> bool:
+    def _in_driver(
+        self, spark: SparkSession | None, request: Request, checker: Checker, window: str | None
+    ) -> _Tables | None:
+        """Decode the window into memory, or return None if it does not belong in the driver."""
+        if spark is None or not self._is_for_tasks(request.pieces):
+            return self._tables(request, checker, window)
+        size_bytes = sum(piece.length for piece in request.pieces)
+        if (
+            self._may_copy(spark)
+            and is_native(self._settings.format, request.schema)
+            and size_bytes <= min(LOCAL_BYTES_MAX, self._overflowed_bytes / 2)
+            and is_copyable(columns := self._format(request).schema, _spark_schema(columns))
+        ):
+            try:
+                return self._tables(request, checker, window, DECODED_BYTES_MAX)
+            except TooLarge:
+                self._overflowed_bytes = size_bytes  # so that similar windows are not tried
+        return None
+
+    def _frame(
+        self, spark: SparkSession | None, request: Request, rows: pyarrow.Table
+    ) -> Frame | None:
+        """Return the rows for the transform, or None if tasks must read them after all."""
+        if spark is None:
+            return rows
+        if not isinstance(self._settings.format, TypedFormat):
+            return as_dataframe(spark, rows)
+        schema = _spark_schema(rows.schema)
+        if self._is_for_tasks(request.pieces) and rows.nbytes >= COPY_BYTES_MIN:
+            return copy_table(spark, rows, schema)  # any other way could fill the JVM's heap
+        return as_dataframe(spark, rows, schema)
+
+    def _may_copy(self, spark: SparkSession) -> bool:
+        """Tell whether a temporary copy may stand in for tasks. They read remote files faster."""
+        is_local = isinstance(self._settings.folder, LocalFileSystem) and local_cores(spark) > 0
+        return self.in_run and self._settings.reader == "auto" and is_local
+
+    def _is_for_tasks(self, pieces: Sequence[FileRange]) -> bool:
         if self._settings.reader == "auto" and self._settings.folder.in_tasks:
             return sum(piece.length for piece in pieces) > DRIVER_BYTES_MAX
         # Without ranges there is nothing to start tasks for.
@@ -262,13 +321,6 @@ class Reader:
             inner = inner.replace(options=options, zone_is_default=True)
         return Rows(request.name, inner, metadata, settings.sets_aside, records, left_out)
 
-    def _spark_schema(self, rows: pyarrow.Table) -> StructType | None:
-        """Left to itself, Spark would give the session's time zone to timestamp_ntz columns."""
-        from pyspark.sql.pandas.types import from_arrow_schema
-
-        typed = isinstance(self._settings.format, TypedFormat)
-        return from_arrow_schema(rows.schema, prefer_timestamp_ntz=True) if typed else None
-
     def _encoding(self, piece: FileRange, file: OpenFile) -> str | None:
         """A wrong encoding stops a typed format, so a new one also applies to a logged window."""
         settings = self._settings
@@ -281,19 +333,20 @@ class Reader:
         where = self._lines, request.pieces, window
         return Reporter(request.name, file_format, *where, inferred, request.widens_on_request)
 
-    def _tables(self, request: Request, checker: Checker, window: str | None) -> _Tables:
-        """Read the ranges in the driver."""
-        lines: list[tuple[str, int, LeftOut]] = []
-        file_format, reporter = self._format(request, lines), self._reporter(request, window)
-        batches: list[pyarrow.RecordBatch] = []
-        for piece in request.pieces:
-            with checker.open(piece) as file:
-                encoding = self._encoding(piece, file)
-                decode = file_format.with_encoding(encoding).decode
-                try:
-                    batches += decode(file.read, piece.path, piece.start, piece.end)
-                except Stopped as stopped:
-                    raise reporter.error(stopped.problem, file, encoding) from None
+    def _tables(
+        self, request: Request, checker: Checker, window: str | None, bytes_max: float = math.inf
+    ) -> _Tables:
+        """Read the ranges in the driver. Raise TooLarge once the rows exceed `bytes_max`."""
+        file_format, reporter = self._format(request), self._reporter(request, window)
+        settings = self._settings
+        in_threads = (
+            isinstance(settings.folder, LocalFileSystem)
+            and is_native(settings.format, request.schema)
+            and sum(piece.length for piece in request.pieces) > DRIVER_BYTES_MAX
+        )
+        batches, lines = decode_pieces(
+            file_format, reporter, checker, self._encoding, bytes_max, in_threads=in_threads
+        )
         table = pyarrow.Table.from_batches(batches, file_format.schema)
         if not self._settings.sets_aside:
             return _Tables(table, REJECTS.empty_table(), summarised(lines))
@@ -310,15 +363,11 @@ class Reader:
         """Return lines for a local session from a temporary copy, or None if tasks must read."""
         from connectors.files.reading.executors_source import decode_ranges
 
-        settings = self._settings
-        if not (
-            self.in_run
-            and (settings.reader, settings.format.name) == ("auto", "lines")
-            and isinstance(settings.folder, LocalFileSystem)
-            and sum(piece.length for piece in request.pieces) <= COPY_BYTES_MAX
-            and (cores := local_cores(spark))
-        ):
+        is_lines = self._settings.format.name == "lines"
+        size_bytes = sum(piece.length for piece in request.pieces)
+        if not (is_lines and size_bytes <= COPY_BYTES_MAX and self._may_copy(spark)):
             return None
+        cores = local_cores(spark)
         groups = split_evenly(self._cut_for_cores(request.pieces, cores, checker), cores)
         tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
         batches = [decode_ranges(COPIED_LINES, local_file, task) for task in tasks]
