@@ -19,8 +19,9 @@ import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache, reduce
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+from weakref import WeakKeyDictionary
 
 import pyarrow
 from pyarrow import types
@@ -46,8 +47,11 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
-# The JVM holds a row group for each task, and a batch of its reader cannot exceed 2 GiB.
-_ROW_GROUP_BYTES = 2**21
+# The JVM holds several copies of a task's result on their way to the driver. With one task for each
+# core, it took 200 MB more to collect windows of 64 MiB.
+_TASK_BYTES = 2**23
+# The JVM treats buffers from 512 KiB on as huge objects, for which its heap grows.
+_ROW_GROUP_BYTES = 400 * 2**10
 # The types that Spark reads from Parquet as it does from Arrow, besides decimals and timestamps.
 _PLAIN_TYPES = frozenset(
     map(
@@ -56,6 +60,14 @@ _PLAIN_TYPES = frozenset(
          "large_string", "binary", "large_binary"),
     )
 )  # fmt: skip
+# With these, each file is exactly one task.
+_TASK_PER_FILE = {
+    "spark.sql.files.maxPartitionBytes": 2**40,
+    "spark.sql.files.openCostInBytes": 2**40,
+    "spark.sql.sources.parallelPartitionDiscovery.threshold": 2**20,
+    "spark.sql.sources.useV1SourceList": "parquet",
+}
+_scanners: WeakKeyDictionary[SparkSession, SparkSession] = WeakKeyDictionary()
 _Task = TypeVar("_Task")
 
 
@@ -121,7 +133,8 @@ def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) ->
     stored = StructType(
         [StructField(f"c{at}", f.dataType, metadata=f.metadata) for at, f in enumerate(schema)]
     )
-    rows, share = table.rename_columns(stored.names), -(-len(table) // cores)
+    count = cores * -(-table.nbytes // (cores * _TASK_BYTES))
+    rows, share = table.rename_columns(stored.names), -(-len(table) // count)
     tasks = [rows.slice(start, share) for start in range(0, len(rows), share)]
     try:
         if not can_copy(spark):
@@ -146,7 +159,7 @@ def copy_tasks(
     stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
     paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
-        with ThreadPoolExecutor(len(tasks)) as pool:
+        with ThreadPoolExecutor(local_cores(spark)) as pool:
             rows = sum(pool.map(write, paths, tasks))
         pyarrow.default_memory_pool().release_unused()  # it would keep 25 MB for each thread
         return _read_in_order(spark, paths, schema), rows
@@ -205,7 +218,9 @@ def _write_table(path: str, table: pyarrow.Table) -> int:
     from pyarrow.parquet import write_table
 
     options = {"compression": "none", "use_dictionary": False, "write_statistics": False}
-    group_rows = max(1, len(table) * _ROW_GROUP_BYTES // table.nbytes)
+    # Each column of a group has a cost of its own, so the groups of a wide table are larger.
+    group_bytes = max(_ROW_GROUP_BYTES, table.num_columns * 2**14)
+    group_rows = max(1, len(table) * group_bytes // max(1, table.nbytes))
     write_table(table, path, group_rows, store_decimal_as_integer=True, **options)
     return len(table)
 
@@ -218,13 +233,22 @@ def _read_in_order(
     That sort is stable, and starts from the order of the paths however Spark has listed them.
     """
     size = max(map(os.path.getsize, paths))
-    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
-    if tuned or size > _UNSPLIT_BYTES_MAX or len(paths) < local_cores(spark):
-        scans = [_scan(spark, [path], schema) for path in paths]
-        return reduce(lambda first, second: first.union(second), scans)
     for path in paths:
         _pad(path, size)
-    return _scan(spark, paths, schema)
+    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
+    if not tuned and size <= _UNSPLIT_BYTES_MAX and len(paths) == local_cores(spark):
+        return _scan(spark, paths, schema)
+    # A scan is split by the settings of the session that made it, whichever session runs it.
+    if spark not in _scanners:
+        scanner = spark.newSession()
+        for name, value in _TASK_PER_FILE.items():
+            scanner.conf.set(name, str(value))
+        _scanners[spark] = scanner
+    scan: Any = _scan(_scanners[spark], paths, schema)
+    jvm: Any = spark._jvm
+    plan = scan._jdf.queryExecution().analyzed()
+    moved = jvm.org.apache.spark.sql.classic.Dataset.ofRows(spark._jsparkSession, plan)
+    return cast("DataFrame", type(scan)(moved, spark))
 
 
 def _scan(spark: SparkSession, paths: Sequence[str], schema: StructType | str) -> DataFrame:

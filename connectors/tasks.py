@@ -42,7 +42,8 @@ def as_dataframe(
     from pyspark.sql.pandas.types import from_arrow_schema
 
     if table.nbytes >= COPY_BYTES_MIN:
-        columns = from_arrow_schema(table.schema) if schema is None else schema
+        # The session decides what a timestamp without a zone becomes, so those are not copied.
+        columns = schema or from_arrow_schema(table.schema, prefer_timestamp_ntz=False)
         if (copy := copy_table(spark, table, columns)) is not None:
             return copy
     chunks = Chunks(table.schema)

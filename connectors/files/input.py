@@ -539,9 +539,9 @@ class FileInput(Input):
         rejects = self._reader.rejects
         return rows, rejects if self._spark is None else as_dataframe(self._spark, rejects)
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over and forget the rows of the last read's DataFrame, if the driver has them."""
-        return self._reader.take_rows()
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        return self._reader.take_rows(frame)
 
     def record_count(self) -> int:
         """Return how many records the driver or the executors have read for this window."""

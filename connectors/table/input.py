@@ -134,7 +134,7 @@ class TableInput(Input):
         self._waiting: list[str] = []
         self._has_warned = False
         self._has_warned_of_position = False
-        self._rows: pyarrow.Table | None = None
+        self._made: tuple[Frame, pyarrow.Table] | None = None
 
     @property
     def _opened(self) -> InputContext:
@@ -339,20 +339,20 @@ class TableInput(Input):
         rows = rows.drop_columns(list(end.unlisted))
         if context.spark is None:
             return rows
-        self._rows = rows
-        return _frame(context.spark, rows)
+        self._made = _frame(context.spark, rows), rows
+        return self._made[0]
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over and forget the rows of the last read's DataFrame."""
-        rows, self._rows = self._rows, None
-        return rows
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        made, self._made = self._made, None
+        return made[1] if made is not None and made[0] is frame else None
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Note the newest window. Its plan's end is the whole position."""
-        self._rows = None
+        self._made = None
         for window_id, _ in windows:
             self._last_committed = max(window_id, self._last_committed or 0)
 
@@ -405,7 +405,7 @@ class TableInput(Input):
         """Close the connection. The input can be opened again."""
         self._read_ahead.cancel()
         self._source.close()
-        self._context = self._rows = None
+        self._context = self._made = None
 
 
 def _frame(spark: SparkSession, rows: pyarrow.Table) -> DataFrame:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
@@ -21,13 +22,38 @@ from connectors.files.reading.problems import Reporter
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4
+# The rows of Parquet and ORC can be far larger than their files.
+DECODED_BYTES_MAX = 256 * 2**20
+# Arrow decodes 64 MiB of text in about a second. A window that takes this long has records that
+# need Python, which only tasks run in parallel.
+CPU_S_MAX = 4.0
 
 # Batches of rows, and the lines left out, each after its range's path and start.
 _Decoded = tuple[list[pyarrow.RecordBatch], list[tuple[str, int, LeftOut]]]
 
 
-class TooLarge(Exception):
-    """The decoded rows exceed their limit."""
+class TooCostly(Exception):
+    """The window takes so much memory or time that tasks should read it."""
+
+
+class _Cost:
+    """The memory and the time that all threads have spent on one window."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._size_bytes, self._cpu_s = 0, 0.0
+
+    def limited(self, batches: Iterator[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
+        """Yield the batches until the window is TooCostly."""
+        since_s = time.thread_time()
+        for batch in batches:
+            with self._lock:
+                now_s = time.thread_time()
+                self._cpu_s, since_s = self._cpu_s + now_s - since_s, now_s
+                self._size_bytes += batch.nbytes
+                if self._size_bytes > DECODED_BYTES_MAX or self._cpu_s > CPU_S_MAX:
+                    raise TooCostly
+            yield batch
 
 
 def is_native(file_format: Format, schema: pyarrow.Schema | None) -> bool:
@@ -42,17 +68,16 @@ def decode_pieces(
     reporter: Reporter,
     checker: Checker,
     encoding_of: Callable[[FileRange, OpenFile], str | None],
-    bytes_max: float,
     *,
     in_threads: bool,
+    may_give_up: bool,
 ) -> _Decoded:
     """Decode the reporter's ranges. The result and the error are those of reading them in order."""
     # The checker, the reporter and the streams of compressed files have state.
     turn = threading.Lock()
-    size_bytes = 0
+    cost = _Cost()
 
     def decode(piece: FileRange) -> _Decoded:
-        nonlocal size_bytes
         batches: list[pyarrow.RecordBatch] = []
         lines: list[tuple[str, int, LeftOut]] = []
         own = replace(file_format, left_out=lines) if isinstance(file_format, Rows) else file_format
@@ -66,15 +91,9 @@ def decode_pieces(
                     return file.read(length, offset)
 
             read = file.read if file.codec is None else read_in_turn
+            decoded = own.with_encoding(encoding).decode(read, piece.path, piece.start, piece.end)
             try:
-                for batch in own.with_encoding(encoding).decode(
-                    read, piece.path, piece.start, piece.end
-                ):
-                    batches.append(batch)
-                    with turn:
-                        size_bytes += batch.get_total_buffer_size()
-                    if size_bytes > bytes_max:
-                        raise TooLarge
+                batches += cost.limited(decoded) if may_give_up else decoded
             except Stopped as stopped:
                 with turn:
                     raise reporter.error(stopped.problem, file, encoding) from None

@@ -24,7 +24,7 @@ from connectors.files.formats._typed import FileFault, LeftOut, TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.planning.planner import encoding_of
 from connectors.files.reading.checker import Checker
-from connectors.files.reading.in_driver import TooLarge, decode_pieces, is_native
+from connectors.files.reading.in_driver import TooCostly, decode_pieces, is_native
 from connectors.files.reading.left_out import LeftOutReport, Lines, summarised
 from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
 from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
@@ -49,8 +49,6 @@ DRIVER_BYTES_MAX = 2**20
 # For a local session, the driver decodes native formats up to this size. That saves seconds and a
 # gigabyte for Python workers, but the driver holds all rows for a moment, while tasks stream them.
 LOCAL_BYTES_MAX = 128 * 2**20
-# The same limit for the decoded rows, which for Parquet and ORC can be far larger than the files.
-DECODED_BYTES_MAX = 256 * 2**20
 
 # The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
 # four, 1.8 s in eight), but a window should keep several cores busy.
@@ -137,8 +135,8 @@ class Reader:
         self._ahead: tuple[Request, _Tables] | None = None
         self._lazy: tuple[Reporter, Checker] | None = None
         self._cached: DataFrame | None = None
-        self._rows: pyarrow.Table | None = None
-        self._overflowed_bytes = math.inf
+        self._made: tuple[Frame, pyarrow.Table] | None = None
+        self._too_costly_bytes = math.inf
         self._driver_records: int | None = 0
         self._driver_left_out: list[Lines] = []
         self._last: tuple[Reporter, Checker] | None = None
@@ -173,7 +171,7 @@ class Reader:
         if tables is not None and (frame := self._frame(spark, request, tables.rows)) is not None:
             logger.debug(message, request.name, len(request.pieces), "the driver")
             rows, self.rejects, self._driver_left_out = tables
-            self._rows = None if spark is None else rows
+            self._made = None if spark is None else (frame, rows)
             self._driver_records = len(rows) + len(self.rejects)
             return frame
         assert spark is not None
@@ -184,10 +182,10 @@ class Reader:
         self._driver_records = None
         return self._lazy_frame(spark, request, checker)
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over and forget the rows of the last read's DataFrame, if the driver has them."""
-        rows, self._rows = self._rows, None
-        return rows
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        made, self._made = self._made, None
+        return made[1] if made is not None and made[0] is frame else None
 
     def record_count(self) -> int:
         """Return how many records were read, including rejects and lines that were left out."""
@@ -252,7 +250,7 @@ class Reader:
     def release(self) -> None:
         """Free the data of the last window. Its frames read the files again if they are used."""
         cached = self._cached
-        self._cached = self._ahead = self._lazy = self._last = self._rows = None
+        self._cached = self._ahead = self._lazy = self._last = self._made = None
         if cached is not None:
             with suppress(Exception):  # a stopped session raises, but has no cache left either
                 cached.unpersist()
@@ -273,13 +271,13 @@ class Reader:
         if (
             self._may_copy(spark)
             and is_native(self._settings.format, request.schema)
-            and size_bytes <= min(LOCAL_BYTES_MAX, self._overflowed_bytes / 2)
+            and size_bytes <= min(LOCAL_BYTES_MAX, self._too_costly_bytes / 2)
             and is_copyable(columns := self._format(request).schema, _spark_schema(columns))
         ):
             try:
-                return self._tables(request, checker, window, DECODED_BYTES_MAX)
-            except TooLarge:
-                self._overflowed_bytes = size_bytes  # so that similar windows are not tried
+                return self._tables(request, checker, window, may_give_up=True)
+            except TooCostly:
+                self._too_costly_bytes = size_bytes  # so that similar windows are not tried
         return None
 
     def _frame(
@@ -334,9 +332,9 @@ class Reader:
         return Reporter(request.name, file_format, *where, inferred, request.widens_on_request)
 
     def _tables(
-        self, request: Request, checker: Checker, window: str | None, bytes_max: float = math.inf
+        self, request: Request, checker: Checker, window: str | None, *, may_give_up: bool = False
     ) -> _Tables:
-        """Read the ranges in the driver. Raise TooLarge once the rows exceed `bytes_max`."""
+        """Read the ranges in the driver. Raise TooCostly only if `may_give_up`."""
         file_format, reporter = self._format(request), self._reporter(request, window)
         settings = self._settings
         in_threads = (
@@ -345,7 +343,12 @@ class Reader:
             and sum(piece.length for piece in request.pieces) > DRIVER_BYTES_MAX
         )
         batches, lines = decode_pieces(
-            file_format, reporter, checker, self._encoding, bytes_max, in_threads=in_threads
+            file_format,
+            reporter,
+            checker,
+            self._encoding,
+            in_threads=in_threads,
+            may_give_up=may_give_up,
         )
         table = pyarrow.Table.from_batches(batches, file_format.schema)
         if not self._settings.sets_aside:

@@ -141,11 +141,15 @@ def test_spark_gets_the_same_values_in_any_time_zone(postgresql_url, tmp_path, s
     def transform(orders):
         types.update(orders.dtypes)
         assert bool(orders.inputFiles()) == (route == "parquet")
+        source = pipeline.inputs["orders"]
+        assert source.take_rows(orders).to_pylist() == expected
+        assert source.take_rows(orders) is None
         return orders
 
+    pipeline = copy.pipeline(transform)
     spark.conf.set("spark.sql.session.timeZone", "Europe/Berlin")
     try:
-        copy.pipeline(transform).run(spark, progress=False)
+        pipeline.run(spark, progress=False)
     finally:
         spark.conf.set("spark.sql.session.timeZone", "UTC")
     assert copy.rows == expected

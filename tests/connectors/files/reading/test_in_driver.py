@@ -1,0 +1,113 @@
+"""For a local session, the driver decodes large windows of native formats, in several threads."""
+
+import gzip
+import threading
+
+import pytest
+
+from connectors import FileInput, local_copy, tasks
+from connectors.files.formats.csv import Csv
+from connectors.files.planning import planner
+from connectors.files.read_errors import BadFileRecord
+from connectors.files.reading import in_driver
+from connectors.files.reading import reader as reading
+from windowed import Pipeline
+from windowed.testing import ListSink
+
+ROWS = [{"id": number, "name": f"name {number}"} for number in range(300)]
+
+
+@pytest.fixture(autouse=True)
+def _every_window_is_large(monkeypatch):
+    monkeypatch.setattr(reading, "DRIVER_BYTES_MAX", 0)
+    monkeypatch.setattr(reading, "COPY_BYTES_MIN", 0)
+    monkeypatch.setattr(tasks, "COPY_BYTES_MIN", 0)
+    monkeypatch.setattr(planner, "PART_BYTES", 500)
+    monkeypatch.setattr("os.cpu_count", lambda: 4)
+
+
+def csv_of(rows):
+    return "id,name\n" + "".join(f"{row['id']},{row['name']}\n" for row in rows)
+
+
+def pipeline_of(world, source, transform, sink):
+    log = world.folder.parent / "log"
+    return Pipeline("p", inputs={"rows": source}, transform=transform, sinks={"out": sink}, log=log)
+
+
+def run(world, spark, **arguments):
+    """Return the result, the sink's rows, and for each window what the input offered."""
+    usual = {"format": "csv", "schema": "id int, name string", "quiet_s": 0}
+    source, sink, offers = FileInput(world.folder, **usual | arguments), ListSink(), []
+
+    def transform(rows):
+        offers.append(source.take_rows(rows))
+        assert source.take_rows(rows) is None
+        assert spark is None or bool(rows.inputFiles()) == (offers[-1] is not None)
+        return rows
+
+    return pipeline_of(world, source, transform, sink).run(spark, progress=False), sink.rows, offers
+
+
+@pytest.mark.spark
+def test_a_local_session_needs_no_python_workers(spark, world):
+    world.write("a.csv", csv_of(ROWS[:200]) + "id,name\n")
+    world.write("b.csv.gz", gzip.compress(csv_of(ROWS[200:]).encode()))
+    result, rows, [offer] = run(world, spark)
+    assert rows == offer.to_pylist() == ROWS
+    assert result.records == 301
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize(
+    ("module", "limit"),
+    [
+        (reading, "LOCAL_BYTES_MAX"),
+        (in_driver, "DECODED_BYTES_MAX"),
+        (in_driver, "CPU_S_MAX"),
+        (local_copy, "COPY_BYTES_MAX"),
+    ],
+)
+def test_tasks_read_a_window_that_costs_too_much(spark, world, monkeypatch, module, limit):
+    monkeypatch.setattr(module, limit, -1)
+    world.write("a.csv", csv_of(ROWS))
+    result, rows, offers = run(world, spark)
+    assert (result.records, rows, offers) == (300, ROWS, [None])
+
+
+@pytest.mark.spark
+def test_the_rows_do_not_stand_for_a_frame_that_a_subclass_has_changed(spark, world):
+    class Filtered(FileInput):
+        def read(self, plan, skips):
+            return super().read(plan, skips).where("id < 2")
+
+    def transform(rows):
+        assert source.take_rows(rows) is None
+        return rows
+
+    world.write("a.csv", csv_of(ROWS))
+    source, sink = Filtered(world.folder, format="csv", quiet_s=0), ListSink()
+    assert pipeline_of(world, source, transform, sink).run(spark, progress=False).windows == 1
+    assert sink.rows == ROWS[:2]
+
+
+def test_threads_report_the_first_bad_record_even_if_they_find_it_last(world, monkeypatch):
+    records, later_failed = Csv.records, threading.Event()
+
+    def late(self, read, start, end):
+        assert start or later_failed.wait(60)
+        for decoded in records(self, read, start, end):
+            if decoded.bad:
+                later_failed.set()
+            yield decoded
+
+    monkeypatch.setattr(Csv, "records", late)
+    world.write("a.csv", csv_of(ROWS).replace("\n3,", "\nx,").replace("\n290,", "\ny,"))
+    with pytest.raises(BadFileRecord, match=r"a.csv, line 5\b"):
+        run(world, None)
+
+
+def test_threads_share_the_stream_of_a_compressed_file(world):
+    world.write("a.csv.gz", gzip.compress(csv_of(ROWS).encode()))
+    _, rows, offers = run(world, None, max_bytes_per_window=2000)
+    assert (rows, offers) == (ROWS, [None, None])
