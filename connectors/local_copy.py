@@ -47,8 +47,8 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
-# The JVM holds several copies of a task's result on their way to the driver. With one task for each
-# core, it took 200 MB more to collect windows of 64 MiB.
+# The JVM holds several copies of a task's result on their way to the driver. With two tasks for a
+# window of 64 MiB, up to 320 MB survived a garbage collection.
 _TASK_BYTES = 2**23
 # The JVM treats buffers from 512 KiB on as huge objects, for which its heap grows.
 _ROW_GROUP_BYTES = 400 * 2**10
