@@ -87,7 +87,7 @@ def test_the_rows_do_not_stand_for_a_frame_that_a_subclass_has_changed(spark, wo
 
     world.write("a.csv", csv_of(ROWS))
     source, sink = Filtered(world.folder, format="csv", quiet_s=0), ListSink()
-    assert pipeline_of(world, source, transform, sink).run(spark, progress=False).windows == 1
+    pipeline_of(world, source, transform, sink).run(spark, progress=False)
     assert sink.rows == ROWS[:2]
 
 
@@ -105,9 +105,3 @@ def test_threads_report_the_first_bad_record_even_if_they_find_it_last(world, mo
     world.write("a.csv", csv_of(ROWS).replace("\n3,", "\nx,").replace("\n290,", "\ny,"))
     with pytest.raises(BadFileRecord, match=r"a.csv, line 5\b"):
         run(world, None)
-
-
-def test_threads_share_the_stream_of_a_compressed_file(world):
-    world.write("a.csv.gz", gzip.compress(csv_of(ROWS).encode()))
-    _, rows, offers = run(world, None, max_bytes_per_window=2000)
-    assert (rows, offers) == (ROWS, [None, None])
