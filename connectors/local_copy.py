@@ -11,6 +11,7 @@ collector decides when the file is deleted, as it does for Spark's shuffle files
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import re
 import shutil
@@ -18,16 +19,20 @@ import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache, reduce
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+from weakref import WeakKeyDictionary
 
 import pyarrow
+from pyarrow import types
 
 from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
-    from pyspark.sql.types import StructType
+    from pyspark.sql.types import DataType, StructType
+
+logger = logging.getLogger(__name__)
 
 # Larger windows are not copied, because Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
@@ -42,6 +47,27 @@ _SPLIT_SETTINGS = (
     "spark.sql.files.minPartitionNum",
     "spark.sql.leafNodeDefaultParallelism",
 )
+# The JVM holds several copies of a task's result on their way to the driver. With two tasks for a
+# window of 64 MiB, up to 320 MB survived a garbage collection.
+_TASK_BYTES = 2**23
+# The JVM treats buffers from 512 KiB on as huge objects, for which its heap grows.
+_ROW_GROUP_BYTES = 400 * 2**10
+# The types that Spark reads from Parquet as it does from Arrow, besides decimals and timestamps.
+_PLAIN_TYPES = frozenset(
+    map(
+        pyarrow.type_for_alias,
+        ("bool", "int8", "int16", "int32", "int64", "float32", "float64", "date32", "string",
+         "large_string", "binary", "large_binary"),
+    )
+)  # fmt: skip
+# With these, each file is exactly one task.
+_TASK_PER_FILE = {
+    "spark.sql.files.maxPartitionBytes": 2**40,
+    "spark.sql.files.openCostInBytes": 2**40,
+    "spark.sql.sources.parallelPartitionDiscovery.threshold": 2**20,
+    "spark.sql.sources.useV1SourceList": "parquet",
+}
+_scanners: WeakKeyDictionary[SparkSession, SparkSession] = WeakKeyDictionary()
 _Task = TypeVar("_Task")
 
 
@@ -61,16 +87,63 @@ def can_copy(spark: SparkSession) -> bool:
     return default_reader and _cleaner(spark._jvm).make_room()
 
 
-def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame:
-    """Like `copy_tasks`, for a table without nested columns whose types in Spark are `schema`."""
+def is_copyable(columns: pyarrow.Schema, schema: StructType) -> bool:
+    """Tell whether a copy of these columns has the types of `schema` without any conversion."""
+    # Spark makes everything nullable that it reads from a file.
+    return (
+        columns.names == schema.names
+        and schema == schema.toNullable()
+        and all(map(_is_read_as, columns.types, (field.dataType for field in schema)))
+    )
+
+
+def _is_read_as(kind: pyarrow.DataType, wanted: DataType) -> bool:
+    from pyspark.sql.pandas.types import from_arrow_type
+    from pyspark.sql.types import ArrayType, MapType, StructType
+
+    if isinstance(wanted, StructType):
+        # Spark's reader ignores the case of names, and Parquet joins them with dots.
+        names = {name.upper().lower() for name in wanted.names if re.fullmatch("[^.`]+", name)}
+        is_clear = 0 < len(names) == len(wanted)
+        return is_clear and types.is_struct(kind) and is_copyable(pyarrow.schema(kind), wanted)
+    if isinstance(wanted, ArrayType):
+        return types.is_list(kind) and _is_read_as(kind.value_type, wanted.elementType)
+    if isinstance(wanted, MapType):
+        return (
+            types.is_map(kind)
+            and _is_read_as(kind.key_type, wanted.keyType)
+            and _is_read_as(kind.item_type, wanted.valueType)
+        )
+    is_known = (
+        kind in _PLAIN_TYPES
+        or (types.is_decimal128(kind) and 0 <= kind.scale <= kind.precision)
+        or (types.is_timestamp(kind) and kind.unit in ("ms", "us"))
+    )
+    return is_known and from_arrow_type(kind, prefer_timestamp_ntz=True) == wanted
+
+
+def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) -> DataFrame | None:
+    """Return the frame that `createDataFrame` would, or None if a copy cannot provide it."""
     from pyspark.sql.types import StructField, StructType
 
+    cores = local_cores(spark)
+    if not (cores and 0 < table.nbytes <= COPY_BYTES_MAX and is_copyable(table.schema, schema)):
+        return None
     # Spark's reader ignores the case of names, so two columns could be confused.
-    names = [f"c{at}" for at in range(table.num_columns)]
-    stored = StructType([StructField(name, schema[at].dataType) for at, name in enumerate(names)])
-    rows, share = table.rename_columns(names), -(-len(table) // local_cores(spark))
+    stored = StructType(
+        [StructField(f"c{at}", f.dataType, metadata=f.metadata) for at, f in enumerate(schema)]
+    )
+    count = cores * -(-table.nbytes // (cores * _TASK_BYTES))
+    rows, share = table.rename_columns(stored.names), -(-len(table) // count)
     tasks = [rows.slice(start, share) for start in range(0, len(rows), share)]
-    return copy_tasks(spark, tasks, _write_table, stored)[0].toDF(*table.column_names)
+    try:
+        if not can_copy(spark):
+            return None
+        frame = copy_tasks(spark, tasks, _write_table, stored)[0].toDF(*schema.names)
+    except (OSError, pyarrow.ArrowException) as error:
+        logger.warning("Spark gets this window more slowly, as a temporary copy failed: %s", error)
+        return None
+    return frame if frame.schema == schema else None
 
 
 def copy_tasks(
@@ -86,7 +159,7 @@ def copy_tasks(
     stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
     paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
-        with ThreadPoolExecutor(len(tasks)) as pool:
+        with ThreadPoolExecutor(local_cores(spark)) as pool:
             rows = sum(pool.map(write, paths, tasks))
         pyarrow.default_memory_pool().release_unused()  # it would keep 25 MB for each thread
         return _read_in_order(spark, paths, schema), rows
@@ -145,7 +218,10 @@ def _write_table(path: str, table: pyarrow.Table) -> int:
     from pyarrow.parquet import write_table
 
     options = {"compression": "none", "use_dictionary": False, "write_statistics": False}
-    write_table(table, path, store_decimal_as_integer=True, **options)
+    # Each column of a group has a cost of its own, so the groups of a wide table are larger.
+    group_bytes = max(_ROW_GROUP_BYTES, table.num_columns * 2**14)
+    group_rows = max(1, len(table) * group_bytes // max(1, table.nbytes))
+    write_table(table, path, group_rows, store_decimal_as_integer=True, **options)
     return len(table)
 
 
@@ -157,19 +233,30 @@ def _read_in_order(
     That sort is stable, and starts from the order of the paths however Spark has listed them.
     """
     size = max(map(os.path.getsize, paths))
-    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
-    if tuned or size > _UNSPLIT_BYTES_MAX or len(paths) < local_cores(spark):
-        scans = [_scan(spark, [path], schema) for path in paths]
-        return reduce(lambda first, second: first.union(second), scans)
     for path in paths:
         _pad(path, size)
-    return _scan(spark, paths, schema)
+    tuned = any(spark.conf.get(name, None) for name in _SPLIT_SETTINGS)
+    if not tuned and size <= _UNSPLIT_BYTES_MAX and len(paths) == local_cores(spark):
+        return _scan(spark, paths, schema)
+    # A scan is split by the settings of the session that made it, whichever session runs it.
+    if spark not in _scanners:
+        scanner = spark.newSession()
+        for name, value in _TASK_PER_FILE.items():
+            scanner.conf.set(name, str(value))
+        _scanners[spark] = scanner
+    scan: Any = _scan(_scanners[spark], paths, schema)
+    jvm: Any = spark._jvm
+    plan = scan._jdf.queryExecution().analyzed()
+    moved = jvm.org.apache.spark.sql.classic.Dataset.ofRows(spark._jsparkSession, plan)
+    return cast("DataFrame", type(scan)(moved, spark))
 
 
 def _scan(spark: SparkSession, paths: Sequence[str], schema: StructType | str) -> DataFrame:
     reader = spark.read.schema(schema).option("datetimeRebaseMode", "CORRECTED")
     # Whatever the session says, a lost copy must fail the job instead of giving fewer rows.
     reader = reader.options(ignoreMissingFiles=False, ignoreCorruptFiles=False)
+    # Parquet's own filter, which a session can enable, would tell -0.0 from 0.0.
+    reader = reader.option("parquet.filter.record-level.enabled", "false")
     urls = ["file://" + re.sub(r"[][{}*?\\]", r"\\\g<0>", path) for path in paths]
     scan = reader.parquet(*urls)
     _cleaner(spark._jvm).track(scan, paths)

@@ -1,0 +1,108 @@
+"""Decodes a window's ranges in the driver, in several threads where that is faster."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pyarrow
+
+from connectors.files.filesystems.base import OpenFile
+from connectors.files.formats import Format
+from connectors.files.formats._rows import Rows, Stopped
+from connectors.files.formats._typed import LeftOut
+from connectors.files.planning.index import FileRange
+from connectors.files.reading.checker import Checker
+from connectors.files.reading.problems import Reporter
+
+# As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
+THREADS_MAX = 4
+# The rows of Parquet and ORC can be far larger than their files.
+DECODED_BYTES_MAX = 256 * 2**20
+# Arrow decodes 64 MiB of text in about a second. A window that takes this long has records that
+# need Python, which only tasks run in parallel.
+CPU_S_MAX = 4.0
+
+# Batches of rows, and the lines left out, each after its range's path and start.
+_Decoded = tuple[list[pyarrow.RecordBatch], list[tuple[str, int, LeftOut]]]
+
+
+class TooCostly(Exception):
+    """The window takes so much memory or time that tasks should read it."""
+
+
+class _Cost:
+    """The memory and the time that all threads have spent on one window."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._size_bytes, self._cpu_s = 0, 0.0
+
+    def limited(self, batches: Iterator[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
+        """Yield the batches until the window is TooCostly."""
+        since_s = time.thread_time()
+        for batch in batches:
+            with self._lock:
+                now_s = time.thread_time()
+                self._cpu_s, since_s = self._cpu_s + now_s - since_s, now_s
+                self._size_bytes += batch.nbytes
+                if self._size_bytes > DECODED_BYTES_MAX or self._cpu_s > CPU_S_MAX:
+                    raise TooCostly
+            yield batch
+
+
+def is_native(file_format: Format, schema: pyarrow.Schema | None) -> bool:
+    """Tell whether Arrow does most of the decoding, so that threads can share the work."""
+    if file_format.name == "json":
+        return schema is not None and not any(map(pyarrow.types.is_nested, schema.types))
+    return file_format.name in ("csv", "orc", "parquet")
+
+
+def decode_pieces(
+    file_format: Format,
+    reporter: Reporter,
+    checker: Checker,
+    encoding_of: Callable[[FileRange, OpenFile], str | None],
+    *,
+    in_threads: bool,
+    may_give_up: bool,
+) -> _Decoded:
+    """Decode the reporter's ranges. The result and the error are those of reading them in order."""
+    # The checker, the reporter and the streams of compressed files have state.
+    turn = threading.Lock()
+    cost = _Cost()
+
+    def decode(piece: FileRange) -> _Decoded:
+        batches: list[pyarrow.RecordBatch] = []
+        lines: list[tuple[str, int, LeftOut]] = []
+        own = replace(file_format, left_out=lines) if isinstance(file_format, Rows) else file_format
+        with ExitStack() as stack:
+            with turn:
+                file = stack.enter_context(checker.open(piece))
+                encoding = encoding_of(piece, file)
+
+            def read_in_turn(length: int, offset: int) -> bytes:
+                with turn:
+                    return file.read(length, offset)
+
+            read = file.read if file.codec is None else read_in_turn
+            decoded = own.with_encoding(encoding).decode(read, piece.path, piece.start, piece.end)
+            try:
+                batches += cost.limited(decoded) if may_give_up else decoded
+            except Stopped as stopped:
+                with turn:
+                    raise reporter.error(stopped.problem, file, encoding) from None
+        return batches, lines
+
+    threads = min(THREADS_MAX, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
+    if threads > 1:
+        with ThreadPoolExecutor(threads, "windowed-decode") as pool:
+            parts = list(pool.map(decode, reporter.pieces))
+    else:
+        parts = list(map(decode, reporter.pieces))
+    return [b for batches, _ in parts for b in batches], [n for _, lines in parts for n in lines]
