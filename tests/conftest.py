@@ -140,6 +140,15 @@ def spark(
     session.stop()
 
 
+@pytest.fixture
+def small_results(spark: SparkSession) -> Iterator[None]:
+    """Fail any job of the shared session whose tasks return more than 256 KiB to the driver."""
+    settings = spark._jsc.sc().conf()
+    settings.set("spark.driver.maxResultSize", "256k")
+    yield
+    settings.remove("spark.driver.maxResultSize")
+
+
 def _start(folder: Path, jars: str) -> SparkSession:
     from windowed import local_session
 

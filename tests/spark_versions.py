@@ -28,7 +28,9 @@ _CORE = {
     "connectors/files/reading/test_readers.py": [],
     "connectors/files/reading/test_record_count.py": [],
     "windowlog/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
+    "windowlog/access/test_spark_batches.py": [],
     "windowed/spark/test_frames.py": [],
+    "windowed/recorded/test_large.py": [],
     "windowed/spark/test_session.py": [
         "test_the_active_session_takes_sql_settings_and_warns_of_the_others",
         "test_the_options_for_a_short_life_are_opt_in_and_not_left_in_the_environment",

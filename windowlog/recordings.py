@@ -18,6 +18,7 @@ from typing import Any
 import pyarrow
 
 from windowlog import codec, records
+from windowlog.access.spill import Spill
 from windowlog.contracts import Recorder, Storage
 from windowlog.errors import Fenced, RecordingLost, RecordNotFound, RecordTorn
 from windowlog.values import Json
@@ -66,8 +67,8 @@ class Recordings:
         return names
 
     def read(self, names: list[str]) -> pyarrow.Table:
-        """Return the rows that `write` stored, or raise RecordingLost."""
-        return pyarrow.concat_tables(map(self._read_piece, names))
+        """Return the rows that `write` stored, or raise RecordingLost. Many are kept on disk."""
+        return Spill(map(self._read_piece, names)).table()
 
     def _read_piece(self, name: str) -> pyarrow.Table:
         window_id = records.staged_window(name)

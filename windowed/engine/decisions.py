@@ -14,7 +14,7 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, reduce
 from operator import ne
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +24,9 @@ from windowed.run_errors import DecisionRefused
 from windowed.spark.frames import arrow_schema, cached, convertible
 from windowed.spark.plans import shared_parts
 from windowed.state import Made, NextState, State
+from windowlog.access.spark import is_connect
+from windowlog.access.spark_batches import consume_batches
+from windowlog.access.spill import Spill
 from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
 
 if TYPE_CHECKING:
@@ -37,6 +40,8 @@ _TASK_BYTES = 32 * 2**20
 _CHANGES = ("replacement", "put", "delete")
 # In a sink's mark, stands for a ledger entry that is absent. It equals nothing, not even itself.
 NO_MARK = ""
+# By Spark's schema as JSON. Finding one costs a query plan.
+_arrow_schemas: dict[str, pyarrow.Schema] = {}
 
 
 @dataclass(frozen=True)
@@ -49,12 +54,40 @@ class _Rows:
     def as_frame(self, spark: SparkSession | None) -> Frame:
         if spark is None:
             return self.table
+        from pyspark import StorageLevel
         from pyspark.sql.types import StructType
 
         # Spark rejects a table that has no batches.
         table = self.table if len(self.table) else self.table.schema.empty_table()
         schema = None if self.schema is None else StructType.fromJson(json.loads(self.schema))
-        return spark.createDataFrame(table, schema).coalesce(1 + table.nbytes // _TASK_BYTES)
+        if is_connect(spark) or table.nbytes <= 2 * _TASK_BYTES:
+            return spark.createDataFrame(table, schema).coalesce(1 + table.nbytes // _TASK_BYTES)
+        # Such a frame has its rows in the heap, so each part moves to the executors' disks before
+        # the next is made. A part has two partitions, as a union would merge single ones.
+        parts = (
+            spark.createDataFrame(part, schema)
+            .coalesce(2)
+            .localCheckpoint(storageLevel=StorageLevel.DISK_ONLY)
+            for part in _parts(table, 2 * _TASK_BYTES)
+        )
+        return reduce(lambda first, second: first.union(second), parts)
+
+
+def _spilled(batches: Iterator[pyarrow.RecordBatch]) -> Spill:
+    return Spill(pyarrow.Table.from_batches([batch]) for batch in batches)
+
+
+def _parts(table: pyarrow.Table, size_bytes: int) -> Iterator[pyarrow.Table]:
+    """Cut a table into parts of about this size, or of one row if that is larger."""
+    count = min(len(table), -(-table.nbytes // size_bytes))
+    if count <= 1:
+        yield table
+        return
+    length = -(-len(table) // count)
+    for start in range(0, len(table), length):
+        # Rows differ in size, so each slice is checked again.
+        part = table.slice(start, length)
+        yield from _parts(part, size_bytes) if part.nbytes > size_bytes * 1.25 else [part]
 
 
 class _Unfit(Exception):
@@ -91,7 +124,7 @@ class TwoPhases:
         self._stands_for: dict[str, str] = {}
 
     def compute(self, made: Made) -> None:
-        """Compute each distinct frame once, into the driver's memory."""
+        """Compute each distinct frame once, into the driver's memory or a temporary file."""
         frames: dict[int, Frame] = {}
 
         def number(frame: Frame) -> int:
@@ -115,13 +148,13 @@ class TwoPhases:
         if isinstance(frame, pyarrow.Table):
             return _Rows(frame, None)
         frame = convertible(frame)
-        try:
-            # A frame whose plan was already optimized ignores later caches, but its copy does not.
-            table = (frame if alone else frame.alias("recorded")).toArrow()
-        except Exception:
-            arrow_schema(frame, self._recordings.pipeline)  # It names a column of the wrong type.
-            raise
-        return _Rows(table, frame.schema.json())
+        columns = frame.schema.json()
+        if columns not in _arrow_schemas:
+            _arrow_schemas[columns] = arrow_schema(frame, self._recordings.pipeline)
+        schema = _arrow_schemas[columns]
+        # A frame whose plan was already optimized ignores later caches, but its copy does not.
+        spill = consume_batches(frame if alone else frame.alias("recorded"), schema, _spilled)
+        return _Rows(spill.table() if spill.row_count else schema.empty_table(), columns)
 
     def decide(self, marks: Mapping[str, Sequence[str]] | None = None) -> None:
         """Store the computed rows, then the decision. Raises Fenced if another driver was first.

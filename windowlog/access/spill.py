@@ -1,0 +1,92 @@
+"""Keeps Arrow batches in memory while they are few, and otherwise in a temporary file.
+
+The file has no name, so the operating system frees it when the process ends, also after a kill.
+"""
+
+from __future__ import annotations
+
+import mmap
+import tempfile
+import weakref
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import IO
+
+import pyarrow
+
+MEMORY_BYTES = 32 * 2**20
+
+
+class Spill:
+    """A sequence of tables, which can be read any number of times.
+
+    Example:
+        >>> spill = Spill([pyarrow.table({"n": [1, 2]}), pyarrow.table({"n": [3]})])
+        >>> [len(rows) for rows in spill], spill.table()["n"].to_pylist()
+        ([2, 1], [1, 2, 3])
+    """
+
+    def __init__(self, tables: Iterable[pyarrow.Table] = ()) -> None:
+        self.row_count = self.size_bytes = 0
+        self._in_memory: list[pyarrow.Table] = []
+        self._file: IO[bytes] | None = None
+        # Each table is an Arrow stream in the file. These are their offsets and lengths.
+        self._places: list[tuple[int, int]] = []
+        for rows in tables:
+            self.add(rows)
+
+    def add(self, rows: pyarrow.Table) -> None:
+        """Append a table. Raises OSError if the temporary folder is full."""
+        self.row_count += len(rows)
+        self.size_bytes += rows.nbytes
+        self._in_memory.append(rows)
+        if self._file is None and self.size_bytes > MEMORY_BYTES:
+            # Where no folder is writable, the rows stay in memory.
+            with suppress(OSError):
+                self._file = tempfile.TemporaryFile(prefix="windowed-rows-")  # noqa: SIM115
+                weakref.finalize(self, _close, self._file)
+        while self._file is not None and self._in_memory:
+            self._write(self._file, self._in_memory.pop(0))
+
+    def _write(self, file: IO[bytes], rows: pyarrow.Table) -> None:
+        try:
+            start = file.seek(0, 2)
+            with pyarrow.ipc.new_stream(file, rows.schema) as writer:
+                writer.write_table(rows)
+            file.flush()
+        except OSError as error:
+            error.add_note(
+                f"A window's rows, {self.size_bytes:,} bytes so far, could not be kept in"
+                f" {tempfile.gettempdir()}. Free space there, set TMPDIR to a larger folder, or"
+                " make the windows smaller."
+            )
+            raise
+        self._places.append((start, file.tell() - start))
+
+    def __iter__(self) -> Iterator[pyarrow.Table]:
+        """Yield the tables in order, reading one at a time."""
+        if self._file is not None:
+            for start, length in self._places:
+                self._file.seek(start)
+                yield _decoded(self._file.read(length))
+        yield from self._in_memory
+
+    def table(self) -> pyarrow.Table:
+        """Return at least one table, all of one schema, as one.
+
+        The file is mapped, so its pages are cache that the operating system can drop at any time.
+        It lasts as long as the result or any part of it.
+        """
+        if self._file is None:
+            return pyarrow.concat_tables(self._in_memory)
+        data = pyarrow.py_buffer(mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ))
+        return pyarrow.concat_tables(_decoded(data.slice(*place)) for place in self._places)
+
+
+def _decoded(stream: bytes | pyarrow.Buffer) -> pyarrow.Table:
+    return pyarrow.ipc.open_stream(stream).read_all()
+
+
+def _close(file: IO[bytes]) -> None:
+    with suppress(OSError):  # On a full disk, it tries to write its buffer once more.
+        file.close()
