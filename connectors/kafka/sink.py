@@ -30,6 +30,7 @@ from connectors.kafka.writing.producers import (
     why_not_fast,
 )
 from connectors.kafka.writing.transaction import Move, Transactions
+from windowlog.access.spark_batches import consume_batches
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone, warn
@@ -80,7 +81,7 @@ class KafkaSink(Sink):
     Consumers with `isolation.level=read_committed` get every record exactly once. The columns are
     those of Spark's Kafka sink: `value`, and optionally `key`, `headers`, `topic`, `partition` and
     `timestamp`. A NULL value is a tombstone. Keys go to the same partitions as in Java, in
-    the frame's order. A window must fit in the driver's memory. See docs/kafka_sink.md.
+    the frame's order. A large window waits in a temporary file. See docs/kafka_sink.md.
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
@@ -203,7 +204,7 @@ class KafkaSink(Sink):
         self._opened().prepare(schema)
 
     def stage(self, window: Window, frame: Frame) -> None:
-        """Collect and encode the rows, and check them against their topics. Sends nothing."""
+        """Encode the rows batch by batch, and check them against their topics. Sends nothing."""
         self._opened().stage(window, frame)
 
     def hold(self, window: Window) -> None:
@@ -378,9 +379,9 @@ class _Run:
     def stage(self, window: Window, frame: Frame) -> None:
         assert self._encoder is not None, "prepare comes before stage"
         self.staged = None
-        batches = (frame if isinstance(frame, pyarrow.Table) else frame.toArrow()).to_batches()
+        encode = partial(self._encoder.encode, encodings=self._encodings)
         try:
-            records = self._encoder.encode(batches, self._encodings)
+            records = consume_batches(frame, self._encoder.schema, encode)
         except BadRecordError as error:
             raise self._unsuitable(window.id, str(error), _CORRECT) from None
         self._check_topics(window, records)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import repeat
 from typing import Any, TypeAlias
@@ -14,6 +14,7 @@ from pyarrow import types
 
 from connectors.kafka.registry.avro_schemas import id_header
 from connectors.kafka.writing.producers import Record
+from windowlog.access.spill import Spill
 
 # For "key" and "value", the function that encodes a column. Without one it is sent as it is.
 Encodings: TypeAlias = Mapping[str, Callable[[Any], Any]]
@@ -44,12 +45,13 @@ class Records:
     """A window's records, in pieces with some of the columns of METADATA and `value`.
 
     Attributes:
+        pieces: The records in order. Those of a large window are on disk.
         partitions: For each topic that gets records, the highest partition that one names, or -1.
         largest: For each such topic, the bytes of its largest record and that record's key.
         oldest_ms: For each topic that gets records with a timestamp, the earliest one.
     """
 
-    pieces: list[pyarrow.Table] = field(default_factory=list)
+    pieces: Spill = field(default_factory=Spill)
     partitions: dict[str, int] = field(default_factory=dict)
     largest: dict[str, tuple[int, bytes | None]] = field(default_factory=dict)
     oldest_ms: dict[str, int] = field(default_factory=dict)
@@ -57,12 +59,12 @@ class Records:
     @property
     def count(self) -> int:
         """The number of records."""
-        return sum(map(len, self.pieces))
+        return self.pieces.row_count
 
     @property
     def size_bytes(self) -> int:
-        """Their size in memory."""
-        return sum(piece.nbytes for piece in self.pieces)
+        """Their size as Arrow columns."""
+        return self.pieces.size_bytes
 
 
 class Encoder:
@@ -81,7 +83,7 @@ class Encoder:
         metadata: Collection[str] | None,
         encoded: Collection[str],
     ) -> None:
-        self._schema, self._topic, self._metadata = schema, topic, metadata
+        self.schema, self._topic, self._metadata = schema, topic, metadata
         self._encoded, self._is_key_encoded = "value" in encoded, "key" in encoded
         roles = {*(METADATA if metadata is None else metadata), "topic"}
         # If the sink has a topic, a column of that name is ordinary data.
@@ -98,7 +100,7 @@ class Encoder:
 
     def findings(self) -> Iterator[str]:
         """Yield the reasons why these columns cannot become records."""
-        counts = Counter(name.lower() for name in self._schema.names)
+        counts = Counter(name.lower() for name in self.schema.names)
         if repeated := [name for name, count in counts.items() if count > 1]:
             yield f"several columns are named {repeated[0]!r}"
             return
@@ -117,7 +119,7 @@ class Encoder:
                 yield f"there is no column {role!r}, which {argument} needs"
         plain = {"value": self._rest[0]} if self._rest and not self._encoded else {}
         for role, name in (self._envelope | plain).items():
-            kind = self._schema.field(name).type
+            kind = self.schema.field(name).type
             if (wanted := _misfit(role, kind)) and not (role == "key" and self._is_key_encoded):
                 yield f"column {name!r} is {kind}, but must be {wanted}{self._other_ways(role)}"
 
@@ -147,7 +149,7 @@ class Encoder:
         """Return KafkaInput's columns of origin if they alone put a struct `value` into another."""
         others = [name for name in self._rest if name.lower() != "value"]
         is_origin = {name.lower() for name in others} <= _KAFKA_ORIGIN | _ONLY_METADATA
-        value = [self._schema.field(name).type for name in self._rest if name not in others]
+        value = [self.schema.field(name).type for name in self._rest if name not in others]
         return others if is_origin and any(map(types.is_struct, value)) else []
 
     def dropped(self) -> list[str]:
@@ -160,32 +162,33 @@ class Encoder:
     @property
     def key_type(self) -> pyarrow.DataType:
         """The type of the column `key`."""
-        return self._schema.field(self._envelope["key"]).type
+        return self.schema.field(self._envelope["key"]).type
 
     @property
     def value_type(self) -> pyarrow.DataType:
         """The type of what is encoded. A struct `value` stands for itself, so it can be NULL."""
-        fields = [self._schema.field(name) for name in self._rest]
+        fields = [self.schema.field(name) for name in self._rest]
         return fields[0].type if self._is_whole(self._rest) else pyarrow.struct(fields)
 
     def _is_whole(self, names: list[str]) -> bool:
         is_value = [name.lower() for name in names] == ["value"]
-        return is_value and (not self._encoded or types.is_struct(self._schema.field(*names).type))
+        return is_value and (not self._encoded or types.is_struct(self.schema.field(*names).type))
 
-    def encode(self, batches: list[pyarrow.RecordBatch], encodings: Encodings) -> Records:
-        """Return the records of these rows, emptying the list so that their memory is freed."""
+    def encode(self, batches: Iterable[pyarrow.RecordBatch], encodings: Encodings) -> Records:
+        """Return the records of these rows, with only one piece in memory if there are many."""
         records, waiting = Records(), list[pyarrow.RecordBatch]()
-        batches.reverse()
-        while batches:
-            for rows in _sliced(batches.pop()):
+        for batch in batches:
+            for rows in _sliced(batch):
                 piece = self._piece(rows, encodings)
                 self._measure(piece, records)
                 both = [*waiting, piece]
-                if sum(map(len, both)) > PIECE_RECORDS or sum(b.nbytes for b in both) > PIECE_BYTES:
-                    records.pieces += _merged(waiting)
+                count, size_bytes = sum(map(len, both)), sum(each.nbytes for each in both)
+                if waiting and (count > PIECE_RECORDS or size_bytes > PIECE_BYTES):
+                    records.pieces.add(pyarrow.Table.from_batches(waiting))
                     waiting = []
                 waiting.append(piece)
-        records.pieces += _merged(waiting)
+        if waiting:
+            records.pieces.add(pyarrow.Table.from_batches(waiting))
         return records
 
     def _piece(self, rows: pyarrow.RecordBatch, encodings: Encodings) -> pyarrow.RecordBatch:
@@ -254,11 +257,6 @@ def _sliced(rows: pyarrow.RecordBatch) -> Iterator[pyarrow.RecordBatch]:
         # A slice of a nested column still has all the items of the others, and a copy has not.
         positions = range(start, min(start + count, len(rows)))
         yield rows if len(positions) == len(rows) else rows.take(pyarrow.array(positions))
-
-
-def _merged(pieces: list[pyarrow.RecordBatch]) -> list[pyarrow.Table]:
-    """Join them without a copy, which would double the driver's memory."""
-    return [pyarrow.Table.from_batches(pieces)] if pieces else []
 
 
 def _cast(role: str, values: pyarrow.Array) -> pyarrow.Array:

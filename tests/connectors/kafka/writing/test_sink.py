@@ -147,6 +147,25 @@ def test_keys_go_where_javas_producer_sends_them_and_keep_their_order(spark, bro
 
 
 @pytest.mark.spark
+def test_a_large_window_waits_on_disk_and_keeps_its_order(spark, plain, small_results, monkeypatch):
+    monkeypatch.setattr("windowlog.access.spill.MEMORY_BYTES", 2**16)
+    monkeypatch.setattr("windowlog.access.spark_batches.FEW_ROWS", 10)
+    monkeypatch.setattr("connectors.kafka.writing.encode.PIECE_RECORDS", 100)
+    frame = spark.range(1000, numPartitions=3).selectExpr("id", "repeat('x', 1000) AS text")
+    story = Story(plain.sink(value="json"))
+    sink, window = story.open(story.sink), story.window()
+    sink.adopt(None, story.beginning)
+    sink.prepare(frame.limit(0).toArrow().schema)
+    before = pyarrow.total_allocated_bytes()
+    sink.stage(window, frame)
+    assert pyarrow.total_allocated_bytes() - before < 100_000
+    assert plain.broker.ends(plain.topic) == [0]
+    sink.hold(window)
+    sink.close()
+    assert [json.loads(value)["id"] for value in plain.values()] == list(range(1000))
+
+
+@pytest.mark.spark
 def test_a_stream_skips_the_batch_that_spark_repeats(spark, plain, tmp_path):
     source, checkpoint = tmp_path / "in", tmp_path / "checkpoint"
     source.mkdir()
