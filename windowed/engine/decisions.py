@@ -10,6 +10,7 @@ next attempt computes the window again.
 
 from __future__ import annotations
 
+import gc
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -24,8 +25,7 @@ from windowed.run_errors import DecisionRefused
 from windowed.spark.frames import arrow_schema, cached, convertible
 from windowed.spark.plans import shared_parts
 from windowed.state import Made, NextState, State
-from windowlog.access.spark import is_connect
-from windowlog.access.spark_batches import consume_batches
+from windowlog.access.spark_batches import consume_batches, fits_heap
 from windowlog.access.spill import Spill
 from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
 
@@ -60,16 +60,17 @@ class _Rows:
         # Spark rejects a table that has no batches.
         table = self.table if len(self.table) else self.table.schema.empty_table()
         schema = None if self.schema is None else StructType.fromJson(json.loads(self.schema))
-        if is_connect(spark) or table.nbytes <= 2 * _TASK_BYTES:
+        if table.nbytes <= _TASK_BYTES or fits_heap(spark, table.nbytes):
             return spark.createDataFrame(table, schema).coalesce(1 + table.nbytes // _TASK_BYTES)
         # Such a frame has its rows in the heap, so each part moves to the executors' disks before
-        # the next is made. A part has two partitions, as a union would merge single ones.
-        parts = (
-            spark.createDataFrame(part, schema)
-            .coalesce(2)
-            .localCheckpoint(storageLevel=StorageLevel.DISK_ONLY)
-            for part in _parts(table, 2 * _TASK_BYTES)
-        )
+        # the next is made. That takes about three times as long.
+        parts = []
+        for rows in _parts(table, 2 * _TASK_BYTES):
+            # A union would merge the parts into one task if each had a single partition.
+            part = spark.createDataFrame(rows, schema).coalesce(2)
+            parts.append(part.localCheckpoint(storageLevel=StorageLevel.DISK_ONLY))
+            del part
+            gc.collect()  # Py4J's handles are in reference cycles, and keep the rows in the heap.
         return reduce(lambda first, second: first.union(second), parts)
 
 

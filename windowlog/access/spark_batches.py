@@ -30,6 +30,8 @@ _Result = TypeVar("_Result")
 
 # This is one batch by Spark's default, and `toArrow` brings it some milliseconds sooner.
 FEW_ROWS = 10_000
+# Spark copies rows for its tasks, and a window may have several frames.
+HEAP_SHARE = 1 / 8
 # After these, `toArrow` is used, which does not need an executor once its tasks have ended.
 _ATTEMPTS = 2
 _LARGE_TYPES = "spark.sql.execution.arrow.useLargeVarTypes"
@@ -41,6 +43,17 @@ def _is_classic(frame: Any) -> bool:
     if type(frame).__module__ != "pyspark.sql.classic.dataframe":
         return False
     return bool(import_module("pyspark").__version__.startswith("4."))
+
+
+def fits_heap(spark: Any, size_bytes: int) -> bool:
+    """Tell whether the JVM has room for so many bytes of rows. True if it cannot be asked."""
+    if is_connect(spark):
+        return True
+    try:
+        heap_bytes = int(spark._jvm.java.lang.Runtime.getRuntime().maxMemory())
+    except import_module("py4j.protocol").Py4JError:  # A managed service may forbid the call.
+        return True
+    return size_bytes <= heap_bytes * HEAP_SHARE
 
 
 def consume_batches(

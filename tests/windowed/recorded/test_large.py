@@ -10,7 +10,7 @@ from tests.windowed.recorded.test_spark import TYPES, pipeline
 from windowed.engine import decisions
 from windowed.testing import Crash, ListSink
 from windowlog import recordings
-from windowlog.access import spill
+from windowlog.access import spark_batches, spill
 
 pytestmark = pytest.mark.spark
 
@@ -67,6 +67,7 @@ def test_rows_go_back_to_spark_in_parts_and_keep_their_order(spark, tmp_path, mo
 
     _, whole = written("whole")
     monkeypatch.setattr(decisions, "_TASK_BYTES", 2**14)
+    monkeypatch.setattr(spark_batches, "HEAP_SHARE", 0)
     monkeypatch.setattr(spark, "createDataFrame", measured)
     file_count, in_parts = written("parts")
     assert in_parts == whole
