@@ -117,11 +117,7 @@ class _BlockLost(Exception):
 def _from_blocks(frame: Any) -> Generator[pyarrow.RecordBatch, None, None]:
     spark = frame.sparkSession
     manager = spark._jsc.sc().env().blockManager()
-    is_large = spark.conf.get(_LARGE_TYPES).lower() == "true"
-    # The time zone is only a label, and the batches do not contain it.
-    describe = _class(spark, "sql.util.ArrowUtils").toArrowSchema
-    message = describe(frame._jdf.schema(), "UTC", False, is_large).serializeAsMessage()
-    schema = pyarrow.ipc.read_schema(pyarrow.py_buffer(message))
+    schema = _schema_in_jvm(frame)
     stored: list[Any] = []
 
     def store() -> None:
@@ -145,6 +141,18 @@ def _from_blocks(frame: Any) -> Generator[pyarrow.RecordBatch, None, None]:
     finally:
         with suppress(Exception):  # The JVM may be gone, and the first error says more.
             stored[0].unpersist(False)
+
+
+def _schema_in_jvm(frame: Any) -> pyarrow.Schema:
+    """Return the schema of Spark's batches. The time zone is only a label."""
+    spark, columns = frame.sparkSession, frame._jdf.schema()
+    is_large = spark.conf.get(_LARGE_TYPES).lower() == "true"
+    describe = _class(spark, "sql.util.ArrowUtils").toArrowSchema
+    try:
+        schema = describe(columns, "UTC", False, is_large)
+    except import_module("py4j.protocol").Py4JError:  # Spark 4.3 has no flag for repeated names.
+        schema = describe(columns, "UTC", is_large)
+    return pyarrow.ipc.read_schema(pyarrow.py_buffer(schema.serializeAsMessage()))
 
 
 def _class(spark: Any, name: str) -> Any:
