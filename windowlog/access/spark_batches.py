@@ -5,8 +5,8 @@ results count against `spark.driver.maxResultSize`. `toLocalIterator` also holds
 computes only one at a time. So here the tasks store their batches as blocks on their own disks, and
 the driver reads the blocks in order.
 
-That needs internals of a classic session of Spark 4. A Spark Connect server sends its batches in
-order, but collects them as `toArrow` does. Any other session falls back to `toArrow`.
+That needs internals of a classic session of Spark 4. Any other, such as Spark Connect, falls back
+to `toArrow`.
 """
 
 from __future__ import annotations
@@ -66,9 +66,6 @@ def consume_batches(
     """
     if isinstance(frame, pyarrow.Table):
         return consume(iter(frame.to_batches()))
-    if schema.names and is_connect(frame):
-        with closing(_from_server(frame)) as batches:
-            return consume(_labelled(batches, schema))
     for _ in range(_ATTEMPTS if schema.names and _needs_blocks(frame) else 0):
         try:
             with closing(_from_blocks(frame)) as batches:
@@ -83,15 +80,6 @@ def _labelled(batches: _Batches, schema: pyarrow.Schema) -> _Batches:
     """Spark's own batches differ from the result of `toArrow` in time zones and metadata."""
     for batch in batches:
         yield batch if batch.schema.equals(schema, check_metadata=True) else batch.cast(schema)
-
-
-def _from_server(frame: Any) -> Generator[pyarrow.RecordBatch, None, None]:
-    """Make the call of Spark Connect's `toLocalIterator`, without its conversion to rows."""
-    client = frame.sparkSession.client
-    plan = frame._plan
-    for each in client.to_table_as_iterator(plan.to_proto(client), plan.observations):
-        if isinstance(each, pyarrow.Table):
-            yield from each.to_batches()
 
 
 def _needs_blocks(frame: Any) -> bool:
