@@ -27,6 +27,7 @@ _SERVERS = (
 )
 _JOBS = ("stream_batches", "stream_overhead", "batch_job")
 NAMES = (
+    "loading",
     "end_to_end",
     "session_start",
     "kafka_arrival",

@@ -23,6 +23,7 @@ SCRATCH = Path(".run/benchmarks")
 WIDTH_MIN = 100
 
 _Sizes = TypeVar("_Sizes")
+Options = Mapping[str, str | Mapping[str, Any]]
 
 
 def alone(
@@ -30,21 +31,24 @@ def alone(
     *,
     full: _Sizes,
     quick: _Sizes,
-    options: Mapping[str, str] | None = None,
+    options: Options | None = None,
 ) -> None:
     """Parse the command line, measure in a folder that goes away afterwards, show and save.
 
-    `options` has a help text for each field of the sizes that the command line may set.
+    `options` has a help text for each field of the sizes that the command line may set. For
+    a field that is not a number, it has the keywords of `add_argument` instead.
     """
     parser = argparse.ArgumentParser(description="Measure, show a table, write a JSON file.")
     parser.add_argument("--quick", action="store_true", help="use less data; results vary more")
-    for field, text in (options or {}).items():
-        flag = f"--{field.replace('_', '-')}"
-        parser.add_argument(flag, type=_positive, default=argparse.SUPPRESS, metavar="N", help=text)
+    for field, option in (options or {}).items():
+        number: Mapping[str, Any] = {"type": _positive, "metavar": "N", "help": option}
+        keywords = number if isinstance(option, str) else option
+        parser.add_argument(f"--{field.replace('_', '-')}", default=argparse.SUPPRESS, **keywords)
     given = vars(parser.parse_args())
     is_quick: bool = given.pop("quick")
     sizes: Any = quick if is_quick else full
-    name = Path(sys.argv[0]).stem
+    script = Path(sys.argv[0])
+    name = script.parent.name if script.stem == "__main__" else script.stem
     how_long = "up to two minutes" if is_quick else "some minutes"
     print(f"{name}: measuring takes {how_long} …", file=sys.stderr, flush=True)
     SCRATCH.mkdir(parents=True, exist_ok=True)
@@ -58,6 +62,8 @@ def alone(
     show(result, seen, console)
     path = save(result, seen, quick=is_quick)
     console.print(f"  Saved to {os.path.relpath(path)}", style="dim")
+    if result.failures:
+        sys.exit("\n".join(result.failures))
 
 
 def _positive(text: str) -> int:

@@ -51,6 +51,11 @@ def spent() -> Cpu:
     return Cpu(_seconds(os.getpid(), _OWN), jvm, sum(_WORKERS_S.values()), server)
 
 
+def own_seconds(pid: int) -> float:
+    """Return the CPU time of a process without its children, or 0 if it has ended."""
+    return _seconds(pid, _OWN)
+
+
 def _seconds(pid: int, fields: slice) -> float:
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()

@@ -27,17 +27,17 @@ class Peaks:
 
     def take(self) -> None:
         """Take one sample."""
-        self.python_mb = max(self.python_mb, _resident_mb(os.getpid()))
+        self.python_mb = max(self.python_mb, resident_mb(os.getpid()))
         jvm = workers = 0.0
         running = descendants(os.getpid())
         for pid, name in running.items():
             if name.startswith("java"):
-                jvm += _resident_mb(pid)
+                jvm += resident_mb(pid)
             else:
-                workers += _resident_mb(pid)
+                workers += resident_mb(pid)
         self.jvm_mb, self.workers_mb = max(self.jvm_mb, jvm), max(self.workers_mb, workers)
         # Hadoop often starts `chmod`, which for a moment reports all of the JVM's memory again.
-        lasting_mb = sum(map(_resident_mb, self._seen & running.keys()))
+        lasting_mb = sum(map(resident_mb, self._seen & running.keys()))
         self.descendants_mb, self._seen = max(self.descendants_mb, lasting_mb), set(running)
 
 
@@ -80,7 +80,8 @@ def descendants(root: int) -> dict[int, str]:
     return found
 
 
-def _resident_mb(pid: int) -> float:
+def resident_mb(pid: int) -> float:
+    """Return the resident memory of a process, or 0 if it has ended."""
     try:
         pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     except OSError:

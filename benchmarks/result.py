@@ -44,7 +44,8 @@ class Grid:
 class Result:
     """One benchmark's outcome. `name` is the module's, `question` what it answers, in a sentence;
     `notes` say what the numbers alone would not. `whole` means that it measures all that a user
-    waits for, rather than some steps inside a warm process."""
+    waits for, rather than some steps inside a warm process. `failures` name the measurements that
+    are missing."""
 
     name: str
     question: str
@@ -52,6 +53,7 @@ class Result:
     grids: Sequence[Grid] = field(default=())
     notes: Sequence[str] = field(default=())
     whole: bool = False
+    failures: Sequence[str] = field(default=())
 
     @property
     def title(self) -> str:
@@ -77,6 +79,7 @@ def save(result: Result, machine: Machine, *, quick: bool) -> Path:
         "figures": [asdict(figure) | {"met": figure.met} for figure in result.figures],
         "grids": [asdict(grid) for grid in result.grids],
         "notes": list(result.notes),
+        "failures": list(result.failures),
     }
     path = RESULTS / f"{result.name}.json"
     path.write_text(json.dumps(body, indent=1) + "\n")

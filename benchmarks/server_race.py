@@ -62,11 +62,17 @@ def jdbc_writer(
     return lambda frame: frame.write.jdbc(address, table, "append", {**options, **login})
 
 
+def jdbc_jars(scheme: str) -> list[Path]:
+    """Return the jars of the JDBC driver for "postgresql" or "mysql", downloading them once."""
+    _, module = _DRIVERS[scheme]
+    return list(fetch_jars("The JDBC driver", *module).glob(f"{module[1]}-*.jar"))
+
+
 def jdbc_login(spark: SparkSession, database: str) -> tuple[str, dict[str, str]]:
     """Add the JDBC driver to the session, and return the JDBC URL and its properties."""
     scheme = "postgresql" if is_postgresql(database) else "mysql"
-    driver, module = _DRIVERS[scheme]
-    for jar in fetch_jars("The JDBC driver", *module).glob(f"{module[1]}-*.jar"):
+    driver, _ = _DRIVERS[scheme]
+    for jar in jdbc_jars(scheme):
         spark.sql(f"ADD JAR '{jar}'")
     url = server_url(database)
     address = f"jdbc:{scheme}://{url.host}:{url.port}/{url.database}"

@@ -1,0 +1,1 @@
+"""The loading race: the same orders from Kafka and from files into PostgreSQL."""
