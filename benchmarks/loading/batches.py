@@ -13,10 +13,10 @@ from collections.abc import Iterable
 from typing import BinaryIO
 
 import crc32c
-import lz4.frame
 import numpy
 import pyarrow
 import pyarrow.compute as pc
+from kafka.codec import lz4_encode
 
 from benchmarks.kafka_topic import PARTITIONS
 from benchmarks.loading.orders import concatenated, joined, varints
@@ -62,7 +62,7 @@ def _batch(values: pyarrow.Array) -> bytes:
     data = concatenated(joined(_lengths(records), records))
     # The three that are not set are the producer's id, epoch and sequence number.
     body = struct.pack(">hiqqqhii", _LZ4, count - 1, now_ms, now_ms, _NONE, _NONE, _NONE, count)
-    body += lz4.frame.compress(data, block_linked=False, store_size=False)
+    body += lz4_encode(data)
     # The first offset and the leader's epoch are the broker's to set.
     return bytes(8) + _sized(struct.pack(">ibI", _NONE, 2, crc32c.crc32c(body)) + body)
 

@@ -11,7 +11,7 @@ DDL = (
     "id bigint, customer string, country string, product string, quantity int,"
     " amount decimal(12,2), paid boolean, created timestamp"
 )
-AVRO_FIELDS = [
+AVRO_FIELDS: list[dict[str, object]] = [
     {"name": "id", "type": "long"},
     {"name": "customer", "type": "string"},
     {"name": "country", "type": "string"},

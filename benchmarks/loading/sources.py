@@ -38,7 +38,10 @@ class Sources(ExitStack):
     def broker(self) -> str:
         """The address of a broker, which starts on first use."""
         service = KafkaService(self._folder / "kafka", more={"log.retention.ms": "-1"})
-        return self.enter_context(service).bootstrap
+        self.enter_context(service)
+        # A broker that was killed would read all its records again at its next start.
+        self.callback(service.broker.stop)
+        return service.bootstrap
 
     @cached_property
     def _registry(self) -> str:
