@@ -74,7 +74,8 @@ def _feed(
     job: Job, values: list[bytes], ready: threading.Event, over: threading.Event
 ) -> list[float]:
     """Send by the clock, however far behind the program is, and return when each was sent."""
-    settings = {"linger.ms": 1, "socket.nagle.disable": True}
+    # With one request in flight, a broker that is short of CPU gets larger batches, and keeps up.
+    settings = {"linger.ms": 1, "max.in.flight": 1, "socket.nagle.disable": True}
     producer = Producer({"bootstrap.servers": job.broker, **settings})
     sent_s: list[float] = []
     start_s = 0.0

@@ -73,7 +73,8 @@ class Program:
     def finish(self) -> Usage:
         """Wait until the program exits. Raises RuntimeError if it fails or hangs."""
         # `wait` with a timeout would poll, and notice the end up to 50 ms late.
-        limit = threading.Timer(START_MAX_S + self.job.rows / _ROWS_A_SECOND_MIN, self._kill)
+        limit_s = START_MAX_S + self.job.rows / _ROWS_A_SECOND_MIN
+        limit = threading.Timer(limit_s, self._kill)
         limit.start()
         try:
             status = self._process.wait()
@@ -81,6 +82,8 @@ class Program:
             limit.cancel()
         seconds = time.perf_counter() - self._start_s
         self.close()
+        if seconds > limit_s:
+            raise RuntimeError(f"The program did not finish within {limit_s:.0f} s.")
         if status:
             raise self._exited()
         return Usage(seconds, sum(self._cpu_s.values()), self._peak_mb)
