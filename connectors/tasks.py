@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
+    from windowlog.contracts import Frame
+
 # Each Arrow batch becomes a Spark task, so small ones are merged up to this size. Merging copies
 # the rows, hence the limit: merging a million Kafka records at once took 590 MB.
 CHUNK_BYTES = 2**23
@@ -52,6 +54,27 @@ def as_dataframe(
     whole = chunks.table()
     frame = spark.createDataFrame(whole) if schema is None else spark.createDataFrame(whole, schema)
     return frame.coalesce(1) if table.nbytes <= ONE_TASK_BYTES else frame
+
+
+class Handover:
+    """Keeps the rows from which an input made its last DataFrame, for `Input.take_rows`."""
+
+    def __init__(self) -> None:
+        self._made: tuple[Frame, pyarrow.Table] | None = None
+
+    def keep(self, frame: Frame, rows: pyarrow.Table) -> Frame:
+        """Note the rows of a frame, and return the frame."""
+        self._made = frame, rows
+        return frame
+
+    def take(self, frame: Frame) -> pyarrow.Table | None:
+        """Forget the rows, and return them if they are those of this very frame."""
+        made, self._made = self._made, None
+        return made[1] if made is not None and made[0] is frame else None
+
+    def clear(self) -> None:
+        """Forget the rows."""
+        self._made = None
 
 
 class Chunks:

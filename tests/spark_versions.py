@@ -26,6 +26,7 @@ _CORE = {
     ],
     "connectors/files/reading/test_local_copy.py": [],
     "connectors/files/reading/test_readers.py": [],
+    "connectors/test_table_copies.py": [],
     "connectors/files/reading/test_record_count.py": [],
     "windowlog/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
     "windowlog/access/test_spark_batches.py": [],

@@ -95,7 +95,7 @@ class Placeholders:
     def suspects(self, column: pyarrow.Array, values: pyarrow.Array) -> Iterator[pyarrow.Array]:
         """Yield masks that mark at least those records of a batch that have the placeholder."""
         for keys in self._arrays:
-            lists = arrow.struct_field(values, list(keys))
+            lists = arrow.struct_field(values, list(keys)) if keys else values
             yield arrow.equal(arrow.list_value_length(lists), len(_NUMBERS))
         if any(sign in data for data in _texts_in(values) for sign in _SIGNS):
             yield from (arrow.match_substring(column, sign) for sign in _SIGNS)
@@ -106,7 +106,7 @@ def _texts_in(values: pyarrow.Array) -> Iterator[bytes]:
     if pyarrow.types.is_struct(values.type):
         for field in values.flatten():
             yield from _texts_in(field)
-    elif pyarrow.types.is_list(values.type):
+    elif pyarrow.types.is_list(values.type) or pyarrow.types.is_map(values.type):
         yield from _texts_in(values.values)
     elif values.type in (pyarrow.string(), pyarrow.binary()):
         yield bytes(values.buffers()[2] or b"")

@@ -12,6 +12,7 @@ from typing import Any
 
 import pyarrow
 
+from connectors.decoding.flattening import checked_metadata
 from connectors.decoding.options import did_you_mean, parsed_options
 from connectors.files.filesystems.base import FileSystem, compile_pattern
 from connectors.files.filesystems.hdfs import HdfsFileSystem
@@ -276,21 +277,4 @@ def row_fields(
 
 def check_metadata(value: Any, schema: pyarrow.Schema | None) -> dict[str, str]:
     """Return the column name for each requested kind of metadata, or raise BadArgument."""
-    asked = () if value is None else [value] if isinstance(value, str) else value
-    if isinstance(asked, list | tuple):
-        asked = {str(key): key for key in asked}
-    if not isinstance(asked, Mapping) or not all(
-        key in METADATA and isinstance(name, str) and name for key, name in asked.items()
-    ):
-        allowed = "Pass a list of 'path' and 'offset', or a dict that maps them to column names"
-        raise BadArgument(argument="metadata", value=value, allowed=allowed)
-    taken = {name.lower() for name in schema.names} if schema is not None else set()
-    for key, name in asked.items():
-        if name.lower() in taken:
-            allowed = (
-                f"The rows already have a column {name!r}. Choose another name, as in"
-                f" metadata={{{key!r}: 'source_{name}'}}"
-            )
-            raise BadArgument(argument="metadata", value=value, allowed=allowed)
-        taken.add(name.lower())
-    return dict(asked)
+    return checked_metadata(value, schema, METADATA)

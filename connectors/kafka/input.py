@@ -212,14 +212,11 @@ class KafkaInput(Input):
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO), unwrap, options, key, **times)
-        formats = on_bad_record, max_rejects, json, schema_registry, key_schema, evolve
-        self._set_up(checked_settings(
-            bootstrap_servers=bootstrap_servers, client=client, stall_timeout_s=stall_timeout_s,
-            topics=topics, pattern=pattern, group_id=group_id, reader=reader, start=start,
-            fallback=fallback, stop_at=stop_at, max_records_per_window=max_records_per_window,
-            max_rows_per_window=max_rows_per_window, max_bytes_per_window=max_bytes_per_window,
-            decoding=checked_decoding(key, value, schema, *formats).flattened(flatten, metadata),
-        ))  # fmt: skip
+        formats = key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
+        decoding = checked_decoding(*formats, evolve).flattened(flatten, metadata)
+        ranges = topics, pattern, start, fallback, stop_at, max_records_per_window
+        rest = stall_timeout_s, client, decoding, max_bytes_per_window, max_rows_per_window
+        self._set_up(checked_settings(bootstrap_servers, *ranges, group_id, reader, *rest))
 
     def _set_up(self, settings: Settings) -> None:
         self._settings = settings
@@ -383,9 +380,9 @@ class KafkaInput(Input):
         reading, pieces = partial(self._reading, plan, skips), self._pieces(plan, skips)
         return self._decoded.batches(reading, pieces, self._window_in_flight(), plan.end)
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over the rows of the last DataFrame, if they were read in the driver."""
-        return self._decoded.take_rows()
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        return self._decoded.handover.take(frame)
 
     def reads_differently(self, plan: Plan) -> str | None:
         """Tell if a window of JSON or Avro was planned under other rules or arguments."""

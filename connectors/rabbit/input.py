@@ -28,7 +28,7 @@ from connectors.rabbit.notices import Notices
 from connectors.rabbit.seen import SeenIds, checksum, id_hash
 from connectors.rabbit.stops import STOP, stop_table, stopped_messages
 from connectors.rabbit.traits import STREAM
-from connectors.tasks import as_dataframe
+from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import (
     check_choice,
     check_count,
@@ -179,8 +179,7 @@ class RabbitInput(Input):
         self._consumer: Consumer | None = None
         self._memory: IdMemory | None = None
         self._offer: _Offer | None = None
-        # The rows of the last DataFrame.
-        self._rows: pyarrow.Table | None = None
+        self._handover = Handover()
         # The most messages in the next window, or None until the connection's first one was seen.
         self._size: int | None = None
         self._lost_s = -math.inf
@@ -502,16 +501,15 @@ class RabbitInput(Input):
     def _frame(self, rows: pyarrow.Table) -> Frame:
         if self._context.spark is None:
             return rows
-        self._rows = rows
-        return as_dataframe(self._context.spark, rows, spark_columns(self._decoder.fields))
+        frame = as_dataframe(self._context.spark, rows, spark_columns(self._decoder.fields))
+        return self._handover.keep(frame, rows)
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over the rows of the last DataFrame."""
-        rows, self._rows = self._rows, None
-        return rows
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        return self._handover.take(frame)
 
     def _tables(self, plan: Plan, skips: Sequence[Skip]) -> tuple[pyarrow.Table, pyarrow.Table]:
-        self._rows = None
+        self._handover.clear()
         skipped = [skip.part for skip in skips if skip.input == self._context.name]
         is_stop = not plan.empty and plan.parts[0].id == STOP
         if is_stop and STOP not in skipped:
@@ -558,7 +556,7 @@ class RabbitInput(Input):
 
         The broker delivers those of a replayed window again, and they are dropped as duplicates.
         """
-        self._rows = None
+        self._handover.clear()
         for window_id, plan in windows:
             self._last_committed = max(window_id, self._last_committed)
             for part in plan.parts:
@@ -589,7 +587,7 @@ class RabbitInput(Input):
     def close(self) -> None:
         """Disconnect and save the ids. The broker requeues all unacknowledged messages."""
         memory, self._memory, self._offer = self._memory, None, None
-        self._rows = None
+        self._handover.clear()
         self._disconnect()
         if memory is not None:
             memory.save()

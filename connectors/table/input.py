@@ -25,7 +25,7 @@ from connectors.table.settings import (
     checked_key,
     checked_zone,
 )
-from connectors.tasks import as_dataframe
+from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_window_records, known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, pipeline_command, warn
@@ -134,7 +134,7 @@ class TableInput(Input):
         self._waiting: list[str] = []
         self._has_warned = False
         self._has_warned_of_position = False
-        self._made: tuple[Frame, pyarrow.Table] | None = None
+        self._handover = Handover()
 
     @property
     def _opened(self) -> InputContext:
@@ -339,20 +339,18 @@ class TableInput(Input):
         rows = rows.drop_columns(list(end.unlisted))
         if context.spark is None:
             return rows
-        self._made = _frame(context.spark, rows), rows
-        return self._made[0]
+        return self._handover.keep(_frame(context.spark, rows), rows)
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
-        made, self._made = self._made, None
-        return made[1] if made is not None and made[0] is frame else None
+        return self._handover.take(frame)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Note the newest window. Its plan's end is the whole position."""
-        self._made = None
+        self._handover.clear()
         for window_id, _ in windows:
             self._last_committed = max(window_id, self._last_committed or 0)
 
@@ -405,7 +403,8 @@ class TableInput(Input):
         """Close the connection. The input can be opened again."""
         self._read_ahead.cancel()
         self._source.close()
-        self._context = self._made = None
+        self._handover.clear()
+        self._context = None
 
 
 def _frame(spark: SparkSession, rows: pyarrow.Table) -> DataFrame:

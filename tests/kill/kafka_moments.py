@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from connectors import KafkaInput
+from connectors.kafka.cluster import ranges
 from connectors.kafka.cluster.client import Client
 from connectors.kafka.cluster.fetch import to_chunks as original
 from connectors.kafka.reading import readers
@@ -28,5 +29,5 @@ def install(trap: Trap) -> None:
         if reading._fetched is not None:
             trap.passed("fetched rows reused")
 
-    after(readers.Reading, "rows", after_rows)
-    vars(readers)["to_chunks"] = to_chunks
+    after(readers.Reading, "batches", after_rows)
+    vars(ranges)["to_chunks"] = to_chunks

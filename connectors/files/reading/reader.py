@@ -30,7 +30,7 @@ from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
 from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.files.settings import Settings, check_metadata
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable, local_cores
-from connectors.tasks import COPY_BYTES_MIN, as_dataframe, split_evenly
+from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
 from windowlog.errors import SourceChanged
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ class Reader:
         self._ahead: tuple[Request, _Tables] | None = None
         self._lazy: tuple[Reporter, Checker] | None = None
         self._cached: DataFrame | None = None
-        self._made: tuple[Frame, pyarrow.Table] | None = None
+        self._handover = Handover()
         self._too_costly_bytes = math.inf
         self._driver_records: int | None = 0
         self._driver_left_out: list[Lines] = []
@@ -171,9 +171,8 @@ class Reader:
         if tables is not None and (frame := self._frame(spark, request, tables.rows)) is not None:
             logger.debug(message, request.name, len(request.pieces), "the driver")
             rows, self.rejects, self._driver_left_out = tables
-            self._made = None if spark is None else (frame, rows)
             self._driver_records = len(rows) + len(self.rejects)
-            return frame
+            return frame if spark is None else self._handover.keep(frame, rows)
         assert spark is not None
         if (copy := self._copied_frame(spark, request, checker)) is not None:
             logger.debug(message, request.name, len(request.pieces), "a temporary copy")
@@ -184,8 +183,7 @@ class Reader:
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
-        made, self._made = self._made, None
-        return made[1] if made is not None and made[0] is frame else None
+        return self._handover.take(frame)
 
     def record_count(self) -> int:
         """Return how many records were read, including rejects and lines that were left out."""
@@ -250,7 +248,8 @@ class Reader:
     def release(self) -> None:
         """Free the data of the last window. Its frames read the files again if they are used."""
         cached = self._cached
-        self._cached = self._ahead = self._lazy = self._last = self._made = None
+        self._cached = self._ahead = self._lazy = self._last = None
+        self._handover.clear()
         if cached is not None:
             with suppress(Exception):  # a stopped session raises, but has no cache left either
                 cached.unpersist()

@@ -375,7 +375,6 @@ class Settings:
 
 
 def checked_settings(
-    *,
     bootstrap_servers: Any,
     topics: Any,
     pattern: Any,

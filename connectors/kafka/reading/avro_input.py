@@ -135,7 +135,7 @@ class AvroInput:
     def decoder(self, role: str, columns: Columns, *, in_tasks: bool) -> AvroDecoder:
         """Return a decoder for one window."""
         registry = replace(self._registry, waiting=None) if in_tasks else self._registry
-        return AvroDecoder(registry, role, columns, self._options[role], not in_tasks)
+        return AvroDecoder(registry, role, columns, self._options[role], pairs=True)
 
     def report(self, role: str, columns: Columns, notes: Collection[Note]) -> None:
         """Warn of what a decoder has noted, once in a run."""

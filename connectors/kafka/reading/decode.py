@@ -11,7 +11,6 @@ import pyarrow.compute as arrow
 from connectors.decoding.flattening import arrow_columns, requiring_values
 from connectors.decoding.messages import AVRO, UTF8, Parse, Values, as_structs, as_texts, reasons_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
-from connectors.kafka.reading.failures import explain_read_error as explain_read_error
 from connectors.kafka.registry.avro_schemas import id_header
 from windowlog.schema import arrow_type
 

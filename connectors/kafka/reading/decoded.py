@@ -19,11 +19,13 @@ from connectors.kafka.reading import in_tasks
 from connectors.kafka.reading.decode import BatchDecoder
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
-from connectors.tasks import as_dataframe
+from connectors.local_copy import is_copyable
+from connectors.tasks import Handover, as_dataframe
 from windowlog.access.spark import is_connect
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import StructType
 
     from connectors.kafka.cluster.offsets import OffsetRange
     from connectors.kafka.reading.avro_input import AvroInput
@@ -67,7 +69,7 @@ class Decoded:
         self._warnings = ValueWarnings(decoding)
         self._tasks: in_tasks.Tasks | None = None
         self._cached: DataFrame | None = None
-        self._rows: pyarrow.Table | None = None
+        self.handover = Handover()
         self._count = 0
         # The last window's Avro columns, and its parsers until their notes are reported.
         self._columns: dict[str, Columns] = {}
@@ -110,21 +112,28 @@ class Decoded:
     ) -> tuple[Frame, Frame]:
         """Return the rows and the rejects. Only the driver's bad records raise an error here."""
         bytes_max, decoder = reading.driver_bytes_max(spark), self._begin(end)
-        # Such a window would fill the JVM's heap without a local copy, which cannot keep NOT NULL.
+        if spark is None:
+            return self._tables(decoder, reading.batches(), pieces, window_id)
+        columns = spark_columns(decoder.decoding.fields)
+        # Such a window would fill the JVM's heap, unless it can go there as a local copy.
         needs_copy = DRIVER_BYTES_MAX < bytes_max < math.inf
-        if bytes_max and (not needs_copy or all(field.nullable for field in decoder.schema)):
+        if bytes_max and (not needs_copy or is_copyable(decoder.schema, columns)):
             with suppress(TooLarge):
-                rows, rejects = self._tables(decoder, reading.batches(bytes_max), pieces, window_id)
-                if spark is None:
-                    return rows, rejects
+                tables = self._tables(decoder, reading.batches(bytes_max), pieces, window_id)
                 if bytes_max == math.inf:
-                    reading.warn_if_oversized(rows.nbytes)
-                self._rows = rows
-                # Creating a DataFrame takes 15 ms, so skip it if the rejects are not used.
-                aside = as_dataframe(spark, rejects) if self._decoding.sets_aside else rejects
-                return as_dataframe(spark, rows, spark_columns(decoder.decoding.fields)), aside
-        assert spark is not None, "without a session the driver has no limit"
+                    reading.warn_if_oversized(tables[0].nbytes)
+                return self._in_spark(spark, columns, *tables)
+        if decoder.parsers and not in_tasks.have_pyarrow(spark):
+            tables = self._tables(self._begin(end), reading.batches(), pieces, window_id)
+            return self._in_spark(spark, columns, *tables)
         return self._in_tasks(reading, spark, self._begin(end, for_tasks=True))
+
+    def _in_spark(
+        self, spark: SparkSession, columns: StructType, rows: pyarrow.Table, rejects: pyarrow.Table
+    ) -> tuple[Frame, Frame]:
+        # Creating a DataFrame takes 15 ms, so skip it if the rejects are not used.
+        aside = as_dataframe(spark, rejects) if self._decoding.sets_aside else rejects
+        return self.handover.keep(as_dataframe(spark, rows, columns), rows), aside
 
     def batches(
         self,
@@ -186,7 +195,7 @@ class Decoded:
         if decoder.parsers:
             if self._tasks is None:
                 self._tasks = in_tasks.Tasks(self._name, has_accumulators=not is_connect(spark))
-            frame = self._tasks.begin(decoder, self._columns).after(reading.in_tasks(spark))
+            frame = reading.in_tasks(spark, self._tasks.begin(decoder, self._columns))
             caches |= self._tasks.needs_cache
             self._check_samples(reading)
         else:
@@ -227,14 +236,10 @@ class Decoded:
                 raise too_many_rejects(self._count, first, limit, self._name, window_id)
         return self._count
 
-    def take_rows(self) -> pyarrow.Table | None:
-        """Hand over and forget the rows of the last DataFrame, if the driver read them."""
-        rows, self._rows = self._rows, None
-        return rows
-
     def release(self) -> None:
         """Release the rows and Spark's cache. Tasks that run afterwards read the topic again."""
-        cached, self._cached, self._rows = self._cached, None, None
+        cached, self._cached = self._cached, None
+        self.handover.clear()
         # A stopped session raises an error, but has no cache left either.
         with suppress(Exception):
             if cached is not None:

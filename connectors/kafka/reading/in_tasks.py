@@ -12,7 +12,9 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 import pyarrow
 
@@ -26,10 +28,11 @@ from connectors.kafka.reading.decode import BatchDecoder
 from connectors.kafka.reading.failures import error_marks
 from windowlog.access.shipping import pickled
 from windowlog.access.spark import without_jvm_logs
+from windowlog.errors import tell
 from windowlog.schema import schema_of
 
 if TYPE_CHECKING:
-    from pyspark.sql import Column, DataFrame
+    from pyspark.sql import Column, DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
 # A record that was set aside, with the columns of REJECTS.
@@ -37,6 +40,12 @@ _REJECT = "reject"
 # A decoder's note as JSON. Only on Spark Connect, which returns no accumulators to its client.
 _NOTE = "note"
 _Batches = Iterable[pyarrow.RecordBatch]
+_have_pyarrow: WeakKeyDictionary[SparkSession, bool] = WeakKeyDictionary()
+_NO_PYARROW = (
+    "The Python of Spark's executors has no pyarrow, so the driver reads and decodes the topics."
+    " That is slower, and each window must fit in the driver's memory. Install pyarrow there, or"
+    " set PYSPARK_PYTHON to a Python that has it."
+)
 
 
 # ----------------------------------------------------------------------------
@@ -91,6 +100,18 @@ def _accumulator(number: int) -> Any:
 
 # ----------------------------------------------------------------------------
 # Sending the decoder to tasks
+
+
+def have_pyarrow(spark: SparkSession) -> bool:
+    """Tell whether tasks can decode. If not, the driver must, and the user is told so once."""
+    from pyspark.sql import functions as f
+
+    if spark not in _have_pyarrow:
+        finds = f.udf(lambda: find_spec("pyarrow") is not None, "boolean", useArrow=False)
+        _have_pyarrow[spark] = spark.range(1, numPartitions=1).select(finds()).collect()[0][0]
+        if not _have_pyarrow[spark]:
+            tell(_NO_PYARROW)
+    return _have_pyarrow[spark]
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,7 @@ from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.ranges import Chunks, place_of, unread
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
-from connectors.kafka.reading.decode import explain_read_error
+from connectors.kafka.reading.failures import explain_read_error
 from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, local_cores
 from connectors.tasks import split_evenly
@@ -41,7 +41,7 @@ from windowlog.errors import BadArgument, KitError, tell
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
 
-    from windowlog.contracts import Frame
+    from connectors.kafka.reading.in_tasks import TaskDecoder
 
 logger = logging.getLogger(__name__)
 
@@ -534,12 +534,6 @@ class Reading:
         finally:
             attempt.close()
 
-    def table(self, bytes_max: float = math.inf) -> pyarrow.Table:
-        """Collect `batches` in the order of the ranges."""
-        table = in_order(self.batches(bytes_max), self._pieces)
-        # Spark rejects a table that has no batches.
-        return table if len(table) else SCHEMA.empty_table()
-
     def _explained(self, error: Exception) -> Exception:
         place = self._connection.name, self._window_id
         return explain_read_error(error, *place, lambda _: True, self._pieces) or error
@@ -560,24 +554,15 @@ class Reading:
         decoded = settings.decoding.roles(JSON, AVRO) and size <= COPY_BYTES_MAX
         return COPY_BYTES_MAX if decoded and local_cores(spark) and can_copy(spark) else 0
 
-    def rows(self, spark: SparkSession | None) -> Frame:
-        """Return all rows as one table or frame, without a local copy."""
-        bytes_max = self.driver_bytes_max(spark)
-        if bytes_max in (DRIVER_BYTES_MAX, math.inf):
-            with suppress(TooLarge):
-                table = self.table(bytes_max)
-                if spark is not None:
-                    self.warn_if_oversized(table.nbytes)
-                return table
-        assert spark is not None, "without a session there is no limit"
-        return self.in_tasks(spark)
-
     def _record_bytes(self) -> float:
         size = self._size if self._size is not None else estimate_bytes(self._pieces, self.samples)
         return _UNKNOWN_RECORD_BYTES if size is None else size / self._count
 
-    def in_tasks(self, spark: SparkSession) -> DataFrame:
-        """Return a lazy frame of all rows. Records that are already deleted are reported here."""
+    def in_tasks(self, spark: SparkSession, decoder: TaskDecoder | None = None) -> DataFrame:
+        """Return a lazy frame of all records, or of what `decoder` makes of them.
+
+        Records that are already deleted are reported here.
+        """
         self._check_losses(self._connection)
         record_bytes = max(self._seen_record_bytes, self._record_bytes(), 1)
         settings = self._connection.settings
@@ -589,13 +574,15 @@ class Reading:
             settings.reader == "auto" and can_use_spark(spark, settings)
         ):
             self._log("spark")
-            return read_in_spark(spark, settings, pieces, record_bytes)
+            records = read_in_spark(spark, settings, pieces, record_bytes)
+            return decoder.after(records) if decoder else records
         from connectors.kafka.reading import executors_source
 
         self._log("executors")
-        source = executors_source.source_with(consumer_options(settings), settings.stall_timeout_s)
+        options = consumer_options(settings)
+        source = executors_source.source_with(options, settings.stall_timeout_s, decoder)
         tasks = [[as_range(one) for one in group] for group in group_for_tasks(pieces, length)]
-        return executors_source.load(spark, tasks, source)
+        return executors_source.load(spark, tasks, source, decoder)
 
     def _log(self, reader: str) -> None:
         count = offsets.records_text(self._count)

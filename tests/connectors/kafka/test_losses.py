@@ -24,8 +24,6 @@ from tests.connectors.kafka.inputs import readers, running, skipping, values
 from tests.connectors.kafka.pipelines import KafkaWorld, commands
 from windowlog.errors import BadArgument, SourceChanged
 
-pytestmark = pytest.mark.usefixtures("first_client")
-
 
 def caught(kind: type[Exception], work: Callable[[], Any], *words: object) -> list[str]:
     """The commands of the error, whose message has the words."""
@@ -36,6 +34,7 @@ def caught(kind: type[Exception], work: Callable[[], Any], *words: object) -> li
     return commands(reported.value)
 
 
+@pytest.mark.usefixtures("first_client")
 def test_removed_records_of_a_plan_are_a_loss_of_exactly_these(broker: Broker) -> None:
     """The skip in the message gives up just them, once: the next loss asks again."""
     topic = broker.create()
@@ -61,6 +60,7 @@ def test_removed_records_of_a_plan_are_a_loss_of_exactly_these(broker: Broker) -
 
 
 @readers("driver", "spark")
+@pytest.mark.usefixtures("first_client")
 def test_a_skip_is_honoured_by_every_replay(broker: Broker, how: dict[str, Any]) -> None:
     """By each reader: the loss is told before a row is given, and what is left is the same rows
     again."""
@@ -78,6 +78,7 @@ def test_a_skip_is_honoured_by_every_replay(broker: Broker, how: dict[str, Any])
         run.hold(skipped)
 
 
+@pytest.mark.usefixtures("first_client")
 def test_a_plan_that_is_wholly_gone_is_skipped_as_a_part(broker: Broker) -> None:
     """Retention has passed it: earliest is behind its end."""
     topic = broker.create()
@@ -114,6 +115,7 @@ def test_records_removed_by_retention_before_they_were_planned_are_a_loss(broker
     assert reset.endswith(f" topic --to {topic}:0@3")
 
 
+@pytest.mark.usefixtures("first_client")
 def test_all_partitions_with_a_loss_are_reported_at_once(broker: Broker) -> None:
     """Of several topics, in a plan and before one: one command gets past all of them."""
     one, two = sorted([broker.create(2), broker.create(2)])
@@ -210,6 +212,7 @@ def test_a_topic_recreated_with_fewer_partitions_is_another_one(broker: Broker) 
 
 
 @readers("driver", "spark")
+@pytest.mark.usefixtures("first_client")
 def test_no_reader_waits_for_what_is_gone(broker: Broker, how: dict[str, Any]) -> None:
     """The topic is deleted, or another one, though the frame was made before."""
     topic = broker.create()
@@ -291,6 +294,7 @@ def test_a_skip_outside_the_plan_is_refused(
     assert "window 1 has no part" in capsys.readouterr().err
 
 
+@pytest.mark.usefixtures("first_client")
 def test_offsets_beyond_the_end_are_reported_as_truncation(broker: Broker) -> None:
     """The position and the plan are those that a partition of five records would have left."""
     topic = broker.create()

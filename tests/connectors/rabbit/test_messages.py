@@ -164,8 +164,8 @@ def test_fields_are_columns_and_a_null_value_is_bad(world, session, request):
         rows, rejects = window.frames["orders"], window.frames["orders_rejects"]
         if spark is not None:
             rows, rejects = rows.toArrow(), rejects.toArrow()
-            source = pipeline.inputs["orders"]
-            assert (source.take_rows(), source.take_rows()) == (rows, None)
+            source, frame = pipeline.inputs["orders"], window.frames["orders"]
+            assert (source.take_rows(frame), source.take_rows(frame)) == (rows, None)
     expected = {"id": 1, "reason": "r", "a.b": 2, "message": "a", "routing_key": world.queue}
     assert rows.to_pylist() == [expected]
     assert [field.nullable for field in rows.schema] == [False, True, True, True, True]

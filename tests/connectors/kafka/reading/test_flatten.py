@@ -229,6 +229,6 @@ def test_the_driver_has_a_large_window_only_if_it_can_be_copied(
     monkeypatch.setattr("connectors.kafka.reading.readers.DRIVER_RECORDS_MAX", 0)
     broker.send(topic := broker.create(), b'{"id": 1}')
     with running(broker, topic, spark=spark, **IDS | {"schema": schema}) as run:
-        run.input.read(run.plan(), ())
-        rows = run.input.take_rows()
-        assert (rows and rows.to_pylist(), run.input.take_rows()) == (expected, None)
+        frame = run.input.read(run.plan(), ())
+        rows = run.input.take_rows(frame)
+        assert (rows and rows.to_pylist(), run.input.take_rows(frame)) == (expected, None)

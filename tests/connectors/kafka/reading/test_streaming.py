@@ -72,12 +72,12 @@ def test_a_retry_resumes_after_what_was_yielded(reading, monkeypatch):
 def test_the_connection_is_usable_after_an_early_close(reading):
     with closing(reading.batches()) as batches:
         next(batches)
-    assert places([reading.table()]) == ALL
+    assert places(list(reading.batches())) == ALL
 
 
 def test_a_read_stops_if_another_has_moved_its_consumer(reading):
     batches = reading.batches()
     next(batches)
-    reading.table()
+    list(reading.batches())
     with pytest.raises(RuntimeError, match="Another read"):
         list(batches)
