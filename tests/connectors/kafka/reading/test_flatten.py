@@ -2,6 +2,7 @@
 
 import json
 import sys
+import venv
 from datetime import UTC, datetime
 
 import pyarrow
@@ -232,3 +233,20 @@ def test_the_driver_has_a_large_window_only_if_it_can_be_copied(
         frame = run.input.read(run.plan(), ())
         rows = run.input.take_rows(frame)
         assert (rows and rows.to_pylist(), run.input.take_rows(frame)) == (expected, None)
+
+
+@pytest.mark.slow
+@pytest.mark.spark
+def test_executors_without_pyarrow_leave_the_work_to_the_driver(
+    broker, spark, monkeypatch, tmp_path, capsys
+):
+    venv.create(tmp_path / "bare", with_pip=False)
+    monkeypatch.setattr(spark.sparkContext, "pythonExec", str(tmp_path / "bare/bin/python"))
+    broker.send(topic := broker.create(), b'{"id": 1}', b"{", b'{"id": 3}')
+    with running(broker, topic, spark=spark.newSession(), reader="spark", **IDS, **ASIDE) as run:
+        plan = run.plan()
+        for _ in range(2):
+            rows, rejects = run.input.read_aside(plan, ())
+            assert [row.id for row in rows.collect()] == [1, 3]
+            assert [row.offset for row in rejects.collect()] == [1]
+    assert capsys.readouterr().err.count("executors has no pyarrow") == 1
