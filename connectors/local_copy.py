@@ -17,7 +17,6 @@ import re
 import shutil
 import uuid
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -27,6 +26,7 @@ import pyarrow
 from pyarrow import types
 
 from windowlog.access.spark import is_connect
+from windowlog.access.threads import ThreadPool
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -159,7 +159,7 @@ def copy_tasks(
     stem = os.path.join(_folder(), _PREFIX + uuid.uuid4().hex)
     paths = [f"{stem}-{number}.parquet" for number in range(len(tasks))]
     try:
-        with ThreadPoolExecutor(local_cores(spark)) as pool:
+        with ThreadPool(local_cores(spark)) as pool:
             rows = sum(pool.map(write, paths, tasks))
         pyarrow.default_memory_pool().release_unused()  # it would keep 25 MB for each thread
         return _read_in_order(spark, paths, schema), rows

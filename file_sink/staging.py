@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Protocol
 from uuid import uuid4
@@ -16,6 +15,7 @@ from file_sink.manifests import Staged, StagedFile
 from file_sink.settings import COUNTED, can_hold, row_counter
 from file_sink.tree import walk
 from windowlog import records
+from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitError
 from windowlog.records import STATES
 from windowlog.storage.local import explain_os_error
@@ -241,7 +241,7 @@ class Staging:
             raise TooManyFiles(
                 sink=self._sink, window_id=window_id, count=len(found), limit=FILES_MAX
             )
-        with ThreadPoolExecutor(_READERS) as pool:
+        with ThreadPool(_READERS) as pool:
             pairs = [
                 (
                     pool.submit(self._tree.sync, layout.join_path(folder, name)),
@@ -274,7 +274,7 @@ class Staging:
         """Return the written files' names. Raises CountsDiffer if their footers lack rows."""
         folder = self._places.staged(written.folder)
         names = [name for name, _ in walk(self._tree, folder)]
-        with ThreadPoolExecutor(_READERS) as pool:
+        with ThreadPool(_READERS) as pool:
             counts = [rows or 0 for rows in pool.map(lambda name: self._rows(folder, name), names)]
         self._compare(written.rows, sum(counts), window_id)
         return names

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from os import PathLike
@@ -23,6 +22,7 @@ from file_sink.settings import Settings, checked_settings, schema_findings, tree
 from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import Tree, walk
 from windowlog.access.object_store import is_object_url
+from windowlog.access.threads import ThreadPool
 from windowlog.access.urls import naming_argument, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Staged, StateStore
@@ -297,7 +297,7 @@ class StateFiles:
                 return f"lacks its file {layout.join_path(folder, file.name)}"
             if sizes[file.name] != file.bytes:
                 return f"has a damaged file: {layout.join_path(folder, file.name)}"
-        with ThreadPoolExecutor(_READERS) as pool:
+        with ThreadPool(_READERS) as pool:
             names = [layout.join_path(folder, file.name) for file in saved.files]
             for path, file, found in zip(
                 names, saved.files, pool.map(self._fingerprint, names), strict=True

@@ -8,12 +8,13 @@ is recorded until a plan takes the rows.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING
 
 import pyarrow
 
 from connectors.table.settings import Limit
+from windowlog.access.threads import ThreadPool
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source
@@ -51,7 +52,7 @@ class ReadAhead:
         """Start to fetch the next window, if the last one was large and left rows behind."""
         ends, self._ends = self._ends, ()
         if ends:
-            thread = ThreadPoolExecutor(1, "table-read-ahead")
+            thread = ThreadPool(1, "table-read-ahead")
             self._fetching = thread.submit(self._source.window, self._start, ends)
             thread.shutdown(wait=False)
 

@@ -13,7 +13,6 @@ import re
 import stat
 import threading
 from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
@@ -40,6 +39,7 @@ from connectors.files.filesystems.object_readers import (
     fetch_range,
 )
 from windowlog.access.object_store import ObjectPlace, is_object_url
+from windowlog.access.threads import ThreadPool
 from windowlog.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
 
 # S3 and Google return this many keys for one request, and charge for each request.
@@ -205,7 +205,7 @@ class ObjectFileSystem(FileSystem):
                 failed.set()
                 return None
 
-        with ThreadPoolExecutor(_PARALLEL_REQUESTS, "windowed-fetch") as pool:
+        with ThreadPool(_PARALLEL_REQUESTS, "windowed-fetch") as pool:
             for version, data in zip(sizes, pool.map(attempt, sizes), strict=True):
                 self._cache.add(version, 0, data or b"")
 

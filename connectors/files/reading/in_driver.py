@@ -6,7 +6,6 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -19,6 +18,7 @@ from connectors.files.formats._typed import LeftOut
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.checker import Checker
 from connectors.files.reading.problems import Reporter
+from windowlog.access.threads import ThreadPool
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4
@@ -101,7 +101,7 @@ def decode_pieces(
 
     threads = min(THREADS_MAX, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
     if threads > 1:
-        with ThreadPoolExecutor(threads, "windowed-decode") as pool:
+        with ThreadPool(threads, "windowed-decode") as pool:
             parts = list(pool.map(decode, reporter.pieces))
     else:
         parts = list(map(decode, reporter.pieces))

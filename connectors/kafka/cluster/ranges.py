@@ -27,7 +27,7 @@ from connectors.kafka.cluster.native import fetch_natively, is_faster, is_usable
 # A batch is passed on once it has this many records, or BYTES_AT_ONCE.
 BATCH_RECORDS = 20_000
 # Partitions are read together only while their unfinished batches stay within this many batches.
-_BATCHES_HELD = 4
+BATCHES_HELD = 4
 # Fewer records do not pay for the connections of another client.
 _NATIVE_RECORDS_MIN = 5_000
 
@@ -107,7 +107,7 @@ def in_rounds(ranges: Sequence[Range]) -> Iterator[list[Range]]:
     for one in ranges:
         topic, partition, start, end = one
         share = min(end - start, BATCH_RECORDS)
-        if (topic, partition) in found or held + share > _BATCHES_HELD * BATCH_RECORDS:
+        if (topic, partition) in found or held + share > BATCHES_HELD * BATCH_RECORDS:
             yield list(found.values())
             found, held = {}, 0
         found[topic, partition] = one
@@ -143,7 +143,7 @@ def _joined(chunks: Iterable[tuple[int, pyarrow.RecordBatch]]) -> Chunks:
         size = chunk.get_total_buffer_size()
         sizes[at], total = sizes.get(at, 0) + size, total + size
         if counts[at] < BATCH_RECORDS and sizes[at] < BYTES_AT_ONCE:
-            if total < _BATCHES_HELD * BYTES_AT_ONCE:
+            if total < BATCHES_HELD * BYTES_AT_ONCE:
                 continue
             at = max(sizes, key=sizes.__getitem__)
         total -= sizes.pop(at)

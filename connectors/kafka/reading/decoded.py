@@ -6,14 +6,14 @@ import math
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing, nullcontext, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.messages import JSON, SHOWN, Parse, ValueWarnings
 from connectors.decoding.spark_types import spark_columns
-from connectors.kafka.cluster.ranges import Chunks, place_of
+from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks, place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading import in_tasks
 from connectors.kafka.reading.decode import BatchDecoder
@@ -22,6 +22,7 @@ from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.local_copy import is_copyable
 from connectors.tasks import Handover, as_dataframe
 from windowlog.access.spark import is_connect
+from windowlog.access.threads import ThreadPool
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -168,11 +169,19 @@ class Decoded:
         whichever partition arrives first.
         """
         limit = self._decoding.max_rejects if self._decoding.sets_aside else 0
-        with closing(records):
-            for batch in records:
-                with self._avro.explaining() if self._avro else nullcontext():
-                    good, bad = decoder(batch)
-                place = place_of(batch, 0)[:2]
+
+        def decode(batch: pyarrow.RecordBatch) -> tuple[_Place, pyarrow.RecordBatch, Any]:
+            with self._avro.explaining() if self._avro else nullcontext():
+                return place_of(batch, 0)[:2], *decoder(batch)
+
+        # Arrow parses JSON without Python's lock, so the next batches are fetched meanwhile. Avro
+        # may wait for the registry, which Ctrl-C can interrupt only in the main thread.
+        overlaps = decoder.parsers and self._avro is None
+        with closing(records), ThreadPool(1, "windowed-decode") as pool:
+            found = (
+                pool.map_ahead(decode, records, BATCHES_HELD) if overlaps else map(decode, records)
+            )
+            for place, good, bad in found:
                 if bad is not None:
                     self._count += len(bad)
                     shown = pyarrow.array(range(min(SHOWN, len(bad))))

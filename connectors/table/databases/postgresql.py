@@ -7,7 +7,6 @@ import operator
 import re
 import selectors
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
@@ -32,6 +31,7 @@ from connectors.table.databases.base import (
 )
 from connectors.table.errors import CachedSequence, HiddenRows
 from connectors.table.settings import Value
+from windowlog.access.threads import ThreadPool
 from windowlog.retry import Backoff
 
 # By type id. Every other type arrives as the text that PostgreSQL prints.
@@ -186,7 +186,7 @@ class PostgreSql(Source):
         driver: Any = connection.connection.driver_connection
         copy = _copy_psycopg2 if connection.dialect.driver == "psycopg2" else _copy_psycopg
         # The server is the slowest part, so it must not wait while a piece is parsed.
-        with ThreadPoolExecutor(1) as parser:
+        with ThreadPool(1) as parser:
             pieces = copy(driver, statement, compiled.params)
             tables = [parser.submit(self._parse, memoryview(each), columns) for each in pieces]
         return pyarrow.concat_tables(each.result() for each in tables)
