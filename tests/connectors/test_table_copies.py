@@ -12,7 +12,9 @@ from connectors import local_copy, tasks
 
 pytestmark = pytest.mark.spark
 
-TIMES = [datetime(1, 1, 2), datetime(1582, 10, 10), datetime(2026, 3, 29, 2, 30, 0, 1)]  # noqa: DTZ001
+TIMES = list(
+    map(datetime.fromisoformat, ["0001-01-02", "1582-10-10", "2026-03-29 02:30:00.000001"])
+)
 INSTANTS = [time.replace(tzinfo=UTC) for time in TIMES]
 ORDER = pyarrow.struct({"größe (cm)": pyarrow.int8(), "at": pyarrow.timestamp("us", "UTC")})
 HEADER = pyarrow.struct([pyarrow.field("key", "string", False), ("value", "binary")])

@@ -7,7 +7,6 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import cached_property
 from itertools import accumulate, chain
 
 import pyarrow
@@ -66,11 +65,11 @@ class _ObjectLines(Block):
     def __init__(self, start: int, data: bytes, lines: pyarrow.LargeBinaryArray) -> None:
         self._start, self._data, self._lines = start, data, lines
 
-    @cached_property
+    @property
     def offsets(self) -> list[int]:  # type: ignore[override]
         return list(self.offset_array().to_pylist())
 
-    @cached_property
+    @property
     def texts(self) -> list[str]:  # type: ignore[override]
         return self._data.decode().removesuffix("\r").replace("\r\n", "\n").split("\n")
 

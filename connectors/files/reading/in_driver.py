@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 
 import pyarrow
 
@@ -63,6 +64,11 @@ def is_native(file_format: Format, schema: pyarrow.Schema | None) -> bool:
     return file_format.name in ("csv", "orc", "parquet")
 
 
+def _read_in_turn(turn: threading.Lock, file: OpenFile, length: int, offset: int) -> bytes:
+    with turn:
+        return file.read(length, offset)
+
+
 def decode_pieces(
     file_format: Format,
     reporter: Reporter,
@@ -78,26 +84,20 @@ def decode_pieces(
     cost = _Cost()
 
     def decode(piece: FileRange) -> _Decoded:
-        batches: list[pyarrow.RecordBatch] = []
+        """Decode one range."""
         lines: list[tuple[str, int, LeftOut]] = []
         own = replace(file_format, left_out=lines) if isinstance(file_format, Rows) else file_format
         with ExitStack() as stack:
             with turn:
                 file = stack.enter_context(checker.open(piece))
                 encoding = encoding_of(piece, file)
-
-            def read_in_turn(length: int, offset: int) -> bytes:
-                with turn:
-                    return file.read(length, offset)
-
-            read = file.read if file.codec is None else read_in_turn
+            read = file.read if file.codec is None else partial(_read_in_turn, turn, file)
             decoded = own.with_encoding(encoding).decode(read, piece.path, piece.start, piece.end)
             try:
-                batches += cost.limited(decoded) if may_give_up else decoded
+                return list(cost.limited(decoded) if may_give_up else decoded), lines
             except Stopped as stopped:
                 with turn:
                     raise reporter.error(stopped.problem, file, encoding) from None
-        return batches, lines
 
     threads = min(THREADS_MAX, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
     if threads > 1:
