@@ -39,7 +39,7 @@ class Columns:
     keys: pyarrow.Array
     values: pyarrow.Array
     headers: pyarrow.Array
-    # How many batches they were parsed from, if they were.
+    # How many batches they were parsed from, if they were and none is part of a transaction.
     batch_count: int = 0
 
     def __len__(self) -> int:
@@ -135,7 +135,7 @@ def _parse(
         fields.copy(*keys),
         fields.copy(*values),
         _header_lists(fields, header_counts, headers),
-        len(batches),
+        0 if any(batch.is_transactional for batch in batches) else len(batches),
     )
 
 

@@ -54,29 +54,36 @@ def read_ranges(
     positions: dict[tuple[str, int], int] = {}
 
     def rounds() -> Iterable[list[Range]]:
+        """Group what is still unread."""
         left = unread(ranges, positions)
         return in_rounds(left) if together else [[one] for one in left]
 
     def plainly() -> Iterator[_Step]:
+        """Read the rest with kafka-python."""
         for some in rounds():
             for at, records in fetch_ranges(consumer, some, stall_timeout_s, when_quiet):
                 yield some, at, records
 
     def steps() -> Generator[_Step, None, None]:
+        """Change to confluent-kafka and back at most once."""
         count = sum(end - start for _, _, start, end in ranges)
         if (yield from _until_native_is_faster(plainly(), count, options)):
             yield from fetch_natively(options, rounds())
             yield from plainly()
 
-    def chunks(of_round: Iterable[_Step]) -> Iterator[tuple[int, pyarrow.RecordBatch]]:
-        for some, at, records in of_round:
-            topic, partition, _, _ = some[at]
-            yield from ((at, chunk) for chunk in to_chunks(records, topic, partition))
-            positions[topic, partition] = last_offset(records[-1]) + 1
-
     with closing(steps()) as every:
         for _, of_round in groupby(every, lambda step: step[0]):
-            yield from _joined(chunks(of_round))
+            yield from _joined(_chunks(of_round, positions))
+
+
+def _chunks(
+    steps: Iterable[_Step], positions: dict[tuple[str, int], int]
+) -> Iterator[tuple[int, pyarrow.RecordBatch]]:
+    """Convert the records, and note in `positions` how far each partition has come."""
+    for some, at, records in steps:
+        topic, partition, _, _ = some[at]
+        yield from ((at, chunk) for chunk in to_chunks(records, topic, partition))
+        positions[topic, partition] = last_offset(records[-1]) + 1
 
 
 def _until_native_is_faster(

@@ -171,6 +171,7 @@ class Decoded:
         limit = self._decoding.max_rejects if self._decoding.sets_aside else 0
 
         def decode(batch: pyarrow.RecordBatch) -> tuple[_Place, pyarrow.RecordBatch, Any]:
+            """Return the batch's place, rows and rejects."""
             with self._avro.explaining() if self._avro else nullcontext():
                 return place_of(batch, 0)[:2], *decoder(batch)
 

@@ -34,15 +34,27 @@ def delivered(monkeypatch):
     return found
 
 
-@pytest.mark.parametrize(("batch_records", "is_native"), [(2, True), (100, False)])
-def test_only_small_batches_are_fetched_natively(broker, monkeypatch, batch_records, is_native):
+@pytest.mark.parametrize(
+    ("batch_records", "in_transaction", "is_native"),
+    [(2, False, True), (100, False, False), (2, True, False)],
+)
+def test_only_small_batches_are_fetched_natively(
+    broker, monkeypatch, batch_records, in_transaction, is_native
+):
+    """The native client would wait for the offset of a transaction's marker."""
     monkeypatch.setattr(ranges, "_NATIVE_RECORDS_MIN", 10)
     monkeypatch.setattr(native, "_SILENCE_S", SOON_S)
     delivered, topic, sent = native_offsets(monkeypatch), broker.create(), numbered(400)
     tuning = {"batch.num.messages": batch_records, "linger.ms": 1000, "enable.idempotence": True}
+    tuning |= {"transactional.id": topic} if in_transaction else {}
     producer = Producer({"bootstrap.servers": broker.bootstrap, **tuning})
+    if in_transaction:
+        producer.init_transactions(SOON_S)
+        producer.begin_transaction()
     for value in sent:
         producer.produce(topic, value, partition=0)
+    if in_transaction:
+        producer.commit_transaction(SOON_S)
     assert not producer.flush(SOON_S)
     client = {"max_partition_fetch_bytes": 2000}
     options = consumer_options(settings_of(bootstrap_servers=broker.bootstrap, client=client))
