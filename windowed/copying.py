@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from windowed.spark.frames import frame_names
+from windowed.spark.frames import frame_names, rejects_of
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -40,6 +40,12 @@ class Copy:
         # A table may be given with its schema.
         if (bare := name.rpartition(".")[2]) in self._frames:
             return bare
+        if bare in map(rejects_of, self._inputs):
+            allowed = (
+                "Its input sets no records aside. Pass on_bad_record='set_aside' to the input, or"
+                " remove or rename this sink or table"
+            )
+            raise BadArgument(argument="sinks", value=name, allowed=allowed)
         if len(self._inputs) > 1:
             allowed = (
                 "Without a transform, each sink or table gets the input of the same name. Call it"

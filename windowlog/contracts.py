@@ -72,11 +72,26 @@ class _Interface(ABC):  # noqa: B024 (see `required`)
         return NotImplemented
 
 
-def _keep_override(cls: type, interface: type, methods: Sequence[str], *shortcuts: str) -> None:
-    """Turn off the inherited shortcuts that would bypass a subclass's own version of a method."""
-    if vars(cls).keys() & methods:
-        for name in shortcuts - vars(cls).keys():
-            setattr(cls, name, getattr(interface, name))
+# The hooks that stand in for other methods, with those methods.
+_SHORTCUTS = {
+    "read_batches": ("read", "read_aside"),
+    "stage_batches": ("stage",),
+    "takes_arrow": ("stage",),
+}
+
+
+def _bypasses(cls: type, hook: str) -> bool:
+    """Tell whether a hook would bypass a method of a later subclass, a mixin or a wrapper."""
+    for base in cls.__mro__ if hook in _SHORTCUTS else ():
+        if vars(base).keys() & {hook, *_SHORTCUTS[hook]}:
+            return hook not in vars(base)
+    return False
+
+
+def _keep_overrides(cls: type, interface: type) -> None:
+    for hook in _SHORTCUTS.keys() & vars(interface):
+        if _bypasses(cls, hook):
+            setattr(cls, hook, getattr(interface, hook))
 
 
 class _Adapter:
@@ -86,9 +101,10 @@ class _Adapter:
         self.__wrapped__ = connector
 
     def __getattribute__(self, name: str) -> Any:
-        if not name.startswith("__") and hasattr(self.__wrapped__, name):
-            return getattr(self.__wrapped__, name)
-        return super().__getattribute__(name)
+        if name.startswith("__") or not hasattr(own := self.__wrapped__, name):
+            return super().__getattribute__(name)
+        bypasses = _bypasses(type(own), name) and name not in getattr(own, "__dict__", ())
+        return super().__getattribute__(name) if bypasses else getattr(own, name)
 
     def __dir__(self) -> set[str]:
         return {*super().__dir__(), *dir(self.__wrapped__)}
@@ -253,7 +269,7 @@ class Input(_Interface):
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        _keep_override(cls, Input, ("read", "read_aside"), "read_batches")
+        _keep_overrides(cls, Input)
 
     @required
     def identity(self) -> InputIdentity:
@@ -515,7 +531,7 @@ class Sink(_Interface):
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        _keep_override(cls, Sink, ("stage",), "takes_arrow", "stage_batches")
+        _keep_overrides(cls, Sink)
 
     @required
     def identity(self) -> SinkIdentity:

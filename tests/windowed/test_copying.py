@@ -6,12 +6,13 @@ import sys
 import duckdb
 import pytest
 
-from connectors import FileInput
+from connectors import FileInput, KafkaInput
 from file_sink import FileState
 from jdbc_sink import JdbcSink, append
 from tests.windowed.made import rows, words
 from windowed import Pipeline
 from windowed.testing import ListSink
+from windowlog.contracts import Input, Sink
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 
@@ -56,6 +57,7 @@ def test_no_frame_is_dropped_and_no_sink_is_guessed(tmp_path, use):
     state = FileState(tmp_path / "state", schema="word string", key=["word"])
     for made, text in (
         (copy({"orders": source}, {"good": ListSink(), "bad": ListSink()}), "'orders_rejects'"),
+        (copy({"a": rows()}, {"a": ListSink(), "a_rejects": ListSink()}), "sets no records aside"),
         (copy(two, {"left": ListSink()}), "nothing would take the rows of right"),
         (copy(two, {"left": ListSink(), "out": ListSink()}), "Call it one of left, right"),
         (copy({"lines": rows()}, {"out": ListSink()}, state=state), "A copy has no state"),
@@ -128,3 +130,40 @@ def test_a_subclass_that_changes_the_frame_is_not_bypassed(tmp_path, spark, sour
     inputs = {"orders": source(tmp_path / "in", format="csv")}
     copy(inputs, {"out": sink}).run(spark, progress=False)
     assert sink.rows == [{"id": 2, "name": "b"}]
+
+
+class OwnRead:
+    def read(self, plan, skips):
+        raise NotImplementedError
+
+
+class OwnStage:
+    def stage(self, window, frame):
+        raise NotImplementedError
+
+
+class Forwarding:
+    def __init__(self, inner):
+        self.inner = inner
+
+    def __getattr__(self, name):
+        return getattr(self.inner, name)
+
+
+@pytest.mark.parametrize(
+    ("interface", "own", "kind", "arguments", "hook"),
+    [
+        (Input, OwnRead, KafkaInput, {"bootstrap_servers": "a:1", "topics": "t"}, "read_batches"),
+        (Sink, OwnStage, JdbcSink, {"database": "sqlite:///a", "table": "t"}, "stage_batches"),
+        (Sink, OwnStage, JdbcSink, {"database": "sqlite:///a", "table": "t"}, "takes_arrow"),
+    ],
+)
+def test_a_mixin_or_wrapper_is_not_bypassed(interface, own, kind, arguments, hook):
+    def found(connector):
+        member = getattr(interface.adapt(connector), hook)
+        return getattr(member, "__func__", member)
+
+    inner, default = kind(**arguments), getattr(interface, hook)
+    assert found(type("Mixed", (own, kind), {})(**arguments)) is default
+    assert found(type("Wrapper", (own, Forwarding), {})(inner)) is default
+    assert found(Forwarding(inner)) is found(inner) is not default
