@@ -2,6 +2,7 @@
 
 import os
 import pkgutil
+import re
 import signal
 import sys
 from itertools import count
@@ -33,7 +34,7 @@ def build(folder, database, servers, topic, transform=None):
 if __name__ == "__main__":
     assert os.getpgrp() == os.getpid(), "the job kills its process group, so it needs its own"
     how, method, nth, *arguments = sys.argv[1:]
-    kind, _, name = method.rpartition(".")
+    kind, name = re.split(r"[.:](?=\w+$)", method)
     calls = count(1)
 
     def kill(*_):
@@ -44,6 +45,6 @@ if __name__ == "__main__":
     if how == "kafka-python":
         sys.modules["confluent_kafka"] = None
     if how == "spark":
-        build(*arguments, lambda orders: orders.where("id >= 0")).run(local_session("orders"))
+        build(*arguments, lambda orders: orders.where("id >= 0")).run(local_session())
     else:
         build(*arguments).run()

@@ -23,13 +23,19 @@ MOMENTS = [
     ("jdbc_sink.ledger:Ledger.advance", 1, 1),
     ("jdbc_sink:JdbcSink.hold", 1, 2),
 ]
-ON_SPARK = [("connectors:KafkaInput.verify", 2, 1)]
+KILLS = {
+    "native": [MOMENTS[0], ("connectors.kafka.cluster.native:_columns", 1, 0), *MOMENTS[1:]],
+    "kafka-python": MOMENTS,
+    "spark": [("connectors:KafkaInput.verify", 2, 1)],
+}
 ORDERS = [(n, Decimal(n).scaleb(-2), f"note {n:030}", n % 3, n // 3) for n in range(90_000)]
 
 
 @pytest.fixture(scope="module")
 def topic(broker):  # noqa: F811
-    name, producer = broker.create(3), Producer({"bootstrap.servers": broker.bootstrap})
+    """The batches are so small that confluent-kafka takes over."""
+    name = broker.create(3)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "batch.num.messages": 10})
     for number, amount, note, partition, _ in ORDERS:
         value = f'{{"id": {number}, "amount": {amount}, "note": "{note}"}}'
         producer.produce(name, value, partition=partition)
@@ -48,7 +54,7 @@ def test_a_copy_is_killed(tmp_path, postgresql_url, broker, topic, how):  # noqa
             return []
         return servers.ask(postgresql_url, "SELECT * FROM orders ORDER BY id")
 
-    for method, nth, windows in ON_SPARK if how == "spark" else MOMENTS:
+    for method, nth, windows in KILLS[how]:
         command = [sys.executable, "-m", copy_job.__name__, how, method, str(nth), *arguments]
         killed = subprocess.run(command, start_new_session=True, capture_output=True, timeout=600)
         assert killed.returncode == -signal.SIGKILL, (method, killed.stderr.decode())
