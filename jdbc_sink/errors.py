@@ -53,6 +53,7 @@ class TargetUnsuitable(KitError):
 class BadValue(KitError):
     """Sink {sink}: column {column} holds {value} in window {window_id}: {reason}. The window was
     not written. Correct or filter the value in the transform and run again to replay the window.
+    To set such rows aside instead, pass dead_letters="rejected" to the sink.
     """
 
     code = "JS4"
@@ -190,6 +191,10 @@ class DeadLetterCut(UserWarning):
 
 class DeleteInDoubt(UserWarning):
     """A delete may have missed rows that a policy hides, or reached those of another table."""
+
+
+class BytesAsHex(UserWarning):
+    """Binary values go into a text column of PostgreSQL, which stores them in hexadecimal."""
 
 
 class KeyFormDiffers(UserWarning):

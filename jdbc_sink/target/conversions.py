@@ -22,7 +22,7 @@ from jdbc_sink.databases.base import fold
 from jdbc_sink.databases.mysql import types as mysql_types
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.databases.postgresql.database import PostgreSql
-from jdbc_sink.errors import OrderRounded
+from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements
 from jdbc_sink.target.widening import is_wider
@@ -148,18 +148,26 @@ def for_columns(
         if fits and not any(cast_between(*pair, form) for pair in _leaves(field.type, wanted)):
             continue
         finding = f"column {field.name} is {there.type} and the frame's is {kind}"
-        if is_sum and wanted == pyarrow.float32():
-            wanted = pyarrow.null()  # A sum would be rounded even if each value fits.
-        if field.name in _ordered(mode) and is_number(field.type) and is_text(wanted):
-            wanted = pyarrow.null()  # As text, 10 would come before 9.
+        if _spoils_mode(field, wanted, mode, is_sum=is_sum):
+            wanted = pyarrow.null()
         if isinstance(database, MySql) and is_instant(wanted):
             _warn_if_spark_shifts(there, database, policy.zone)
         if field.name == mode.order_by and rounds and policy.exact is None:
             _warn_if_order_is_lost(field, wanted, there, form)
+        if isinstance(database, PostgreSql) and policy.exact is not False:
+            _warn_if_hexadecimal(field, wanted, there)
         found = _conversion(field, wanted, finding, form, policy, keyed, is_careful)
         widens = database.can_widen and is_wider(field.type, database.arrow_type(there.type))
         conversions[field.name] = replace(found, can_widen=widens)
     return conversions
+
+
+def _spoils_mode(
+    field: pyarrow.Field, wanted: pyarrow.DataType, mode: Mode, *, is_sum: bool
+) -> bool:
+    """A float's sum would be rounded even if each value fits, and as text 10 comes before 9."""
+    is_misordered = field.name in _ordered(mode) and is_number(field.type) and is_text(wanted)
+    return is_misordered or (is_sum and wanted == pyarrow.float32())
 
 
 def _are_times(source: pyarrow.DataType, column: Column, database: Database) -> bool:
@@ -178,6 +186,16 @@ def _warn_if_order_is_lost(
             " values, or exact=False to accept this."
         )
         warn(OrderRounded(text))
+
+
+def _warn_if_hexadecimal(field: pyarrow.Field, wanted: pyarrow.DataType, column: Column) -> None:
+    if is_bytes(_scalar(field.type)) and is_text(_scalar(wanted)):
+        text = (
+            f"Column {column.name} is {column.type} and the frame's is binary, so 'abc' is stored"
+            " as '\\x616263'. To store the text, cast the column to a string, or pass key='utf8' or"
+            " value='utf8' to the input of a topic or queue. Pass exact=False to accept this."
+        )
+        warn(BytesAsHex(text))
 
 
 def _warn_if_spark_shifts(column: Column, database: MySql, zone: str) -> None:

@@ -305,6 +305,8 @@ class TargetTable:
             remedy = (
                 "Alter the table, or select the columns in the transform." if of_columns else ""
             )
+            if "value" in new and not kinds.keys().isdisjoint({"topic", "routing_key"}):
+                remedy += " With flatten=True, the input gives the value's fields as columns."
             if new and is_table and not adds:
                 remedy += " With evolve='add_columns', the sink adds missing columns itself."
             self.refuse([*findings, *remarks], remedy)

@@ -79,7 +79,7 @@ def test_the_lines_shown_are_logged(job, caplog):
 def test_a_copy_keeps_its_rejects():
     Path("landing").mkdir()
     Path("landing/a.csv").write_text("id,amount\n1,2\n3,much\n")
-    exec(block("Copying without a transform"), {})
+    exec(block("Copying without a transform"), {"__name__": "__main__"})
     with duckdb.connect("shop.duckdb") as shop:
         assert shop.sql("FROM orders").fetchall() == [(1, 2)]
         assert shop.sql("SELECT line FROM orders_rejects").fetchall() == [(3,)]

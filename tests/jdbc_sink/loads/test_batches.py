@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from jdbc_sink import JdbcSink, upsert
-from jdbc_sink.errors import BadValue
+from jdbc_sink.errors import BadValue, BytesAsHex, TargetUnsuitable
 from jdbc_sink.loads import early_append
 from jdbc_sink.target.writer import Writer
 from tests.jdbc_sink.loads.world import words
@@ -126,3 +126,18 @@ def test_other_sinks_get_the_whole_window(postgresql_url, more):
     source = Arriving()
     copy(source, postgresql_url, **more).run(progress=False)
     assert (words(postgresql_url), source.calls) == (ROWS, ["read"])
+
+
+def test_a_binary_key_in_a_text_column_is_pointed_out(postgresql_url):
+    ask(postgresql_url, "CREATE TABLE words (key text)")
+    source = RowsInput([[(b"abc",)]], schema="key binary")
+    with pytest.warns(BytesAsHex, match="key='utf8'"):
+        copy(source, postgresql_url).run(progress=False)
+    assert ask(postgresql_url, "SELECT key = 'abc'::bytea::text FROM words") == [(True,)]
+
+
+def test_a_topic_that_was_not_flattened_is_pointed_out(postgresql_url):
+    ask(postgresql_url, "CREATE TABLE words (word text)")
+    source = RowsInput([[(b"{}", "words")]], schema="value binary, topic string")
+    with pytest.raises(TargetUnsuitable, match="With flatten=True"):
+        copy(source, postgresql_url).run(progress=False)
