@@ -115,4 +115,4 @@ def test_a_name_that_is_no_benchmark_is_refused(capsys: pytest.CaptureFixture[st
     """With those there are."""
     with pytest.raises(SystemExit):
         main(["overheads"])
-    assert "Choose from: end_to_end, " in capsys.readouterr().err
+    assert "Choose from: loading, end_to_end, " in capsys.readouterr().err
