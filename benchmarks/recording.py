@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 import time
 from collections.abc import Generator
@@ -41,6 +42,8 @@ QUICK = Sizes(rows=200_000, large_windows=1, small_windows=10)
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Run the benchmark in a local session."""
+    # The side that records nothing gets whole partitions, which do not fit into a heap of 1 GiB.
+    os.environ.setdefault("SPARK_DRIVER_MEMORY", "4g")
     return compare(local_session("recording"), sizes, folder)
 
 
@@ -63,7 +66,7 @@ def compare(spark: SparkSession, sizes: Sizes, folder: Path) -> Result:
             Figure(f"{sizes.rows:,} rows, speed", speed, "x", 0.8, at_least=True),
         ],
         [Grid("median of a window", ("rows", "direct, ms", "recorded, ms"), rows)],
-        ["Spark, with its default heap, generates 8 columns and a uuid() for a DuckDB file."],
+        ["Spark, with a heap of 4 GiB, generates 8 columns and a uuid() for a DuckDB file."],
     )
 
 
