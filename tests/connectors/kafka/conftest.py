@@ -39,9 +39,18 @@ def first_client(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
     if request.param == "kafka-python":
         monkeypatch.setattr(ranges, "is_usable", lambda _: False)
         return
-    if request.node.callspec.params.get("how", "driver") != "driver":
-        pytest.skip("This reader does not run in the driver.")
     begin_natively(monkeypatch)
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Leave out the variants that would repeat a test, as `first_client` does not reach tasks."""
+
+    def repeats(item: pytest.Item) -> bool:
+        given = item.callspec.params if hasattr(item, "callspec") else {}
+        is_native = given.get("first_client") == "confluent-kafka"
+        return is_native and given.get("how", "driver") != "driver"
+
+    items[:] = [item for item in items if not repeats(item)]
 
 
 @pytest.fixture(autouse=True)

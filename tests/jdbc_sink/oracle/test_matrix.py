@@ -13,7 +13,11 @@ from jdbc_sink.errors import BadValue, TargetUnsuitable
 from tests.jdbc_sink.oracle.matrix import Server, pairs, session_in
 from windowed import RetryPolicy, write_once
 
-pytestmark = [pytest.mark.spark, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.spark,
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::jdbc_sink.errors.BytesAsHex"),
+]
 # One such pair would fail a wide row, so they are written one by one, in a test of their own.
 REFUSED_BY_SPARK = json.loads(Path(__file__).with_name("refused_by_spark.json").read_text())
 COLUMNS_PER_TABLE = 190
