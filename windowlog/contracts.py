@@ -73,25 +73,30 @@ class _Interface(ABC):  # noqa: B024 (see `required`)
 
 
 # The hooks that stand in for other methods, with those methods.
-_SHORTCUTS = {
-    "read_batches": ("read", "read_aside"),
-    "stage_batches": ("stage",),
-    "takes_arrow": ("stage",),
-}
+_SHORTCUTS = {"read_batches": ("read", "read_aside"), "stage_batches": ("stage",)}
 
 
-def _bypasses(cls: type, hook: str) -> bool:
+def _bypasses(cls: type, hook: str, methods: Sequence[str]) -> bool:
     """Tell whether a hook would bypass a method of a later subclass, a mixin or a wrapper."""
-    for base in cls.__mro__ if hook in _SHORTCUTS else ():
-        if vars(base).keys() & {hook, *_SHORTCUTS[hook]}:
+    for base in cls.__mro__ if methods else ():
+        if vars(base).keys() & {hook, *methods}:
             return hook not in vars(base)
     return False
 
 
 def _keep_overrides(cls: type, interface: type) -> None:
     for hook in _SHORTCUTS.keys() & vars(interface):
-        if _bypasses(cls, hook):
+        if _bypasses(cls, hook, _SHORTCUTS[hook]):
             setattr(cls, hook, getattr(interface, hook))
+
+
+def takes_input_rows(sink: Sink) -> bool:
+    """Tell whether an input's Arrow table may stand in for a frame that was passed on unchanged.
+
+    An inherited `takes_arrow` is not enough, since the subclass's `stage` may need a DataFrame.
+    """
+    own = sink.__wrapped__ if isinstance(sink, _Adapter) else sink
+    return sink.takes_arrow and not _bypasses(type(own), "takes_arrow", ("stage",))
 
 
 class _Adapter:
@@ -103,7 +108,7 @@ class _Adapter:
     def __getattribute__(self, name: str) -> Any:
         if name.startswith("__") or not hasattr(own := self.__wrapped__, name):
             return super().__getattribute__(name)
-        bypasses = _bypasses(type(own), name) and name not in getattr(own, "__dict__", ())
+        bypasses = _bypasses(type(own), name, _SHORTCUTS.get(name, ()))
         return super().__getattribute__(name) if bypasses else getattr(own, name)
 
     def __dir__(self) -> set[str]:

@@ -12,7 +12,7 @@ from jdbc_sink import JdbcSink, append
 from tests.windowed.made import rows, words
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowlog.contracts import Input, Sink
+from windowlog.contracts import Input, Sink, takes_input_rows
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 
@@ -155,7 +155,6 @@ class Forwarding:
     [
         (Input, OwnRead, KafkaInput, {"bootstrap_servers": "a:1", "topics": "t"}, "read_batches"),
         (Sink, OwnStage, JdbcSink, {"database": "sqlite:///a", "table": "t"}, "stage_batches"),
-        (Sink, OwnStage, JdbcSink, {"database": "sqlite:///a", "table": "t"}, "takes_arrow"),
     ],
 )
 def test_a_mixin_or_wrapper_is_not_bypassed(interface, own, kind, arguments, hook):
@@ -167,3 +166,12 @@ def test_a_mixin_or_wrapper_is_not_bypassed(interface, own, kind, arguments, hoo
     assert found(type("Mixed", (own, kind), {})(**arguments)) is default
     assert found(type("Wrapper", (own, Forwarding), {})(inner)) is default
     assert found(Forwarding(inner)) is found(inner) is not default
+
+
+def test_an_own_stage_gets_recorded_tables_but_not_those_of_inputs():
+    for sink in (
+        type("Mixed", (OwnStage, ListSink), {})(),
+        type("Wrapper", (OwnStage, Forwarding), {})(ListSink()),
+    ):
+        assert (Sink.adapt(sink).takes_arrow, takes_input_rows(Sink.adapt(sink))) == (True, False)
+    assert takes_input_rows(Sink.adapt(Forwarding(ListSink())))

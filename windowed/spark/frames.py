@@ -12,6 +12,7 @@ import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowed.spark.plans import empty_like
+from windowlog.contracts import takes_input_rows
 from windowlog.errors import KitError
 from windowlog.values import Plan
 
@@ -289,7 +290,7 @@ class Stager:
         schema: Any = self._prepare(name, sink, output)
 
         def without_spark(frame: Frame, columns: pyarrow.Schema) -> Frame:
-            rows = known_rows.get(id(frame)) if known_rows and sink.takes_arrow else None
+            rows = known_rows.get(id(frame)) if known_rows and takes_input_rows(sink) else None
             return frame if rows is None else rows.cast(columns)
 
         if isinstance(output, Mapping):
