@@ -16,6 +16,7 @@ import os
 import struct
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
+from functools import cache
 from importlib import import_module
 from typing import Any, TypeAlias, TypeVar
 
@@ -92,10 +93,23 @@ def _needs_blocks(frame: Any) -> bool:
         most = frame._jdf.queryExecution().optimizedPlan().maxRows()
         if most.isDefined() and most.get() <= FEW_ROWS:
             return False
-        frame.sparkSession._jsc.sc().env().blockManager()
+        _block_manager(frame.sparkSession)
     except import_module("py4j.protocol").Py4JError:  # A managed service may forbid these calls.
         return False
     return True
+
+
+def _block_manager(spark: Any) -> Any:
+    return _block_manager_getter(spark._jvm).invokeWithArguments([spark._jsc.sc().env()])
+
+
+@cache
+def _block_manager_getter(jvm: Any) -> Any:
+    """Py4J lists all methods of a class, and one of Spark 4.3's SparkEnv names a missing class."""
+    find, invoke = jvm.java.lang.Class.forName, jvm.java.lang.invoke
+    result = invoke.MethodType.methodType(find("org.apache.spark.storage.BlockManager"))
+    lookup = invoke.MethodHandles.publicLookup()
+    return lookup.findVirtual(find("org.apache.spark.SparkEnv"), "blockManager", result)
 
 
 class _BlockLost(Exception):
@@ -104,7 +118,7 @@ class _BlockLost(Exception):
 
 def _from_blocks(frame: Any) -> Generator[pyarrow.RecordBatch, None, None]:
     spark = frame.sparkSession
-    manager = spark._jsc.sc().env().blockManager()
+    manager = _block_manager(spark)
     schema = _schema_in_jvm(frame)
     stored: list[Any] = []
 

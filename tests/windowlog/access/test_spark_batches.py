@@ -10,7 +10,7 @@ from pyspark.sql import functions as f
 
 from windowed.spark.frames import arrow_schema
 from windowlog.access import spark_batches
-from windowlog.access.spark_batches import consume_batches
+from windowlog.access.spark_batches import _block_manager, consume_batches
 
 pytestmark = pytest.mark.spark
 
@@ -77,7 +77,7 @@ def test_after_a_lost_block_all_rows_are_consumed_again(session):
     def lose_one(batches):
         attempts.append([next(batches)])
         if len(attempts) == 1:
-            session._jsc.sc().env().blockManager().removeBlock(newest_block(session, 1), True)
+            _block_manager(session).removeBlock(newest_block(session, 1), True)
         return attempts[-1] + list(batches)
 
     rows = fetched(session.range(12, numPartitions=2), lose_one)
@@ -86,7 +86,7 @@ def test_after_a_lost_block_all_rows_are_consumed_again(session):
 
 def test_the_blocks_are_deleted_if_the_consumer_gives_up(session):
     session.conf.set(BATCH_ROWS, "10000")
-    manager, blocks = session._jsc.sc().env().blockManager(), []
+    manager, blocks = _block_manager(session), []
 
     def refuse(batches):
         next(batches)
