@@ -161,6 +161,8 @@ def _row_numbers(count: int) -> pyarrow.Array:
 
 def _last_of_each_key(order: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array:
     """Return the numbers of the rows that no later row of the same key follows, ascending."""
+    if _rises(order[key[0]]):
+        return order[_AT].combine_chunks()
     newest = order.group_by(list(key)).aggregate([(POSITION, "max")])
     if len(newest) == len(order):
         return order[_AT].combine_chunks()
@@ -168,6 +170,13 @@ def _last_of_each_key(order: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array
     joined = order.join(newest, list(key), join_type="left outer")
     is_last = compute.fill_null(compute.equal(joined[POSITION], joined[f"{POSITION}_max"]), True)
     return joined[_AT].filter(is_last).combine_chunks().sort()
+
+
+def _rises(values: pyarrow.ChunkedArray) -> bool:
+    """A copy comes in the order of its key, which is a much cheaper proof that none repeats."""
+    if not pyarrow.types.is_integer(values.type) or values.null_count:
+        return False
+    return bool(compute.all(compute.less(values[:-1], values[1:])).as_py())
 
 
 def _origins(order: pyarrow.Table, key: Sequence[str], name: str) -> dict[int, int]:

@@ -35,11 +35,15 @@ class Spill:
         for rows in tables:
             self.add(rows)
 
-    def add(self, rows: pyarrow.Table) -> None:
-        """Append a table. Raises OSError if the temporary folder is full."""
+    def add_last(self, rows: pyarrow.Table) -> None:
+        """Append a table whose size the caller has limited. It stays in memory unless more come."""
         self.row_count += len(rows)
         self.size_bytes += rows.nbytes
         self._in_memory.append(rows)
+
+    def add(self, rows: pyarrow.Table) -> None:
+        """Append a table. Raises OSError if the temporary folder is full."""
+        self.add_last(rows)
         if self._file is None and self.size_bytes > MEMORY_BYTES:
             # Where no folder is writable, the rows stay in memory.
             with suppress(OSError):
@@ -80,7 +84,8 @@ class Spill:
         if self._file is None:
             return pyarrow.concat_tables(self._in_memory)
         data = pyarrow.py_buffer(mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ))
-        return pyarrow.concat_tables(_decoded(data.slice(*place)) for place in self._places)
+        mapped = [_decoded(data.slice(*place)) for place in self._places]
+        return pyarrow.concat_tables([*mapped, *self._in_memory])
 
 
 def _decoded(stream: bytes | pyarrow.Buffer) -> pyarrow.Table:

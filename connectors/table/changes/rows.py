@@ -50,7 +50,7 @@ class TableRows:
         self.flush()
         same = "copy", position, pyarrow.scalar(time_us, INSTANT)
         more = (pyarrow.repeat(value, len(rows)) for value in same)
-        self.spill.add(with_change_columns(rows, self._key, *more, None))
+        self.spill.add_last(with_change_columns(rows, self._key, *more, None))
 
     def flush(self) -> None:
         """Convert the pending changes to Arrow."""

@@ -49,3 +49,11 @@ def test_a_full_disk_is_explained(monkeypatch, tmp_path):
     monkeypatch.setattr(tempfile, "TemporaryFile", lambda **_: Full())
     with pytest.raises(OSError, match=f"kept in {tmp_path}.*TMPDIR"):
         Spill(map(piece, range(5)))
+
+
+def test_a_last_table_follows_those_in_the_file_and_keeps_its_place():
+    kept = Spill(map(piece, range(4)))
+    kept.add_last(piece(4))
+    assert kept.table()["n"].to_pylist() == list(range(5 * ROWS))
+    kept.add(piece(5))
+    assert kept.table()["n"].to_pylist() == list(range(6 * ROWS))
