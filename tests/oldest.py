@@ -1,15 +1,17 @@
 """Install the lowest dependency versions that setup.cfg allows, and run the core tests with them.
 
 `make oldest` runs this in an environment of its own. Indirect dependencies get their newest
-versions, as they would for a user. Arguments go to pytest in place of the default selection.
+versions, as they would for a user.
 """
 
 import configparser
 import re
 import sys
+from collections import defaultdict
 from pathlib import Path
 
-from tests.spark_versions import CORE, ROOT, install, run_tests
+from tests import parts
+from tests.spark_versions import CORE, PYTEST, ROOT, install
 
 # Users do not install `dev`. `kerberos` needs a C compiler and has the same bound as `hdfs`.
 UNTESTED_EXTRAS = ("dev", "kerberos")
@@ -88,19 +90,38 @@ def _pin(requirement: str) -> str:
     return requirement.replace(">=", "==", 1)
 
 
-def main(arguments: list[str]) -> int:
+def by_package() -> dict[str, list[str]]:
+    """Return the core tests and the additional ones, by the folder in tests/."""
+    groups = defaultdict(list)
+    for test in [*CORE, *TESTS.split()]:
+        groups[test.split("/")[1]].append(test)
+    return groups
+
+
+def _install() -> bool:
     if not Path(sys.prefix).resolve().is_relative_to((ROOT / ".run").resolve()):
         sys.exit(f"This would downgrade the packages in {sys.prefix}. Run `make oldest` instead.")
     wanted = requirements((ROOT / "setup.cfg").read_text())
+    installed = Path(sys.prefix, "pins.txt")
+    if installed.exists() and installed.read_text().splitlines() == wanted:
+        return True
+    installed.unlink(missing_ok=True)
     sys.stderr.write(f"Installing {' '.join(wanted)}\n")
     # pyiceberg asks for a newer pyarrow than the kit's other users need, so that pin comes last.
     last = [pin for pin in wanted if pin.startswith("pyarrow")]
     for pins in (["--editable", ".", *(pin for pin in wanted if pin not in last)], last):
         if not install(sys.executable, pins):
-            return 1
-    selected = arguments or [*CORE, *TESTS.split()]
-    return 0 if run_tests(sys.executable, [*OPTIONS, *selected]) else 1
+            return False
+    installed.write_text("\n".join(wanted))
+    return True
+
+
+def main() -> int:
+    options = parts.parser("oldest", __doc__).parse_args()
+    listed = [parts.Part(name, [*PYTEST, *OPTIONS, *tests]) for name, tests in by_package().items()]
+    check = parts.Check(listed, options)
+    return check.run() if options.list or _install() else parts.FAILED
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

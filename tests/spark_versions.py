@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[1]
 VERSIONS = ("3.5", "4.0", "4.1", "4.2", "4.3")
 
 # PySpark 4.0 leaves a socket open after each collect.
-OPTIONS = ("-Wignore:unclosed <socket:ResourceWarning",)
+PYTEST = ("-m", "pytest", "-q", "--in-memory", "-Wignore:unclosed <socket:ResourceWarning")
 
 # Files and their tests; an empty list means all. They share one Spark session. Keep them short.
 _CORE = {
@@ -85,7 +85,7 @@ def install(python, arguments):
 
 def run_tests(python, arguments, variables=None):
     """Return whether the tests pass."""
-    pytest = [python, "-m", "pytest", "-q", "--in-memory", *OPTIONS]
+    pytest = [python, *PYTEST]
     return subprocess.call([*pytest, *arguments], cwd=ROOT, env=os.environ | (variables or {})) == 0
 
 
