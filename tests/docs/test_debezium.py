@@ -16,7 +16,7 @@ from tests.docs.blocks import DOCS, module_of
 from tests.servers import ask
 from windowed import drained
 
-SECTION = (DOCS / "kafka.md").read_text().partition("\n## Mirroring a table from Debezium\n")[2]
+SECTION = (DOCS / "kafka.md").read_text().partition("\n### Mirroring a table from Debezium\n")[2]
 EXAMPLE = re.search(r"(?s)```python\n(.*?)```", SECTION)[1]
 
 

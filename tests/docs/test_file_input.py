@@ -1,8 +1,11 @@
-"""docs/file_input.md: its example runs, and the tests that its tables name exist."""
+"""docs/file_input.md: its examples run."""
 
-import re
+from datetime import date
+from decimal import Decimal
 
-from tests.docs.blocks import DOCS, module_of
+import duckdb
+
+from tests.docs.blocks import module_of
 
 
 def test_the_example_format_decodes_a_file():
@@ -11,9 +14,13 @@ def test_the_example_format_decodes_a_file():
     assert batch.to_pydict() == {"number": [1, 2]}
 
 
-def test_every_case_names_an_existing_test():
-    page = (DOCS / "file_input.md").read_text()
-    named = re.findall(r"\| `(\w+)`(?: \(soak\))? \|$", page, re.MULTILINE)
-    tests = "".join(path.read_text() for path in (DOCS.parent / "tests").rglob("test_*.py"))
-    assert len(named) > 40
-    assert [name for name in named if f"def test_{name}(" not in tests] == []
+def test_the_example_job_loads_only_new_records(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "landing").mkdir()
+    for text in ("id,day,amount\n1,2026-12-24,19.99\n", "2,2026-12-25,5.00\n"):
+        with (tmp_path / "landing" / "orders.csv").open("a") as file:
+            file.write(text)
+        module_of("file_input.md").pipeline.run(progress=False)
+    with duckdb.connect("shop.duckdb") as shop:
+        rows = shop.execute("SELECT id, day, amount FROM orders ORDER BY id").fetchall()
+    assert rows == [(1, date(2026, 12, 24), Decimal("19.99")), (2, date(2026, 12, 25), 5)]

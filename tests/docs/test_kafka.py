@@ -1,26 +1,13 @@
-"""docs/kafka.md: each case has its test, and its examples are taken."""
+"""docs/kafka.md: its examples can be built."""
 
 from __future__ import annotations
 
-import re
 import secrets
 
 import pytest
 
 from connectors.kafka.cluster.security import PROTOCOLS, security_protocol
-from tests.docs.blocks import DOCS, module_of
-
-TESTS = [DOCS.parent / "tests" / folder for folder in ("connectors", "kill", "windowlog")]
-
-
-def test_every_case_names_a_test_that_is_there() -> None:
-    """The last column of the tables."""
-    rows = [line for line in (DOCS / "kafka.md").read_text().splitlines() if line[:2] == "| "]
-    named = set(re.findall(r"`(\w+)` \|$", "\n".join(rows), re.MULTILINE))
-    text = "".join(path.read_text() for folder in TESTS for path in folder.rglob("test_*.py"))
-    there = set(re.findall(r"^def test_(\w+)\(", text, re.MULTILINE))
-    assert len(named) > 40
-    assert sorted(named - there) == []
+from tests.docs.blocks import module_of
 
 
 def test_there_is_an_example_for_each_protocol(monkeypatch: pytest.MonkeyPatch) -> None:

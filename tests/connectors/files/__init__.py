@@ -1,1 +1,1 @@
-"""FileInput: one test for each case of docs/file_input.md."""
+"""Tests of FileInput."""

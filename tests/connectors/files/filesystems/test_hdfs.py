@@ -1,5 +1,4 @@
-"""FileInput over a folder of a real HDFS: what is HDFS's own. docs/hdfs.md has the table of
-cases."""
+"""FileInput over a folder of a real HDFS: the cases that differ from a local disk."""
 
 from __future__ import annotations
 
