@@ -1,4 +1,4 @@
-"""The commands of `windowed` and `python -m windowed`. None of them starts a Spark session.
+"""The commands of `windowed` and `python -m windowed`.
 
 To add a command, add a file NAME.py with a function NAME to this folder. Typer turns the function's
 parameters into arguments and options, and its docstring into the help. `reset.py` is a short

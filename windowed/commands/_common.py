@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import ast
 import importlib.util
+import inspect
 import logging
+import re
 import shlex
 import sys
+import traceback
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -28,6 +31,7 @@ from windowed.recovery.facts import ReadOnlyMemory
 from windowed.recovery.refusals import command_line
 from windowed.recovery.table import TABLE
 from windowed.run_errors import ChoiceRefused, NotLocated
+from windowed.spark.session import local_session
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
 from windowlog.contracts import InputContext
@@ -37,6 +41,8 @@ from windowlog.window import Draft
 from windowlog.wiring import Adoption
 
 if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
     from windowed.components import Parts
     from windowed.recovery.facts import Facts
     from windowlog.contracts import Input
@@ -49,8 +55,13 @@ logger = logging.getLogger(__name__)
 
 Locator = Annotated[
     str,
-    typer.Argument(
-        metavar="MODULE:PIPELINE", help="The pipeline, such as jobs/counts.py:pipeline."
+    typer.Argument(metavar="PIPELINE", help="The job's file, or FILE.py:NAME or MODULE:NAME."),
+]
+SparkChoice = Annotated[
+    bool | None,
+    typer.Option(
+        "--spark/--no-spark",
+        help="Default: Spark for a transform, unless it is annotated with pyarrow.Table.",
     ),
 ]
 Apply = Annotated[bool, typer.Option("--apply", help="Make the change instead of a dry run.")]
@@ -140,7 +151,7 @@ def windows_text(first: int, last: int) -> str:
 
 
 def locate(locator: str) -> Pipeline:
-    """Load the pipeline named by MODULE:NAME, FILE.py:NAME or MODULE:NAME(arguments).
+    """Load the pipeline named by FILE.py, FILE.py:NAME, MODULE:NAME or MODULE:NAME(arguments).
 
     Arguments must be literals; they are never evaluated as code. The module can import from the
     working directory and from the folder of FILE.py.
@@ -148,7 +159,16 @@ def locate(locator: str) -> Pipeline:
     Raises:
         NotLocated: There is no such pipeline. The kit's own errors pass through unchanged.
     """
+    return locate_with_module(locator)[0]
+
+
+def locate_with_module(locator: str) -> tuple[Pipeline, ModuleType]:
+    """Return the pipeline as `locate` does, and the module that has it."""
     place, colon, words = locator.partition(":")
+    if not colon and place.endswith(".py"):
+        with only_looked_at():
+            module = _load(locator, place)
+        return _only_pipeline(locator, module), module
     if not colon or not place or not words:
         raise _problem(locator, "expected a module and a name with a colon between them")
     name, positional, named = _parse(locator, words)
@@ -165,7 +185,37 @@ def locate(locator: str) -> Pipeline:
             reason = f"{name} is a function, so call it: {call}"
             raise _problem(locator, f"{reason}, with literal arguments if it needs any")
         raise _problem(locator, f"{name} is of type {type(value).__name__}, not a Pipeline")
-    return value
+    return value, module
+
+
+def _only_pipeline(locator: str, module: ModuleType) -> Pipeline:
+    names = {value: name for name, value in vars(module).items() if isinstance(value, Pipeline)}
+    if not names:
+        raise _problem(locator, "none of its variables is a Pipeline")
+    if len(names) > 1:
+        raise _problem(locator, f"it has several pipelines ({', '.join(names.values())})")
+    return next(iter(names))
+
+
+def session_for(pipeline: Pipeline, choice: bool | None) -> SparkSession | None:
+    """Return the session that the job's file has started, a new one, or None for Arrow tables."""
+    if not (_needs_spark(pipeline) if choice is None else choice):
+        return None
+    from pyspark import cloudpickle
+
+    # Workers cannot import these modules, so their functions travel as those of a main module do.
+    for name, module in list(sys.modules.items()):
+        if name.startswith(LOCATED):
+            cloudpickle.register_pickle_by_value(module)  # type: ignore[no-untyped-call]
+    return local_session(name=pipeline.name)
+
+
+def _needs_spark(pipeline: Pipeline) -> bool:
+    if pipeline.transform is None:
+        return False
+    # Postponed annotations are text, in which the package has its usual short name or none.
+    signature = str(inspect.signature(pipeline.transform))
+    return "DataFrame" in signature or not re.search(r"\bTable\b", signature)
 
 
 def _parse(locator: str, words: str) -> tuple[str, list[Any] | None, dict[str, Any]]:
@@ -195,6 +245,9 @@ def _load(locator: str, place: str) -> ModuleType:
         reason = f"{place} cannot be imported ({type(error).__name__}: {error})"
         if isinstance(error, SystemExit):
             reason += '; move the code that runs the job under `if __name__ == "__main__":`'
+        *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+        if isinstance(error, KeyError) and frame.f_globals.get("__name__") == "os":
+            reason = f"{place} needs the environment variable {error}, so set it"
         raise _problem(locator, reason) from error
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import importlib
 import sys
+import warnings
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import typer
 
@@ -14,12 +16,12 @@ from windowlog.access.urls import redacted
 from windowlog.discovery import module_names
 from windowlog.errors import KitError
 
-_HELP = """Inspect a pipeline, or recover one that refuses to start.
+_HELP = """Copy data exactly once, and run, check, inspect or repair a pipeline.
 
-Name the pipeline as `jobs.counts:pipeline`, as `jobs/counts.py:pipeline`, or as a call with literal
+Name a pipeline as `job.py`, `job.py:pipeline` or `jobs.counts:pipeline`, or as a call with literal
 arguments: `"jobs.counts:build('in', keep=10)"`. Run the command in the job's working directory.
 
-Commands that make changes do a dry run unless you pass --apply.
+Except for copy and run, commands that make changes do a dry run unless you pass --apply.
 """
 
 
@@ -58,9 +60,10 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
         program: The name that the help shows.
 
     Returns:
-        0 for success, 1 for an error or a problem found by `verify` or `compare`, 2 for an invalid
+        0 for success, 1 for an error or a problem that a command has found, 2 for an invalid
         command line, and 3 if `show` finds that the pipeline would refuse to start.
     """
+    usual_format, warnings.formatwarning = warnings.formatwarning, _warning_text
     try:
         _run(args=arguments, prog_name=program)
     except SystemExit as ended:
@@ -69,7 +72,14 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
         typer.echo(str(error), err=True)
     except Exception as error:  # noqa: BLE001 (databases and disks raise their own)
         typer.echo(f"{type(error).__name__}: {redacted(error)}", err=True)
+    finally:
+        warnings.formatwarning = usual_format
     return 1
+
+
+def _warning_text(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> str:
+    """Leave out the calling line, which here would be one of Typer's."""
+    return f"Warning ({category.__name__}): {message}\n"
 
 
 def script() -> int:

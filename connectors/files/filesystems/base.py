@@ -82,6 +82,7 @@ def head_of(read: Callable[[int, int], bytes], size: int, length: int = HEAD_BYT
 #
 # A pattern without a slash matches file names in every subfolder. One with a slash matches the
 # whole relative path, where `*` stays within one name and `**/` spans any number of folders.
+# So `./a.csv` is that file alone.
 
 ALL_FILES = "*"
 _ONE_NAME = {"*": "[^/]*", "?": "[^/]"}
@@ -95,7 +96,7 @@ def compile_pattern(pattern: str) -> re.Pattern[str]:
         raise BadArgument(argument="pattern", value=pattern, allowed=allowed)
     anywhere = "" if "/" in pattern else "(?:.*/)?"
     try:
-        return re.compile(anywhere + "".join(_translated(pattern)), re.DOTALL)
+        return re.compile(anywhere + "".join(_translated(pattern.removeprefix("./"))), re.DOTALL)
     except re.error as error:
         allowed = f"The glob is malformed ({error}). Check its brackets and braces"
         raise BadArgument(argument="pattern", value=pattern, allowed=allowed) from error

@@ -88,7 +88,7 @@ def test_a_module_is_found_from_the_current_folder(job: Path) -> None:
 @pytest.mark.parametrize(
     ("locator", "reason"),
     [
-        ("jobs/json.py", "a colon between them"),
+        ("jobs.json", "a colon between them"),
         (":pipeline", "a colon between them"),
         ("jobs/json.py:", "a colon between them"),
         ("jobs/none.py:pipeline", "there is no file"),

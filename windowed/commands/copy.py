@@ -1,0 +1,234 @@
+"""`copy`: load a source into a target exactly once, without a program."""
+
+from __future__ import annotations
+
+import ast
+import keyword
+import re
+import shlex
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated, Any
+from uuid import uuid4
+
+import typer
+
+from windowed.commands import _endpoints as ends
+from windowed.commands._endpoints import Endpoint, bare
+from windowed.commands._job_file import Call, JobFile, is_secret
+from windowed.commands.run import report
+from windowed.engine.run import forever
+from windowed.errors import InputChanged, LogMismatch
+from windowlog.errors import BadArgument, KitError, tell
+from windowlog.log import WindowLog
+
+# FileInput ignores this name, so the working directory can be the source.
+HOME = Path(".windowed")
+_FOLDER_NAME_BYTES = 200
+_WORDS = {"true": True, "false": False}
+
+Source = Annotated[
+    str,
+    typer.Argument(
+        help="A folder, file, quoted glob or bucket, kafka://HOST:PORT/TOPIC, or a database's URL."
+    ),
+]
+Target = Annotated[
+    str,
+    typer.Argument(
+        help="A database's URL, delta:PATH, iceberg:CATALOG, kafka://HOST:PORT/TOPIC, or a folder."
+    ),
+]
+Many = list[str] | None
+Table = Annotated[Many, typer.Option(help="The table. Repeatable with --changes.")]
+FromTable = Annotated[Many, typer.Option(help="The source's table, if its name differs.")]
+Key = Annotated[Many, typer.Option(help="Keep one row for each value of this column. Repeatable.")]
+OrderBy = Annotated[str, typer.Option(help="The column whose greatest value wins for a key.")]
+Cursor = Annotated[str, typer.Option(help="The source table's column that every change raises.")]
+Changes = Annotated[
+    bool, typer.Option("--changes", help="Mirror PostgreSQL's change log or a Debezium topic.")
+]
+Format = Annotated[str, typer.Option("--format", help="The source's format, such as csv or json.")]
+Schema = Annotated[str, typer.Option(help="The source's columns, such as 'id bigint, day date'.")]
+SourceOption = Annotated[
+    Many, typer.Option("--source-option", "-s", metavar="NAME=VALUE", help="An input's argument.")
+]
+TargetOption = Annotated[
+    Many, typer.Option("--target-option", "-t", metavar="NAME=VALUE", help="A sink's argument.")
+]
+Follow = Annotated[bool, typer.Option("--follow", help="Keep waiting for new data.")]
+Log = Annotated[str, typer.Option(help="The log's folder or URL. Default: below ./.windowed/.")]
+Name = Annotated[str, typer.Option(help="The copy's name, for a second source of one target.")]
+Print = Annotated[bool, typer.Option("--print", help="Print the job's file, and copy nothing.")]
+
+
+def copy(
+    source: Source,
+    target: Target,
+    table: Table = None,
+    key: Key = None,
+    order_by: OrderBy = "",
+    follow: Follow = False,
+    format_: Format = "",
+    schema: Schema = "",
+    cursor: Cursor = "",
+    changes: Changes = False,
+    from_table: FromTable = None,
+    source_option: SourceOption = None,
+    target_option: TargetOption = None,
+    log: Log = "",
+    name: Name = "",
+    print_: Print = False,
+) -> None:
+    """Copy files, a topic or a table into a target, exactly once.
+
+    For example: windowed copy landing/ duckdb:///shop.duckdb --table orders
+
+    The same command in the same working directory copies only what is new, also after a kill.
+    """
+    options = _given(format=format_, schema=schema, cursor=cursor) | _parsed("-s", source_option)
+    start = ends.endpoint("SOURCE", source, from_table or table or [], options)
+    tables = table or [bare(each) for each in start.tables]
+    end = ends.endpoint("TARGET", target, tables, _parsed("-t", target_option))
+    _check_tables(start, end, table, from_table)
+    mode = _mode(key or [], order_by, cursor, changes=changes)
+    with _explained():
+        job, path = _job(start, end, mode, name, log, changes=changes)
+        pipeline = job.load(path)
+        if print_:
+            typer.echo(job.text, nl=False)
+            if job.secrets:
+                tell(f"The job reads its secrets from these variables: {', '.join(job.secrets)}.")
+            return
+        _save(job, path)
+        if cursor and not mode and "mode" not in end.options:
+            tell("Rows are appended. If updates raise the cursor, each adds a row; see --key.")
+        report(pipeline.run(until=forever() if follow else None), follows=follow)
+
+
+def _given(**values: Any) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value}
+
+
+def _parsed(flag: str, pairs: Many) -> dict[str, Any]:
+    """Read NAME=VALUE pairs. `options.sep=;` sets one entry of a dict."""
+    options: dict[str, Any] = {}
+    for pair in pairs or ():
+        path, equals, text = pair.partition("=")
+        name, _, entry = path.partition(".")
+        is_repeated = name in options and not (entry and isinstance(options[name], dict))
+        if not equals or not name.isidentifier() or keyword.iskeyword(name) or is_repeated:
+            allowed = "Pass NAME=VALUE, such as evolve=add_columns, and each name once"
+            raise BadArgument(argument=flag, value=pair, allowed=allowed)
+        value = text if is_secret(entry or name, "") else _value(text)
+        options[name] = {**options.get(name, {}), entry: value} if entry else value
+    return options
+
+
+def _value(text: str) -> Any:
+    """Read a Python literal as such. All else is text, also `00` and `1,5`."""
+    if re.match(r"""[\[{('"]|(None|-?(0|[1-9][\d_]*)(\.\d+)?)\Z""", text):
+        with suppress(SyntaxError, ValueError, TypeError):
+            return ast.literal_eval(text)
+    return _WORDS.get(text.lower(), text)
+
+
+def _check_tables(start: Endpoint, end: Endpoint, table: Many, from_table: Many) -> None:
+    if from_table and start.kind != "database":
+        allowed = "The source is not a database. Remove this option"
+        raise BadArgument(argument="--from-table", value=from_table[0], allowed=allowed)
+    if (
+        table
+        and end.kind not in ("database", "iceberg")
+        and (from_table or start.kind != "database")
+    ):
+        allowed = "The target is not a database. Remove this option, or pass a database's URL"
+        raise BadArgument(argument="--table", value=table[0], allowed=allowed)
+
+
+def _mode(key: list[str], order_by: str, cursor: str, *, changes: bool) -> dict[str, Any]:
+    columns = [column.strip() for each in key for column in each.split(",")]
+    if changes:
+        return _given(mode="apply_changes", key=columns, order_by=order_by)
+    if columns and not order_by and cursor not in columns:
+        order_by = cursor
+    return _given(mode=columns and "upsert", key=columns, order_by=order_by)
+
+
+def _job(
+    start: Endpoint, end: Endpoint, mode: dict[str, Any], name: str, log: str, *, changes: bool
+) -> tuple[JobFile, Path]:
+    """Return the job and its file. Never change how the names are made: users' logs have them.
+
+    The pipeline is named after the target. With a moved source or a lost log, the target's ledger
+    then refuses the run, where a new name would copy every row again.
+    """
+    source = ends.input_for(start, end, changes=changes)
+    subject = end.tables
+    if is_mirror := "tables" in source.options and end.kind == "database":
+        subject = start.words[-1:]  # Tables can be added later.
+    title = ends.identifier(bare(subject[0]) if subject else "rows")
+    folder = re.sub(r"[^\w.-]+", "_", "-".join(filter(None, [*end.words, *subject, name])))
+    home = HOME / (folder.encode()[-_FOLDER_NAME_BYTES:].decode(errors="ignore") or title)
+    name, log = name or f"copy-{title}", log or str(home / "log")
+    input_name = "changes" if is_mirror else title
+    sinks = ends.sinks_for(end, mode, input_name, source)
+    if start.kind == "folder":
+        source = _with_format(source, input_name, _logged_format(log, name))
+    return JobFile(name, {input_name: source}, sinks, log), home / "job.py"
+
+
+def _logged_format(place: str, name: str) -> str | None:
+    """Return the format of earlier runs, as the folder may be empty. A run reports log errors."""
+    with closing(WindowLog(place).for_pipeline(name)) as log, suppress(KitError):
+        log.open(name, str(uuid4()))
+        for identity in log.read(log.scan().newest).inputs.values():
+            return identity.kind.partition("files/")[2]
+    return None
+
+
+def _with_format(source: Call, name: str, logged: str | None) -> Call:
+    from connectors.files.detection import formats_in, is_delta_table
+
+    (folder,), options = source.arguments, source.options
+    if not logged and is_delta_table(folder, options, name):
+        raise ends.lake_as_source(folder)
+    known = options.get("format", logged)
+    found = {known: ""} if known else formats_in(folder, options, name)
+    if len(found) == 1 and None not in found:
+        return replace(source, options={"format": next(iter(found)), **options})
+    files = " and ".join(sorted(found.values()))
+    finding = f"The format cannot be told from {files}" if found else "No file was found there"
+    allowed = (
+        f"{finding}. Select the files with a quoted glob, such as"
+        f" {shlex.quote(folder.rstrip('/') + '/*.csv')}, or pass --format"
+    )
+    path = f"{folder.rstrip('/')}/{options.get('pattern', '').removeprefix('./')}"
+    raise BadArgument(argument="SOURCE", value=path, allowed=allowed)
+
+
+def _save(job: JobFile, path: Path) -> None:
+    try:
+        if job.save(path):
+            tell(f"Other commands, such as `windowed show`, know this copy as {path}")
+    except OSError as error:
+        tell(f"{path} was not saved ({error.strerror}). Other commands need a file from --print.")
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    """Say how to follow a connector's advice, which is written for Python, on the command line."""
+    try:
+        yield
+    except KitError as error:
+        tell(str(error))
+        if isinstance(error, InputChanged | LogMismatch):
+            tell(
+                "An earlier copy has written this target. To continue it, use its source, working"
+                " directory and --log. To add another source to the target, pass a new --name."
+            )
+        elif re.search(r"(?<!-[st]) [a-z_]+=", str(error)):
+            tell("With copy, pass -s NAME=VALUE for the source and -t NAME=VALUE for the target.")
+        raise typer.Exit(1) from error
