@@ -12,6 +12,12 @@ from tests.architecture.source import ROOT, files, none_of
 from windowed.commands.app import app
 
 DOCUMENTS = [path for path in files() if path.suffix == ".md"]
+PAGES = [path for path in DOCUMENTS if path.parts[0] == "docs"]
+CONNECTORS = [
+    "file_input", "kafka", "debezium", "table_input", "change_input", "rabbitmq",
+    "sql", "file_sink", "kafka_sink", "lake",
+]  # fmt: skip
+SECTIONS = ["Example", "How it works", "Guarantees", "Options", "Limits", "Troubleshooting"]
 LOG_FORMAT_LINES_MAX = 80
 
 
@@ -39,14 +45,14 @@ def test_links_lead_somewhere(document: Path) -> None:
 
 
 def test_commands_in_documents_exist() -> None:
-    """`make …` has a rule, `python -m windowed …` a command."""
+    """`make …` has a rule, `windowed …` a command."""
     targets = set(re.findall(r"^([a-z-]+)%?:", _text(Path("Makefile")), re.MULTILINE))
     commands = set(get_command(app).commands)  # type: ignore[attr-defined]
     unknown = []
     for document in DOCUMENTS:
         text = _text(document)
         made = re.findall(r"(?:`|^\s*|\$ )make ([a-z-]+)", text, re.MULTILINE)
-        called = re.findall(r"python -m windowed ([a-z]+)", text)
+        called = re.findall(r"(?:python -m |`|^ *)windowed ([a-z]+)", text, re.MULTILINE)
         unknown += [f"{document}: make {name}" for name in set(made) - targets]
         unknown += [f"{document}: windowed {name}" for name in set(called) - commands]
     none_of(unknown)
@@ -77,12 +83,41 @@ def test_the_log_format_fits_on_a_page() -> None:
     assert len(_text(Path("docs/log_format.md")).splitlines()) <= LOG_FORMAT_LINES_MAX
 
 
-@pytest.mark.parametrize(
-    "name",
-    ["why", "guarantees", "recovery", "log_format", "errors", "glossary", "adding_an_input",
-     "adding_a_sink", "testing_your_pipeline", "options"],
-)  # fmt: skip
-def test_the_promised_pages_are_there_and_linked(name: str) -> None:
-    """Each is reached from the first page."""
-    assert f"docs/{name}.md" in _text(Path("README.md"))
-    assert len(_text(Path(f"docs/{name}.md")).split()) > 100
+def test_every_page_is_in_the_navigation_and_the_contents() -> None:
+    pages = sorted(str(page.relative_to("docs")) for page in PAGES)
+    listed = re.findall(r"^ +- .*: (\S+\.md)$", _text(Path("mkdocs.yml")), re.MULTILINE)
+    assert sorted(listed) == pages
+    contents = _text(Path("docs/index.md"))
+    none_of([page for page in pages if page != "index.md" and f"]({page})" not in contents])
+    assert "](docs/index.md" in _text(Path("README.md"))
+
+
+def test_no_page_links_to_a_file_that_the_site_lacks() -> None:
+    """The site has only docs/, and its generator checks only links to pages."""
+    none_of(
+        [
+            f"{page}: {target}"
+            for page in PAGES
+            for target in re.findall(r"\]\((\.\./[^)\s]*)\)", _text(page))
+            if not (ROOT / page.parent / target).resolve().is_relative_to(ROOT.resolve() / "docs")
+        ]
+    )
+
+
+@pytest.mark.parametrize("name", CONNECTORS)
+def test_a_connectors_page_has_the_six_sections_in_order(name: str) -> None:
+    assert re.findall(r"^## (.*)$", _text(Path(f"docs/{name}.md")), re.MULTILINE) == SECTIONS
+
+
+def test_no_page_for_users_names_a_test() -> None:
+    """With or without its prefix. An example may define tests of its own."""
+    code = "".join(_text(path) for path in files() if path.suffix == ".py")
+    tests = set(re.findall(r"def (test_\w+)", code))
+    tests |= {path.stem for path in files() if path.name.startswith("test_")}
+    # Without the prefix, short names are also those of options.
+    tests |= {name.removeprefix("test_") for name in tests if name.count("_") > 4}
+    named = []
+    for page in [Path("README.md"), *PAGES]:
+        prose = re.sub(r"(?ms)^```.*?^```$|def test_\w+", "", _text(page))
+        named += [f"{page}: {name}" for name in sorted(tests & set(re.findall(r"\w+", prose)))]
+    none_of(named)
