@@ -233,6 +233,9 @@ def test_the_command_works_as_the_module_does(wheel, tmp_path):
         shown.add(_run([*call, "show", "jobs.counts:pipeline"], tmp_path))
     [text] = shown
     assert "elsewhere" in text
+    copy = [*calls["windowed"], "copy", "in", "duckdb:///copy.duckdb", "--table", "lines"]
+    assert "2 records read" in _run(copy, tmp_path)
+    assert "nothing new" in _run(copy, tmp_path)
 
 
 def _install(home: Path, *arguments: str) -> Path:

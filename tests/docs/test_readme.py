@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-import runpy
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +13,7 @@ import duckdb
 import pytest
 
 from tests.docs.blocks import DOCS
+from windowed.commands.app import main
 
 FIRST_SCREEN_LINES = 40
 README = (DOCS.parent / "README.md").read_text()
@@ -20,7 +21,7 @@ PROGRAM = Path("counts.py")
 
 
 def _block(language: str, heading: str = "A pipeline") -> str:
-    section = README.partition(f"## {heading}\n")[2]
+    section = README.partition(f"# {heading}\n")[2]
     found = re.search(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     assert found is not None
     return found[1]
@@ -29,8 +30,8 @@ def _block(language: str, heading: str = "A pipeline") -> str:
 def _type(line: str) -> None:
     """What the newcomer types; the program itself runs here, on the tests' own session."""
     command = line.partition("#")[0].strip()
-    if command == f"python {PROGRAM}":
-        runpy.run_path(str(PROGRAM), run_name="__main__")
+    if command.startswith("windowed "):
+        assert main(shlex.split(command)[1:]) == 0
     else:
         # An activated environment has its own Python first.
         path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
@@ -46,6 +47,7 @@ def _counts() -> dict[str, int]:
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An empty one, with the program in it."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [*sys.path])
     PROGRAM.write_text(_block("python"))
     return tmp_path
 
@@ -58,7 +60,7 @@ def test_the_example_counts_and_then_only_what_is_new(capfd: pytest.CaptureFixtu
     lines = iter(_block("sh").splitlines())
     for line in lines:
         _type(line)
-        if line.startswith("python"):
+        if line.startswith("windowed"):
             break
     assert _counts() == {"to": 2, "be": 2, "or": 1, "not": 1}
     for line in lines:
@@ -102,3 +104,11 @@ def test_the_first_screen_has_the_two_commands() -> None:
     screen = README.splitlines()[:FIRST_SCREEN_LINES]
     assert "make wordcount" in "\n".join(screen)
     assert "make test" in "\n".join(screen)
+
+
+def test_the_first_example_loads_its_rows_once(folder, capsys):
+    for line in _block("sh", "windowed-connectors").splitlines():
+        _type(line)
+    assert capsys.readouterr().out.endswith("copy-orders: nothing new\n")
+    with duckdb.connect("shop.duckdb") as connection:
+        assert connection.sql("FROM orders").fetchall() == [(1, "north", 9.5), (2, "south", 12.25)]

@@ -1,4 +1,4 @@
-"""The orders sample, copied elsewhere and run as the README says."""
+"""The orders sample, copied elsewhere and run."""
 
 import runpy
 import shutil
@@ -41,7 +41,3 @@ def test_orders_are_added_up_or_rejected_once(kind, spark, request, tmp_path, mo
         ("webshop.csv", 4, "3,Ada,2026-12-22,twelve"),
         ("webshop.csv", 6, "5,,2026-12-23,8.00"),
     ]
-
-
-def test_the_readme_shows_the_whole_job():
-    assert (SAMPLE / "job.py").read_text() in (ROOT / "README.md").read_text()
