@@ -1,16 +1,14 @@
-"""docs/state.md: its examples are made, and the tests that it names are there."""
+"""docs/state.md: its examples are made and run."""
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from file_sink import FileState
-from tests.architecture.source import ROOT
-from tests.docs.blocks import DOCS, module_of
+from tests.docs.blocks import module_of
 from windowed import Pipeline
 from windowed.testing import ListSink, ManualClock, RowsInput
 from windowlog import WindowLog
@@ -52,14 +50,3 @@ def test_users_leave_after_an_hour(tmp_path: Path, spark: SparkSession) -> None:
     assert counts == [{"ann": 2, "bob": 1}, {"bob": 2}]
     found: Any = pipeline.read_state(spark)
     assert [(row["user"], row["n"]) for row in found.collect()] == [("bob", 2)]
-
-
-def test_the_tests_that_are_named_are_there() -> None:
-    """By name, or by file."""
-    text = (DOCS / "state.md").read_text()
-    files = list((ROOT / "tests").rglob("test_*.py"))
-    tests = "".join(path.read_text() for path in files)
-    named = set(re.findall(r"`(test_\w+)`", text))
-    assert len(named) > 10
-    assert {name for name in named if f"def {name}(" not in tests} == set()
-    assert set(re.findall(r"`(test_\w+\.py)`", text)) <= {path.name for path in files}

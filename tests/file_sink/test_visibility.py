@@ -1,4 +1,4 @@
-"""What a reader sees, step by step: the first table of docs/file_sink.md."""
+"""What a reader sees, step by step, in each layout."""
 
 from __future__ import annotations
 

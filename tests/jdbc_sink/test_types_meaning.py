@@ -198,7 +198,7 @@ def test_sqlite_itself_reads_the_json(tmp_path: Path) -> None:
 
 
 def test_the_documentation_shows_what_the_databases_give(tmp_path: Path) -> None:
-    """Each line of the table, asked of both."""
+    """stored_types.txt has the types and values, and the page has the types."""
     lines = [
         "| Spark | for example | DuckDB | gives | SQLite | gives |",
         "|---|---|---|---|---|---|",
@@ -207,9 +207,11 @@ def test_the_documentation_shows_what_the_databases_give(tmp_path: Path) -> None
     found = [documented_cells(tmp_path, database, cases) for database in DATABASES]
     for case, *cells in zip(cases, *found, strict=True):
         lines.append(f"| {code(case.spark)} | {code(case.expression)} | {' | '.join(cells)} |")
+    assert Path(__file__).with_name("stored_types.txt").read_text().splitlines() == lines
+    types = dict.fromkeys(f"|{'|'.join(line.split('|')[1:6:2])}|" for line in lines)
     text = (Path(__file__).parents[2] / "docs" / "sql.md").read_text()
-    section = text.partition("\n## Types\n")[2].partition("\n##")[0]
-    assert [line for line in section.splitlines() if line.startswith("|")] == lines
+    section = text.partition("\n### Types\n")[2].partition("\n##")[0]
+    assert [line for line in section.splitlines() if line.startswith("|")] == list(types)
 
 
 def documented_cells(folder, database, cases):
