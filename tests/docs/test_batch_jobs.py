@@ -10,12 +10,11 @@ import pytest
 
 from tests.docs.blocks import DOCS
 from tests.servers import ask
-from windowed.testing.services.daemon import fetch_jars
 
 pytestmark = pytest.mark.spark
 
 PAGE = (DOCS / "batch_jobs.md").read_text()
-BEFORE, AFTER, OVERWRITE, DAG, CRON, REDO = re.findall(r"(?ms)^```\w+\n(.*?)^```$", PAGE)
+AFTER, PRINTED, OVERWRITE, DAG, CRON, REDO = re.findall(r"(?ms)^```\w+\n(.*?)^```$", PAGE)
 DAY = "2026-12-24"
 
 
@@ -37,15 +36,6 @@ def with_orders(block, spark, folder, day):
     """Create a day's input. The JVM has another working directory, so make its path absolute."""
     spark.range(3).write.parquet(f"{folder}/orders/{day}")
     return block.replace('"orders/', f'"{folder}/orders/')
-
-
-def test_a_retry_of_write_jdbc_duplicates_rows(spark, url, postgresql_url, tmp_path):
-    jars = fetch_jars("The JDBC driver", "org.postgresql", "postgresql", "42.7.7")
-    spark.sql(f"ADD JAR '{next(jars.glob('postgresql-*.jar'))}'")
-    load = execute(with_orders(BEFORE, spark, tmp_path, DAY))["load_orders"]
-    load(spark, DAY, url)
-    load(spark, DAY, url)
-    assert ask(postgresql_url, "SELECT count(*) FROM orders") == [(6,)]
 
 
 def airflow_command():
@@ -82,7 +72,7 @@ def test_cron_may_repeat_its_command(spark, url, postgresql_url, tmp_path, monke
     execute(program, "__main__")
     execute(program, "__main__")
     printed = capsys.readouterr().out.replace(day, DAY).splitlines()
-    assert printed == re.findall(r"(?m)^    (orders, run .*)", PAGE)
+    assert printed == PRINTED.splitlines()
     assert ask(postgresql_url, "SELECT id FROM orders ORDER BY id") == [(0,), (1,), (2,)]
 
 

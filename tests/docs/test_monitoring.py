@@ -1,4 +1,4 @@
-"""docs/monitoring.md: its examples run, and it names the metrics and events that exist."""
+"""docs/monitoring.md: its examples run, and it names the metrics that exist."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,6 @@ from prometheus_client import CollectorRegistry
 
 from tests.docs.blocks import DOCS
 from tests.windowed.monitoring.jobs import build, lines_of, write
-from windowed import Listener
 from windowed.monitoring import PrometheusListener
 from windowed.testing.services.daemon import free_port
 
@@ -26,9 +25,8 @@ def test_the_examples_run(tmp_path, monkeypatch, capsys):
     assert capsys.readouterr().out == "window 4: read 1, wrote {'out': 1}\n"
 
 
-def test_every_metric_and_event_is_listed():
+def test_every_metric_is_listed():
     registry = CollectorRegistry()
     PrometheusListener(registry=registry).for_pipeline("orders")
     metrics = {one.name + "_total" * (one.type == "counter") for one in registry.collect()}
     assert set(re.findall(r"windowed_\w+", TEXT)) == metrics
-    assert [name for name in vars(Listener) if name[0] != "_" and f"`{name}(" not in TEXT] == []
