@@ -10,6 +10,8 @@ SPARK :=
 EXTRAS :=
 # The tests for thin-client, as for `pytest -k`. The default is all.
 CLIENT_TESTS :=
+# Options for oldest, server-versions, soak and long-run, which run in parts: PARTS=--help lists them.
+PARTS :=
 # Tests often wait for servers, so three workers keep two cores busy. tests/conftest.py sets the order.
 WORKERS ?= 3
 PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
@@ -18,7 +20,7 @@ export PYTHON ?=
 
 .PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-rest test-all \
 	cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
-	services-stop wheel platform-wheel clean
+	services-stop long-run docs wheel platform-wheel clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -32,6 +34,7 @@ help:
 	@echo "make test-rest             run only what test-all adds to test"
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
+	@echo "make docs                  build the manual into .run/site, and fail on a broken link"
 	@echo "make kill                  kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
 	@echo "make bench                 run the benchmarks"
 	@echo "make oldest                run the core tests with the lowest dependency versions that setup.cfg allows"
@@ -41,7 +44,8 @@ help:
 	@echo "make spark-versions        run the core tests on each supported PySpark, or on some: SPARK='3.5 4.3'"
 	@echo "make server-versions       run the database tests on the oldest and newest PostgreSQL and MySQL, from conda-forge"
 	@echo "make mysql                 run the tests of TableInput on MySQL 8.4, from conda-forge"
-	@echo "make soak                  run the long tests too, on a real disk: all variants, large sizes, many kills"
+	@echo "make soak                  run what CI leaves out, on a real disk: all variants, large sizes, more versions"
+	@echo "make long-run              kill 20,000 drivers; like soak, oldest and server-versions, it can be continued: PARTS=--help"
 	@echo "make services              start HDFS, Kafka, RabbitMQ, PostgreSQL, MariaDB and S3 and write their addresses to .services/env"
 	@echo "make services-stop         stop them"
 	@echo "make wheel                 build the wheel into dist/"
@@ -87,6 +91,10 @@ check: .venv/ready
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
+docs: .venv/ready
+	$(BIN)/zensical build --clean --strict
+	@echo "To read it at http://localhost:8000, run $(BIN)/zensical serve"
+
 kill: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds $(ROUNDS) --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds $(ROUNDS) --seed $(SEED) --on-committed move
@@ -97,7 +105,7 @@ bench: .venv/ready
 # The oldest pyarrow has no wheels for Python 3.13 and later.
 oldest:
 	@PYTHON=$${PYTHON:-$$(command -v python3.11 || command -v python3.12)} .ci/make_venv .run/oldest
-	.ci/with_java .run/oldest/bin/python -m tests.oldest
+	.ci/with_java .run/oldest/bin/python -m tests.oldest $(PARTS)
 
 newest-python: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.newest_python
@@ -115,62 +123,17 @@ spark-%: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark $*
 
 server-versions: .venv/ready
-	$(PYTHON_WITH_JAVA) -m tests.server_versions -m "soak or not soak" --timeout 3600 $(PARALLEL)
+	$(PYTHON_WITH_JAVA) -m tests.server_versions $(PARTS)
 
 # `make test-all` has MariaDB, which accepts statements that MySQL refuses.
 mysql: .venv/ready
-	$(PYTHON_WITH_JAVA) -m tests.server_versions --only mysql-server=8.4 tests/connectors/table
+	$(PYTHON_WITH_JAVA) -m tests.server_versions --run mysql-server=8.4 tests/connectors/table
 
-soak: .venv/ready oldest spark-versions server-versions thin-client lake-spark
-	$(PYTHON_WITH_JAVA) -m tests.newest_python --long
-	$(PYTHON_WITH_JAVA) -m tests.spark_versions --spark 3.5 tests $(PARALLEL)
-	HYPOTHESIS_PROFILE=soak $(PYTHON_WITH_JAVA) -m pytest -q -m "soak or not soak" --timeout 3600
-	$(PYTHON_WITH_JAVA) -m tests.kill --rounds 2000 --spark-rounds 100 --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout windows --rounds 1000 --spark-rounds 36
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout files --rounds 1000 --spark-rounds 22
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout partitions --rounds 500 --spark-rounds 24
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --layout rolled --rounds 500 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --hdfs --layout windows --rounds 200 --spark-rounds 36
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --hdfs --layout files --rounds 200 --spark-rounds 22
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink files --hdfs --layout partitions --rounds 100 --spark-rounds 24
-	$(PYTHON_WITH_JAVA) -m tests.kill --database postgresql --rounds 300 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --database postgresql --log database --rounds 300 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --database postgresql --load executors --rounds 0 --spark-rounds 20
-	$(PYTHON_WITH_JAVA) -m tests.kill --database mariadb --rounds 300 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --database mariadb --log database --rounds 300 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --database mariadb --load executors --rounds 0 --spark-rounds 20
-	$(PYTHON_WITH_JAVA) -m tests.kill --mirror required --rounds 300 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --mirror optional --rounds 300 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --hdfs --database duckdb --rounds 0 --spark-rounds 40
-	$(PYTHON_WITH_JAVA) -m tests.kill --hdfs --database sqlite --rounds 0 --spark-rounds 20
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink delta --mode accumulate --rounds 300 --s3-rounds 30 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink delta --mode append --load executors --rounds 300 --s3-rounds 30 --spark-rounds 14
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink iceberg --mode accumulate --rounds 300 --s3-rounds 30 --spark-rounds 12
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink iceberg --mode append --load executors --rounds 300 --s3-rounds 30 --spark-rounds 14
-	$(PYTHON_WITH_JAVA) -m tests.kill.shared_lake delta library --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.shared_lake delta spark --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.shared_lake iceberg library --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.shared_lake iceberg spark --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --rounds 800 --trouble-rounds 150 --spark-rounds 10
-	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start latest --rounds 200 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --start group --database sqlite --rounds 200 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader executors --rounds 0 --spark-rounds 20
-	$(PYTHON_WITH_JAVA) -m tests.kill --input kafka --reader spark --rounds 0 --spark-rounds 20
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --producer kafka-python --rounds 300 --pause-rounds 48 --spark-rounds 10
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --producer confluent-kafka --rounds 300 --pause-rounds 48 --spark-rounds 10
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --input kafka --producer kafka-python --rounds 200 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill --sink kafka --input kafka --producer confluent-kafka --rounds 200 --spark-rounds 0
-	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 300 --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds 10 --seed $(SEED) --spark
-	$(PYTHON_WITH_JAVA) -m tests.kill.outbox --rounds 500 --restarts 5 --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.stream --seed $(SEED)
-	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark
-	$(PYTHON_WITH_JAVA) -m tests.kill.outside --windows 200 --spark --rollup 3
-	$(PYTHON_WITH_JAVA) -m samples.mirror.demo --kills 300 --spark-every 25
-	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo
-	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server postgresql
-	$(PYTHON_WITH_JAVA) -m samples.wordcount.demo --server s3
-	$(PYTHON_WITH_JAVA) -m samples.wordcount.kafka_demo --lines 400000 --shares 12
+soak: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.soak $(PARTS)
+
+long-run: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.kill.long_run $(PARTS)
 
 services: .venv/ready
 	@$(PYTHON_WITH_JAVA) -m windowed.testing.services start
@@ -196,5 +159,5 @@ platform-wheel:
 
 clean:
 	rm -rf .venv .run dist build *.egg-info .coverage* .hypothesis .pytest_cache .mypy_cache \
-		.ruff_cache .import_linter_cache benchmarks/results
+		.cache .ruff_cache .import_linter_cache benchmarks/results
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -7,6 +7,7 @@ import os
 import secrets
 import signal
 import sys
+import zlib
 from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -67,6 +68,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--in-memory", action="store_true", help="keep temporary files in /dev/shm if it has space"
     )
     parser.addoption("--server", choices=list(_SERVERS), help="run only this server's tests")
+    parser.addoption("--share", default="1/1", help="run only this share of the tests, such as 2/8")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -89,6 +91,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if not item.get_closest_marker("spark_4")]
     if server := config.getoption("--server"):
         items[:] = [item for item in items if _uses(item, server)]
+    share, shares = map(int, config.getoption("--share").split("/"))
+    items[:] = [item for item in items if zlib.crc32(item.nodeid.encode()) % shares == share - 1]
     if not hasattr(config, "workerinput"):
         return
     for item in items:

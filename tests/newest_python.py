@@ -35,7 +35,7 @@ tests/windowed/jobs/test_stream_spark.py::test_every_kind_of_sink_gets_each_batc
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--long", action="store_true", help="add the tests of `make oldest`")
+    parser.add_argument("--long", action="store_true", help="run the tests of `make oldest`")
     options, arguments = parser.parse_known_args()
     home = ROOT / ".run" / f"python-{VERSION}"
     python = home / "interpreter/bin/python"
@@ -46,8 +46,8 @@ def main():
         return 1
     # Otherwise the tests wait a minute for a class archive of this environment's jars.
     os.environ.setdefault("SPARK_SUBMIT_OPTS", quoted(SHORT_LIVED))
-    more = [*CORE, *oldest.TESTS.split()] if options.long else []
-    return 0 if run_tests(home / "env/bin/python", arguments or [*TESTS.split(), *more]) else 1
+    tests = [*CORE, *oldest.TESTS.split()] if options.long else TESTS.split()
+    return 0 if run_tests(home / "env/bin/python", arguments or tests) else 1
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ Each finished part adds a line to `.run/parts/CHECK/results.jsonl` and leaves it
 This module imports only the standard library, because `make oldest` starts without the kit.
 """
 
+# ruff: noqa: T201 (the report is printed)
 import argparse
 import fcntl
 import hashlib
@@ -26,6 +27,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("connectors", "file_sink", "jdbc_sink", "lake_sink", "windowed", "windowlog")
 PASSED, FAILED, UNFINISHED = 0, 1, 3
+_NO_TESTS = 5
 # This only catches a hang.
 PART_S_MAX = 3600
 # An interrupted part gets this long to stop its servers and delete its files.
@@ -38,6 +40,9 @@ class Part(NamedTuple):
     name: str
     arguments: Sequence[str]
     prepare: Callable[[], dict[str, str]] = dict
+    python: str | Path = sys.executable
+    # Whether pytest may select no test. Finding that out in advance would take a minute.
+    may_be_empty: bool = False
 
     @property
     def command(self):
@@ -57,23 +62,16 @@ def product_version():
     return digest.hexdigest()[:12]
 
 
-def collect(*arguments):
-    """Return the ids of the tests that these arguments of pytest select."""
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
-    if done.returncode:
-        sys.exit(f"{shlex.join(command)} failed:\n{done.stdout[-5000:]}{done.stderr}")
-    return re.findall(r"^\S+::.*", done.stdout, re.MULTILINE)
-
-
-def by_folder(tests, files_max):
-    """Group the files of these tests by folder. A group is named after its first file."""
-    folders = defaultdict(list)
-    for file in sorted({test.partition("::")[0] for test in tests}):
-        folders[Path(file).parent].append(file)
+def file_groups(folders=("",), files_max=10):
+    """Group the test files below these folders of tests/. A group is named after its first file."""
+    by_folder = defaultdict(list)
+    for path in sorted({p for one in folders for p in (ROOT / "tests" / one).rglob("test_*.py")}):
+        # That folder needs the jars of `make lake-spark`.
+        if path.parent.name != "through_spark":
+            by_folder[path.parent].append(str(path.relative_to(ROOT)))
     return {
         files[at].removeprefix("tests/").removesuffix(".py"): files[at : at + files_max]
-        for files in folders.values()
+        for files in by_folder.values()
         for at in range(0, len(files), files_max)
     }
 
@@ -205,15 +203,15 @@ class _Attempt:
             print(part.command, file=log, flush=True)
             try:
                 self._process = subprocess.Popen(
-                    [sys.executable, *part.arguments],
+                    [part.python, *part.arguments],
                     cwd=ROOT,
                     env=os.environ | part.prepare(),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    start_new_session=True,
+                    process_group=0,
                 )
-            except Exception as error:  # noqa: BLE001 (the other parts must still run)
+            except (Exception, SystemExit) as error:  # noqa: BLE001 (the other parts must still run)
                 print(f"The part could not start: {error}", file=log)
 
     def is_over(self):
@@ -230,7 +228,8 @@ class _Attempt:
                     self._process.wait(STOP_S_MAX)
 
     def result(self):
-        passed = self._process is not None and self._process.returncode == 0
+        status = self._process and self._process.returncode
+        passed = status == 0 or (status == _NO_TESTS and self._part.may_be_empty)
         if self._hung:
             self.stop()
         last_line = self._log.read_text(errors="replace").strip().rpartition("\n")[2]

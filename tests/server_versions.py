@@ -1,10 +1,10 @@
-"""Run the database servers' tests on the oldest and newest supported versions.
+"""Run the tests that depend on a database server's version on the oldest and newest ones.
 
-`make server-versions` runs this. The servers come from conda-forge. Other arguments than
-`--only PACKAGE` go to pytest.
+`make server-versions` runs this. The servers come from conda-forge.
 """
 
 import argparse
+import functools
 import os
 import shutil
 import subprocess
@@ -12,6 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests import parts
 from tests.servers import ask
 from windowed.testing.services import MariaDbService, PostgresService
 
@@ -23,17 +24,21 @@ PACKAGES = {
     "mysql-server=8.4": "mariadb",
     "mysql-server=9": "mariadb",
 }
-
-
-def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.server_versions", description=__doc__)
-    parser.add_argument("--only", action="append", choices=PACKAGES)
-    options, arguments = parser.parse_known_args()
-    chosen = options.only or PACKAGES
-    passed = {package: _passes(package, arguments) for package in chosen}
-    for package, good in passed.items():
-        sys.stderr.write(f"{package}: {'passed' if good else 'FAILED'}\n")
-    return 0 if all(passed.values()) else 1
+# These test the code that sends SQL or reads a server's log. Other tests only use that code.
+FOLDERS = (
+    "connectors/changes",
+    "connectors/table",
+    "jdbc_sink",
+    "windowed/jobs",
+    "windowed/testing/services",
+    "windowlog/access",
+    "windowlog/storage",
+)
+# A server's version also decides what Debezium sends, and what becomes of a dead driver's session.
+FILES = {
+    "debezium": ["tests/connectors/kafka/debezium"],
+    "kill": ["tests/kill/test_server_kills.py", "tests/docs/test_database_log.py"],
+}
 
 
 def from_conda_forge(package, folder):
@@ -47,19 +52,48 @@ def from_conda_forge(package, folder):
     return subprocess.call([*create, *channel, package]) == 0
 
 
-def _passes(package, arguments):
-    server = PACKAGES[package]
+@functools.cache
+def _install(package, folder):
+    """Return the variables with which the fixtures use this package."""
+    server, home = PACKAGES[package], f"{folder}/{package.replace('=', '-')}"
+    if not from_conda_forge(package, home):
+        raise RuntimeError(f"{package} could not be installed.")
+    # An unavailable server must fail here, because its tests would only be skipped.
+    with SERVICES[server](programs=f"{home}/bin") as service:
+        sys.stderr.write(f"Testing {ask(service.url, 'SELECT version()')[0][0]}\n")
+    return {f"WINDOWED_SERVICES_{server.upper()}_PROGRAMS": f"{home}/bin"}
+
+
+def _pytest(package):
+    return ["-m", "pytest", "-q", "--in-memory", f"--server={PACKAGES[package]}"]
+
+
+def listed(folder):
+    return [
+        parts.Part(
+            f"{package}/{name}",
+            [*_pytest(package), "-m", "soak or not soak", *files],
+            functools.partial(_install, package, folder),
+            may_be_empty=True,
+        )
+        for name, files in (parts.file_groups(FOLDERS, files_max=15) | FILES).items()
+        for package in PACKAGES
+    ]
+
+
+def main():
+    parser = parts.parser("server-versions", __doc__)
+    meaning = f"one of {', '.join(PACKAGES)}, then arguments of pytest; uses and keeps no results"
+    parser.add_argument("--run", nargs=argparse.REMAINDER, help=meaning)
+    options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="windowed-programs-") as folder:
         # Under root, the servers run as another user.
         Path(folder).chmod(0o755)
-        if not from_conda_forge(package, f"{folder}/env"):
-            return False
-        # An unavailable server must fail here, because its tests would only be skipped.
-        with SERVICES[server](programs=f"{folder}/env/bin") as service:
-            sys.stderr.write(f"Testing {ask(service.url, 'SELECT version()')[0][0]}\n")
-        chosen = {f"WINDOWED_SERVICES_{server.upper()}_PROGRAMS": f"{folder}/env/bin"}
-        test = [sys.executable, "-m", "pytest", "-q", "--in-memory", f"--server={server}"]
-        return subprocess.call([*test, *arguments], env=os.environ | chosen) == 0
+        if options.run is None:
+            return parts.Check(listed(folder), options).run()
+        package, *arguments = options.run
+        variables = os.environ | _install(package, folder)
+        return subprocess.call([sys.executable, *_pytest(package), *arguments], env=variables)
 
 
 if __name__ == "__main__":

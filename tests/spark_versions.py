@@ -99,10 +99,14 @@ def oldest_java():
     return str(folder)
 
 
+def python_of(version):
+    return ROOT / ".run" / f"pyspark-{version}" / "bin" / "python"
+
+
 def environment(version):
     """Return a Python that imports this version of PySpark, or None if it cannot be installed."""
-    folder = ROOT / ".run" / f"pyspark-{version}"
-    python = folder / "bin" / "python"
+    python = python_of(version)
+    folder = python.parents[1]
     venv.create(folder, symlinks=True)
     borrowed = Path(sysconfig.get_path("purelib", "venv", {"base": folder}), "borrowed.pth")
     # pip must not see the other environment's PySpark.

@@ -56,14 +56,24 @@ def java_options() -> str:
     return quoted(options)
 
 
-def keep_temporary_files_in_memory(config: pytest.Config) -> None:
-    """Put `tmp_path` where fsync is free, if there is space. It is deleted after the run."""
-    if config.option.basetemp or not os.access(_MEMORY, os.W_OK):
-        return
+def _has_memory() -> bool:
+    if not os.access(_MEMORY, os.W_OK):
+        return False
     # Some tests run programs from their temporary folder.
     no_programs = os.statvfs(_MEMORY).f_flag & os.ST_NOEXEC
-    if no_programs or shutil.disk_usage(_MEMORY).free < _MEMORY_BYTES_MIN:
+    return not no_programs and shutil.disk_usage(_MEMORY).free >= _MEMORY_BYTES_MIN
+
+
+def quick_folder(prefix: str) -> tempfile.TemporaryDirectory[str]:
+    """Return a temporary folder, which is in memory if there is space."""
+    parent = _MEMORY if _has_memory() else None
+    return tempfile.TemporaryDirectory(prefix=prefix, dir=parent, ignore_cleanup_errors=True)
+
+
+def keep_temporary_files_in_memory(config: pytest.Config) -> None:
+    """Put `tmp_path` where fsync is free, if there is space. It is deleted after the run."""
+    if config.option.basetemp or not _has_memory():
         return
-    folder = tempfile.TemporaryDirectory(prefix="pytest-", dir=_MEMORY, ignore_cleanup_errors=True)
+    folder = quick_folder("pytest-")
     config.option.basetemp = folder.name
     config.add_cleanup(folder.cleanup)

@@ -1,134 +1,171 @@
-"""Spread 20,000 kills over all inputs and sinks: `python -m tests.kill.long_run`.
+"""Spread 20,000 kills over all inputs, sinks and modes: `make long-run`.
 
-The run is made of short batches, each with a seed of its own. Finished batches are appended to a
-file, so the run can be stopped and continued.
+Only drivers that died of SIGKILL count, and only on the product's code as it is now. A batch that
+has failed on that code fails the run, even if it passes later. New code gets new seeds.
 """
 
-import argparse
-import json
-import random
-import signal
-import subprocess
+import functools
 import sys
-import time
+import zlib
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NamedTuple
 
+from tests import parts, speed
 
-class Part(NamedTuple):
-    """A command that takes --rounds and --seed, makes that many kills and checks the result.
 
-    Slow parts get fewer kills. Batches are short, because each kill costs more as files pile up.
+class Variant(NamedTuple):
+    """A command that takes --seed, makes as many kills as replace `{}`, and checks the result.
+
+    Slow variants get fewer kills. Batches are short, because each kill costs more as files pile up.
+    A variant without kills runs once. One whose name begins with "spark/" has its drivers on Spark.
     """
 
     command: str
-    kills: int
+    kills: int = 0
     batch: int = 100
 
 
-PLAIN = "tests.kill --spark-rounds 0"
-OUTBOX = "tests.kill.outbox --relay-to"
-PARTS = {
-    "sqlite": Part(f"{PLAIN} --database sqlite", 4000),
-    "duckdb": Part(f"{PLAIN} --database duckdb", 600),
-    "state": Part(f"{PLAIN} --database sqlite --state here", 1600),
-    "postgresql": Part(f"{PLAIN} --database postgresql --log database", 1500, 200),
-    "mariadb": Part(f"{PLAIN} --database mariadb --log database", 1200, 200),
-    "csv": Part("tests.kill.orders --on-committed move", 4200, 200),
-    "files": Part(f"{PLAIN} --sink files --layout files", 500),
-    "file-windows": Part(f"{PLAIN} --sink files --layout windows", 500),
-    "file-partitions": Part(f"{PLAIN} --sink files --layout partitions", 400),
-    "file-rollup": Part(f"{PLAIN} --sink files --layout rolled", 500),
-    "hdfs": Part(f"{PLAIN} --sink files --hdfs", 200),
-    "delta-append": Part(f"{PLAIN} --sink delta --mode append", 200),
-    "delta-accumulate": Part(f"{PLAIN} --sink delta --mode accumulate", 200),
-    "iceberg-append": Part(f"{PLAIN} --sink iceberg --mode append", 300),
-    "iceberg-accumulate": Part(f"{PLAIN} --sink iceberg --mode accumulate", 300),
-    "kafka-input": Part(f"{PLAIN} --database sqlite --input kafka", 200),
-    "kafka-sink": Part(f"{PLAIN} --sink kafka --producer kafka-python", 200),
-    "kafka-sink-fast": Part(f"{PLAIN} --sink kafka --producer confluent-kafka", 300),
-    "kafka-to-kafka": Part(f"{PLAIN} --sink kafka --input kafka", 300),
-    "outbox": Part(f"{OUTBOX} sqlite", 1000, 200),
-    "outbox-kafka": Part(f"{OUTBOX} kafka", 600, 200),
-    # These also kill and restart servers, which is not counted.
-    "outbox-restarts": Part(f"{OUTBOX} sqlite --restarts 3", 600, 200),
-    "outbox-quorum": Part(f"{OUTBOX} sqlite --restarts 3 --queue quorum", 400, 200),
-    "s3-restarts": Part(f"{PLAIN} --sink delta --mode append --s3-rounds 5", 200),
+GEARS = "tests.kill --rounds 0 --spark-rounds 0"
+OUTBOX = "tests.kill.outbox --rounds {} --relay-to"
+# The options of tests.kill, with the kills without Spark and on Spark.
+_OF_THE_GEARS = {
+    "sqlite": ("--database sqlite", 4400, 0),
+    "sqlite-tasks": ("--database sqlite --load executors", 0, 8),
+    "duckdb": ("--database duckdb", 400, 30),
+    "duckdb-tasks": ("--database duckdb --load executors", 0, 8),
+    "state": ("--database sqlite --state here", 1200, 8),
+    "postgresql": ("--database postgresql", 200, 8),
+    "postgresql-log": ("--database postgresql --log database", 1000, 0),
+    "postgresql-tasks": ("--database postgresql --load executors", 0, 12),
+    "mariadb": ("--database mariadb", 200, 6),
+    "mariadb-log": ("--database mariadb --log database", 800, 0),
+    "mariadb-tasks": ("--database mariadb --load executors", 0, 12),
+    "files": ("--sink files --layout files", 400, 12),
+    "file-windows": ("--sink files --layout windows", 400, 18),
+    "file-partitions": ("--sink files --layout partitions", 300, 12),
+    "file-rollup": ("--sink files --layout rolled", 400, 0),
+    "hdfs-files": ("--hdfs --sink files --layout files", 60, 6),
+    "hdfs-windows": ("--hdfs --sink files --layout windows", 80, 6),
+    "hdfs-partitions": ("--hdfs --sink files --layout partitions", 60, 6),
+    "hdfs-spool-duckdb": ("--hdfs --database duckdb", 0, 8),
+    "hdfs-spool-sqlite": ("--hdfs --database sqlite", 0, 6),
+    "log-mirror-required": ("--mirror required", 100, 4),
+    "log-mirror-optional": ("--mirror optional", 100, 4),
+    "delta-append": ("--sink delta --mode append", 100, 0),
+    "delta-tasks": ("--sink delta --mode append --load executors", 50, 8),
+    "delta-accumulate": ("--sink delta --mode accumulate", 100, 6),
+    "iceberg-append": ("--sink iceberg --mode append", 100, 0),
+    "iceberg-tasks": ("--sink iceberg --mode append --load executors", 50, 8),
+    "iceberg-accumulate": ("--sink iceberg --mode accumulate", 100, 6),
+    "kafka-input": ("--input kafka --database sqlite", 100, 6),
+    "kafka-latest": ("--input kafka --start latest", 50, 0),
+    "kafka-group": ("--input kafka --start group --database sqlite", 50, 0),
+    "kafka-tasks": ("--input kafka --reader executors", 0, 8),
+    "kafka-jars": ("--input kafka --reader spark", 0, 8),
+    "kafka-sink": ("--sink kafka --producer kafka-python", 100, 6),
+    "kafka-sink-fast": ("--sink kafka --producer confluent-kafka", 200, 6),
+    "kafka-to-kafka": ("--sink kafka --input kafka --producer kafka-python", 100, 0),
+    "kafka-to-kafka-fast": ("--sink kafka --input kafka --producer confluent-kafka", 100, 0),
+}
+# The same for the modules of tests.kill that take --rounds and --spark.
+_OF_THE_STORIES = {
+    "csv-move": ("orders --on-committed move", 2300, 4),
+    "csv-delete": ("orders --on-committed delete", 1000, 3),
+    "csv-keep": ("orders --on-committed keep", 500, 3),
+    "changes-sqlite": ("changes --sink sqlite", 500, 0),
+    "changes-duckdb": ("changes --sink duckdb", 100, 0),
+    "changes-postgresql": ("changes --sink postgresql", 200, 8),
+    "changes-mariadb": ("changes --sink mariadb", 100, 0),
+    "changes-delta": ("changes --sink delta", 100, 6),
+    "changes-iceberg": ("changes --sink iceberg", 100, 6),
+    "debezium": ("changes --debezium", 200, 6),
+    "copy-topic": ("copies topic", 100, 0),
+    "copy-table": ("copies table", 300, 0),
+    "recorded": ("copies recorded", 300, 12),
+}
+VARIANTS = {
+    **{
+        prefix + name: Variant(command.replace("WORDS", words), kills[bool(prefix)])
+        for table, prefix, command in [
+            (_OF_THE_STORIES, "", "tests.kill.WORDS --rounds {}"),
+            (_OF_THE_GEARS, "", "tests.kill WORDS --spark-rounds 0 --rounds {}"),
+            (_OF_THE_STORIES, "spark/", "tests.kill.WORDS --spark --rounds {}"),
+            (_OF_THE_GEARS, "spark/", "tests.kill WORDS --rounds 0 --spark-rounds {}"),
+        ]
+        for name, (words, *kills) in table.items()
+        if kills[bool(prefix)]
+    },
+    "redo": Variant("tests.kill.redo --rounds {}", 600),
+    "outbox": Variant(f"{OUTBOX} sqlite", 800, 200),
+    "outbox-kafka": Variant(f"{OUTBOX} kafka", 400, 200),
+    "shared-delta": Variant("tests.kill.shared_lake delta library --rounds {}", 40),
+    "shared-iceberg": Variant("tests.kill.shared_lake iceberg library --rounds {}", 40),
+    # These drivers attach to a running JVM. All others on Spark start their own.
+    "spark/shared-delta": Variant("tests.kill.shared_lake delta spark --rounds {}", 20),
+    "spark/shared-iceberg": Variant("tests.kill.shared_lake iceberg spark --rounds {}", 20),
+    # These also kill servers, executors or workers, which is not counted.
+    "outbox-restarts": Variant(f"{OUTBOX} sqlite --restarts 3", 400, 200),
+    "outbox-quorum": Variant(f"{OUTBOX} sqlite --restarts 3 --queue quorum", 200, 200),
+    "pgbench": Variant("samples.mirror.demo --kills {}", 80, 40),
+    "spark/pgbench": Variant("samples.mirror.demo --spark-every 1 --crash-every 5 --kills {}", 6),
+    "spark/stream": Variant("tests.kill.stream --executors 4 --workers 20 --drivers {}", 10, 5),
+    "trouble/brokers": Variant(f"{GEARS} --input kafka --trouble-rounds 24"),
+    **{
+        f"trouble/{name}": Variant(f"{GEARS} --sink kafka --producer {name} --pause-rounds 24")
+        for name in ("kafka-python", "confluent-kafka")
+    },
+    **{
+        f"trouble/{sink}-{mode}": Variant(f"{GEARS} --sink {sink} --mode {mode} --s3-rounds 10")
+        for sink in ("delta", "iceberg")
+        for mode in ("append", "accumulate")
+    },
+    "trouble/readers": Variant("tests.kill.outside --windows 200 --spark"),
+    "trouble/readers-rollup": Variant("tests.kill.outside --windows 200 --spark --rollup 3"),
 }
 
 
-def run_batch(name, kills, results):
-    """Append the result of one batch to a file. Its output is printed only if it fails."""
-    command = f"{PARTS[name].command} --rounds {kills} --seed {random.randrange(2**31)}"
-    started_s = time.monotonic()
-    done = subprocess.run([sys.executable, "-m", *command.split()], capture_output=True, text=True)
-    if done.returncode:
-        print(f"python -m {command} failed:\n{done.stdout}{done.stderr}", flush=True)
-    result = {
-        "part": name,
-        "command": command,
-        "kills": kills,
-        "seconds": round(time.monotonic() - started_s),
-        "passed": done.returncode == 0,
-        "last_line": done.stdout.strip().rpartition("\n")[2],
-    }
-    # A batch that Ctrl-C has ended has not failed.
-    if done.returncode != -signal.SIGINT:
-        with results.open("a") as file:
-            file.write(json.dumps(result) + "\n")
-    return name
+def batches(version, prepare=dict):
+    """Return each part with its kills. Every variant has a batch before any has its second."""
+    numbered = []
+    for name, (command, kills, batch) in VARIANTS.items():
+        for number, left in enumerate(range(kills, 0, -batch) or [0], 1):
+            seed, count = zlib.crc32(f"{version} {name} {number}".encode()), min(left, batch)
+            arguments = f"-m {command.format(count)} --seed {seed}".split()
+            numbered.append((number, parts.Part(f"{name}/{number}", arguments, prepare), count))
+    return [batch[1:] for batch in sorted(numbered, key=lambda batch: batch[0])]
 
 
-def read_results(path):
-    return [json.loads(line) for line in path.read_text().splitlines()]
-
-
-def passed(results, measure):
-    """Sum the kills or seconds of the parts that passed, by name."""
-    return sum((Counter({r["part"]: r[measure]}) for r in results if r["passed"]), Counter())
-
-
-def report(results):
-    kills, seconds = passed(results, "kills"), passed(results, "seconds")
+def report(version, listed, passed):
+    kills, seconds = Counter(), Counter()
+    for part, count in listed:
+        if part.name in passed:
+            variant = part.name.rpartition("/")[0]
+            kills[variant] += count
+            seconds[variant] += passed[part.name]["seconds"]
     for name, count in kills.items():
-        print(f"{name:20} {count:7,} kills in {seconds[name]:6,} s")
-    print(f"{'all':20} {kills.total():7,} kills in {seconds.total():6,} s")
-    failed = [result["command"] for result in results if not result["passed"]]
-    for command in failed:
-        print(f"Failed: python -m {command}")
-    return 1 if failed else 0
+        print(f"{name:28} {count:6,} kills in {seconds[name]:6,} s")
+    on_spark = sum(count for name, count in kills.items() if name.startswith("spark/"))
+    print(f"{kills.total():,} kills on product code {version}, {on_spark:,} of them on Spark.")
 
 
-def batches_left(names, results):
-    """Return the name and kills of each missing batch, in random order."""
-    done = passed(results, "kills")
-    batches = [
-        (name, min(left, PARTS[name].batch))
-        for name in names
-        for left in range(PARTS[name].kills - done[name], 0, -PARTS[name].batch)
-    ]
-    return random.sample(batches, len(batches))
+def _variables(folder):
+    speed.tune_python()
+    speed.tune_spark()
+    # Under root, the servers run as another user.
+    Path(folder).chmod(0o755)
+    return {"TMPDIR": folder, "SPARK_LOCAL_IP": "127.0.0.1", "AWS_EC2_METADATA_DISABLED": "true"}
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.kill.long_run", description=__doc__)
-    parser.add_argument("--jobs", type=int, default=3, help="batches at the same time")
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--results", type=Path, default=Path(".run/long_run.jsonl"))
-    options = parser.parse_args()
-    options.results.parent.mkdir(parents=True, exist_ok=True)
-    options.results.touch()
-    batches = batches_left(options.only, read_results(options.results))
-    pool = ThreadPoolExecutor(options.jobs)
-    try:
-        running = [pool.submit(run_batch, *batch, options.results) for batch in batches]
-        for number, batch in enumerate(as_completed(running), 1):
-            print(f"{number} of {len(batches)} batches: {batch.result()}", flush=True)
-    finally:
-        pool.shutdown(cancel_futures=True)
-    return report(read_results(options.results))
+    options, version = parts.parser("long-run", __doc__).parse_args(), parts.product_version()
+    # SIGKILL loses nothing from the page cache, so a disk would only slow the run down.
+    with speed.quick_folder("long-run-") as folder:
+        listed = batches(version, functools.partial(_variables, folder))
+        check = parts.Check([part for part, _ in listed], options, version)
+        status = check.run()
+    report(version, listed, check.passed())
+    return status
 
 
 if __name__ == "__main__":

@@ -9,31 +9,25 @@ import io
 import itertools
 import os
 import random
-import signal
 import tempfile
-import threading
-import traceback
 from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import connectors.files.input
-import windowed.engine.loop
 from connectors import FileInput
 from connectors.files.filesystems.removers import LocalRemover
 from jdbc_sink import JdbcSink, append
 from tests.kill import moments
-from tests.kill.plain_gear import OFTEN, RANDOM, was_killed
+from tests.kill.plain_gear import OFTEN, RANDOM
 from tests.kill.source import Violation
+from tests.kill.story import Story
 from tests.kill.variants import connected
-from windowed import Pipeline, local_session
+from windowed import Pipeline
 
 REMOVED = "file removed"
 ACTIONS = ("keep", "delete", "move")
 NOTES = ("plain", "café", 'say "hi"', "a,b;c", "two\nlines", "looks like\n7,a record\n")
-# Folding and purging need several windows, so a run may end before its moment.
-ATTEMPTS_MAX = 20
-DELAY_MAX_S = 0.05
 
 
 @dataclass
@@ -58,29 +52,19 @@ class Delivery:
         return self.text.encode(self.encoding)
 
 
-class Landing:
+class Landing(Story):
     """A folder, a log and a database under `root`. `action` is one of ACTIONS."""
 
+    delay_max_s = 0.05
+    clock_starts = JdbcSink, "stage"
+
     def __init__(self, root, rng, action, *, spark=False):
-        self.root, self.rng, self.action, self.spark = root, rng, action, spark
+        super().__init__(root, rng, spark=spark)
+        self.action = action
         self.moments = (*moments.MOMENTS, RANDOM, *([] if action == "keep" else [REMOVED]))
         self.present, self.removed = {}, []
         self._ids = itertools.count(1)
-        for folder in ("in", "archive"):
-            (root / folder).mkdir()
-
-    def kill_at(self, moment):
-        for _ in range(ATTEMPTS_MAX):
-            self.produce()
-            killed = self._run(moment)
-            self.check(finished=not killed)
-            if killed:
-                return
-        raise Violation(f"The moment '{moment}' never came.")
-
-    def finish(self):
-        assert not self._run(None)
-        self.check(finished=True)
+        (root / "in").mkdir()
 
     def produce(self):
         rng = self.rng
@@ -129,34 +113,11 @@ class Landing:
                 row for name in tables & queries.keys() for row in database.execute(queries[name])
             )
 
-    def _run(self, moment):
-        """Return whether the driver was killed."""
-        trap = moments.Trap(moment, self.rng.randint(1, 2), group=True)
-        delay_s = self.rng.uniform(0, DELAY_MAX_S) if moment == RANDOM else None
-        if child := os.fork():
-            return was_killed(child)
-        try:
-            self._drive(trap, delay_s)
-            os._exit(0)
-        finally:
-            traceback.print_exc()
-            os._exit(1)
-
-    def _drive(self, trap, delay_s):
-        os.setsid()  # The kill is for this process and its JVM only.
-        windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
-        moments.install(trap, self.root / "archive")
+    def install(self, trap):
+        connectors.files.input.FOLD_EVERY = OFTEN
         moments.after(LocalRemover, "remove", lambda *_: trap.passed(REMOVED))
-        if delay_s is not None:
-            kill = delay_s, os.killpg, (os.getpid(), signal.SIGKILL)
-            moments.after(JdbcSink, "stage", lambda *_: threading.Timer(*kill).start())
-        self._pipeline().run(self._session() if self.spark else None, progress=False)
 
-    def _session(self):
-        settings = {"spark.master": "local[2]", "spark.local.dir": self.root / "spark"}
-        return local_session(settings, short_lived=True)
-
-    def _pipeline(self):
+    def pipeline(self):
         orders = FileInput(
             self.root / "in",
             format="csv",

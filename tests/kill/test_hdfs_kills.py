@@ -1,5 +1,5 @@
 """Kills of drivers whose log, files or spool are on a real HDFS: a few of them; all moments in
-`make soak`."""
+`make long-run`."""
 
 from __future__ import annotations
 
@@ -52,18 +52,6 @@ def test_log_and_files_on_hdfs_survive_kills(
     checker.check()
     checker.finished()
     assert checker.held > len(MOMENTS[layout])
-
-
-@pytest.mark.spark
-@pytest.mark.soak
-@pytest.mark.parametrize("layout", HDFS_LAYOUTS)
-def test_files_that_spark_wrote_on_hdfs_survive_kills(
-    quick_folder: Path, hdfs: HdfsService, on_hdfs: str, layout: str
-) -> None:
-    """A kill of a real driver, and a run to the end."""
-    variant = HdfsVariant(layout, on_hdfs, hdfs.hdfs_url)
-    world = World(quick_folder / "world", plain_gear.new_rng(2), variant)
-    assert spark_gear.run(world, rounds=1).windows > 1
 
 
 @pytest.mark.spark

@@ -1,5 +1,5 @@
 """Kills around a topic of a real broker: of drivers that read it, and of producers that write to
-it; those of brokers, and all moments, in `make soak`."""
+it; those of brokers, and all moments, in `make long-run`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kill import plain_gear, spark_gear, trouble_gear
+from tests.kill import plain_gear, trouble_gear
 from tests.kill.check import Checker
 from tests.kill.clerk import Clerk
 from tests.kill.second_broker import second_broker
@@ -154,17 +154,6 @@ def _changed(record: bytes, change: dict[str, int]) -> bytes:
         part[name] = part[name] + value if value <= 1 else value
     part["id"] = f"{part['topic']}:{part['partition']}@{part['start']}"
     return head + b"\n" + json.dumps(plan).encode()
-
-
-@pytest.mark.soak
-@pytest.mark.spark
-@pytest.mark.parametrize("reader", ["driver", "executors", "spark"])
-def test_a_spark_driver_that_reads_a_topic_is_killed(
-    tmp_path: Path, cluster: Cluster, reader: str
-) -> None:
-    """A kill of a real driver, and a run to the end, with each reader."""
-    world = World(tmp_path / "world", plain_gear.new_rng(8), None, Topic(cluster, reader=reader))
-    assert spark_gear.run(world, rounds=1).windows > 1
 
 
 @pytest.mark.soak

@@ -10,7 +10,6 @@ import pytest
 from tests.kill import plain_gear, spark_gear
 from tests.kill.check import Checker
 from tests.kill.files_variant import LAYOUTS, FilesVariant
-from tests.kill.moments import MOMENTS
 from tests.kill.pipeline import build
 from tests.kill.source import Violation
 from tests.kill.spark_child import ArchivePlans
@@ -27,22 +26,6 @@ def test_a_driver_is_killed_at_every_named_moment(tmp_path):
     plain_gear.kill_at_every_moment(world)
 
 
-@pytest.mark.soak
-def test_a_driver_killed_without_spark_leaves_exactly_the_plans_it_held(tmp_path: Path) -> None:
-    """Forty kills at named and random moments; each state equals an independent count."""
-    tally = plain_gear.run(World(tmp_path / "world", plain_gear.new_rng(20)), rounds=40)
-    assert tally.interrupted > 20
-    assert len(tally.kills) > len(MOMENTS) / 2
-
-
-@pytest.mark.spark
-@pytest.mark.soak
-def test_a_spark_driver_killed_leaves_exactly_the_plans_it_held(tmp_path: Path) -> None:
-    """Two kills of a real driver, and a run to the end."""
-    tally = spark_gear.run(World(tmp_path / "world", plain_gear.new_rng(3)), rounds=2)
-    assert tally.windows > 2
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("database", [pytest.param("duckdb", marks=pytest.mark.soak), "sqlite"])
 @pytest.mark.parametrize("mode", sorted(MODES))
@@ -51,17 +34,6 @@ def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> 
     world = World(tmp_path / "world", plain_gear.new_rng(11), Variant(database, mode))
     tally = plain_gear.run(world, rounds=4)
     assert tally.interrupted > 0
-
-
-@pytest.mark.spark
-@pytest.mark.parametrize("database", ["duckdb", "sqlite"])
-@pytest.mark.soak
-def test_rows_that_tasks_wrote_survive_kills(tmp_path: Path, database: str) -> None:
-    """The load through executors, on each database: a kill, and a run to the end."""
-    variant = Variant(database, "accumulate", "executors")
-    world = World(tmp_path / "world", plain_gear.new_rng(5), variant)
-    tally = spark_gear.run(world, rounds=1)
-    assert tally.windows > 1
 
 
 @pytest.mark.spark
@@ -86,15 +58,6 @@ def test_files_survive_kills(quick_folder: Path, layout: str) -> None:
     tally = plain_gear.run(world, rounds=5)
     assert tally.interrupted > 0
     assert tally.windows > 2
-
-
-@pytest.mark.spark
-@pytest.mark.parametrize("layout", ["windows", "files"])
-@pytest.mark.soak
-def test_files_that_spark_wrote_survive_kills(quick_folder: Path, layout: str) -> None:
-    """A kill of a real driver, and a run to the end."""
-    world = World(quick_folder / "world", plain_gear.new_rng(2), FilesVariant(layout))
-    assert spark_gear.run(world, rounds=1).windows > 2
 
 
 @pytest.mark.slow

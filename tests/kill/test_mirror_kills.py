@@ -1,5 +1,5 @@
 """Kills of drivers whose log has a mirror on a real HDFS: a few of them; all moments in
-`make soak`."""
+`make long-run`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kill import plain_gear, spark_gear
+from tests.kill import plain_gear
 from tests.kill.check import Checker
 from tests.kill.losses import lose
 from tests.kill.mirror_variant import AWAY, MIRROR, MirrorVariant
@@ -45,16 +45,6 @@ def test_a_driver_killed_between_two_sides_leaves_what_the_next_one_makes_level(
         checker.check()
         checker.finished()
     assert tally.lost == dict.fromkeys(world.variant.sides, 1)
-
-
-@pytest.mark.spark
-@pytest.mark.soak
-@pytest.mark.parametrize("required", ["required", "optional"])
-def test_a_spark_driver_whose_log_has_a_mirror_survives_kills(
-    quick_folder: Path, on_hdfs: str, required: str
-) -> None:
-    """A kill of a real driver, and a run to the end."""
-    assert spark_gear.run(made(quick_folder, on_hdfs, required), rounds=1).windows > 2
 
 
 def test_the_check_notices_sides_that_are_not_level(quick_folder: Path, on_hdfs: str) -> None:
