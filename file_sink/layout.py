@@ -50,6 +50,7 @@ def folders_of(paths: Iterable[str]) -> list[str]:
 # PATH.staging/spark/000000000042.RUN.TOKEN/…                      where Spark writes
 # PATH.staging/rolled/000000000042.RUN.TOKEN/twin/…                a roll-up's copy of PATH
 # PATH.staging/runs/KEY/…                                          the same for a batch job's run
+# PATH.staging/redo/staged/000000000003.RUN.TOKEN/…                redo 3's new files, then the old
 
 WINDOWS = "windows"
 FILES = "files"
@@ -69,12 +70,13 @@ class Places:
 
     path: str
     batch_run: str | None = None
+    is_redo: bool = False
 
     @property
     def staging(self) -> str:
         """The staging folder, which is next to the published one so that readers never see it."""
         run = f"/runs/{self.batch_run}" if self.batch_run else ""
-        return f"{self.path}.staging{run}"
+        return f"{self.path}.staging{'/redo' if self.is_redo else run}"
 
     def staged(self, name: str = "") -> str:
         """Return the folder of one staged attempt, or the parent of all of them."""
@@ -123,9 +125,12 @@ def from_spark(name: str, window_id: int) -> str | None:
 #
 # part-00000042-00003-000.parquet                 rows of window 42
 # part-00000001-to-00000042-000.parquet           rows of windows 1 to 42, joined by a roll-up
+# part-00000042-00003-000.v3-5f0c21ab.parquet     rows of window 42, from redo 3
 
 _FOLDER = re.compile(rf"{WINDOW_COLUMN}=(\d{{8,18}})")
-_FILE = re.compile(r"part-(\d{8,18})-(?:to-(\d{8,18})|\d{5,})-(\d{3,})((?:\..*)?)")
+_FILE = re.compile(
+    r"part-(\d{8,18})-(?:to-(\d{8,18})|\d{5,})-(\d{3,})(?:\.v\d+-[0-9a-f]{8})?((?:\..*)?)"
+)
 
 
 @dataclass(frozen=True, slots=True)

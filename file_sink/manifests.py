@@ -3,9 +3,9 @@
     manifests/000000000003.json   what each sink holds, the staged files, the digest of manifest 2
     marks/000000000003.json       manifests up to 3 are published; older ones are ignored (I8)
 
-Each manifest records one move: a `hold`, an `adopt` or a roll-up. Manifests are numbered by move
-and created exclusively, so of two writers one loses. If they were numbered by window, an `adopt` to
-window 41 would not conflict with a running driver's `hold` of window 42.
+Each manifest records one move: a `hold`, an `adopt`, a roll-up or a redo. Manifests are numbered by
+move and created exclusively, so of two writers one loses. If they were numbered by window, an
+`adopt` to window 41 would not conflict with a running driver's `hold` of window 42.
 
 All sinks that ever wrote to a folder share one chain. A renamed sink keeps its folder, and with a
 chain for each name both the old and the new name could publish.
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from windowlog import codec, records
@@ -75,7 +75,8 @@ class Manifest:
     `ledgers` maps each sink that ever wrote to the folder to what it holds; a roll-up leaves it
     unchanged. `digest` covers the manifest's own bytes. `columns` is a `FolderColumns` as JSON:
     empty before the first rows, and None in manifests from before columns were recorded. With
-    `replaces`, the staged folder takes the place of the window's published one.
+    `replaces`, the staged folder takes the place of the window's published one. A redo names that
+    window in `past_window`, and its number stays in `redo` of all later manifests.
     """
 
     number: int
@@ -87,6 +88,18 @@ class Manifest:
     digest: str = ""
     columns: Json = None
     replaces: bool = False
+    past_window: int | None = None
+    redo: int = 0
+
+    @property
+    def window_id(self) -> int:
+        """The window whose files are staged."""
+        return self.held.window_id if self.past_window is None else self.past_window
+
+    @property
+    def keeps_ledgers(self) -> bool:
+        """Whether this is a roll-up or the redo of a past window, which fence no driver."""
+        return self.rolled is not None or self.past_window is not None
 
     @property
     def held(self) -> Held:
@@ -140,10 +153,10 @@ class Manifests:
     def _newest(self, number: int) -> Manifest:
         found = self.read(number)
         if found is None:
-            # A roll-up may have purged it, which changes no ledger entry and must not fence us.
+            # A roll-up or redo may have purged it, which must not fence us.
             numbers, _ = self._live_numbers()
             found = self.read(numbers[-1])
-            if found is None or found.rolled is None:
+            if found is None or not found.keeps_ledgers:
                 raise self._fenced(f"manifest {number} was purged while it was read")
         return found
 
@@ -169,6 +182,8 @@ class Manifests:
         """Create the manifest after `newest`. Raises Fenced if another driver got there first."""
         number = 0 if newest is None else newest.number + 1
         previous = "" if newest is None else newest.digest
+        if newest is not None and newest.redo > moved.redo:
+            moved = replace(moved, redo=newest.redo)
         data = codec.encode(KIND, number, _to_json(moved, previous))
         if not create_exclusively(self._records, records.record_name(number), data):
             raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
@@ -179,15 +194,17 @@ class Manifests:
         return _from_bytes(number, data)
 
     def move_past_roll_ups(self, newest: Manifest | None, moved: Manifest) -> Manifest:
-        """Like `move`, but take the next number if only roll-ups came in between."""
+        """Like `move`, but take the next number if only roll-ups and redos came in between."""
         while True:
             try:
                 return self.move(newest, moved)
             except Fenced:
                 later = self.newest()
-                if later is None or later.rolled is None or newest is None:
+                if later is None or not later.keeps_ledgers or newest is None:
                     raise
                 if later.number <= newest.number or later.ledgers != newest.ledgers:
+                    raise
+                if later.redo and later.columns not in (newest.columns, moved.columns):
                     raise
                 newest = later
 
@@ -217,7 +234,7 @@ class Manifests:
 
 def _valid(moves: list[Manifest]) -> Iterator[Manifest]:
     for at, move in enumerate(moves):
-        window_id = move.held.window_id
+        window_id = move.window_id
         taken_back = any(later.held.window_id < window_id for later in moves[at + 1 :])
         # Always settle a roll-up, or a paused driver could still carry it out later.
         if move.rolled is not None or not taken_back:
@@ -241,6 +258,10 @@ def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
         body["columns"] = manifest.columns
     if manifest.replaces:
         body["replaces"] = True
+    if manifest.past_window is not None:
+        body["past_window"] = manifest.past_window
+    if manifest.redo:
+        body["redo"] = manifest.redo
     return body
 
 
@@ -269,6 +290,8 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
         codec.digest(data),
         body.get("columns"),
         body.get("replaces", False),
+        body.get("past_window"),
+        body.get("redo", 0),
     )
 
 

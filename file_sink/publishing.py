@@ -197,7 +197,7 @@ def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_
             path=places.path,
             reason=f"it already contains windows up to {newest}, but the sink would continue"
             f" with window {window_id + 1} and duplicate rows",
-            remedy=_remedy(_joined_files(tree, places, layout, window_id + 1), window_id),
+            remedy=_remedy(joined_files(tree, places, layout, window_id + 1), window_id),
             choices=[_continue_choice(sink, newest)],
         )
 
@@ -215,7 +215,7 @@ def files_from(tree: Tree, places: Places, layout: str, window_id: int) -> list[
     return [f for f in files if f is not None and f.last >= window_id]
 
 
-def _joined_files(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
+def joined_files(tree: Tree, places: Places, layout: str, window_id: int) -> list[PublishedFile]:
     """Like `files_from`, but only files that were joined from several windows."""
     return [f for f in files_from(tree, places, layout, window_id) if f.first < f.last]
 
@@ -305,7 +305,7 @@ class Publishing:
             logger.info(
                 "Sink %s published window %d to %s: rows=%d, files=%d",
                 self._sink,
-                manifest.held.window_id,
+                manifest.window_id,
                 self._places.path,
                 manifest.staged.rows,
                 len(manifest.staged.files),
@@ -354,20 +354,21 @@ class Publishing:
 
     def _replace_folder(self, manifest: Manifest) -> None:
         """Exchange the window's folder with the staged one, unless that has been done."""
-        target = self._places.window(manifest.held.window_id)
+        target = self._places.window(manifest.window_id)
+        places = replace(self._places, is_redo=manifest.past_window is not None)
         self._refuse_gone(manifest)
         backoff = Backoff(_CLAIM_TIMEOUT_S, str(target), logger)
         while not self._has_files(manifest, target) and not self._is_past(manifest.number):
             with suppress(RecordNotFound):
-                if self._claim_and_exchange(manifest, target):
+                if self._claim_and_exchange(manifest, places, target):
                     break
             if not backoff.wait("another driver is replacing it"):
                 finding = f"they are neither in {self._places.staging} nor in {target}"
                 raise self._lost(manifest, finding, _RESTORE)
         self._tree.sync(self._places.path)
-        self._tree.sync(self._places.staged())
+        self._tree.sync(places.staged())
 
-    def _claim_and_exchange(self, manifest: Manifest, target: str) -> bool:
+    def _claim_and_exchange(self, manifest: Manifest, places: Places, target: str) -> bool:
         """Return whether this call has published the staged folder.
 
         A second exchange would undo the first. So a driver first renames the folder, which makes
@@ -375,11 +376,11 @@ class Publishing:
         """
         assert isinstance(self._tree, ExchangingTree), "the redo was staged here"
         number, _, token = manifest.staged.folder.split(".")
-        names = [e.name for e in self._tree.list(self._places.staged()) if e.name.endswith(token)]
+        names = [e.name for e in self._tree.list(places.staged()) if e.name.endswith(token)]
         if not names:
             return False
-        mine = self._places.staged(f"{number}.{uuid4().hex}.{token}")
-        self._tree.rename(self._places.staged(names[0]), mine)
+        mine = places.staged(f"{number}.{uuid4().hex}.{token}")
+        self._tree.rename(places.staged(names[0]), mine)
         if not self._has_files(manifest, mine) or self._is_past(manifest.number):
             return False
         try:
@@ -399,7 +400,7 @@ class Publishing:
 
     def _check_staged(self, manifest: Manifest, source: str) -> None:
         # Files that this run staged were verified a moment ago.
-        if manifest.held.run_id != self._run_id:
+        if manifest.held.run_id != self._run_id or manifest.past_window is not None:
             self._check(manifest, source, _RESTORE)
 
     def _check_published(self, manifest: Manifest, target: str) -> None:
@@ -470,7 +471,7 @@ class Publishing:
 
     def _lost(self, manifest: Manifest, finding: str, remedy: str) -> RowsLost:
         return RowsLost(
-            sink=self._sink, window_id=manifest.held.window_id, finding=finding, remedy=remedy
+            sink=self._sink, window_id=manifest.window_id, finding=finding, remedy=remedy
         )
 
 
@@ -533,8 +534,8 @@ class Committing:
         published = 0 if self._swept else self._manifests.mark()
         waiting: list[Manifest] = []
         for manifest in unpublished:
-            # A roll-up waits only for the windows that were held before it.
-            if waiting or (manifest.rolled is None and manifest.held.window_id > window_id):
+            # A roll-up or redo waits only for the windows that were held before it.
+            if waiting or (not manifest.keeps_ledgers and manifest.held.window_id > window_id):
                 waiting.append(manifest)
                 continue
             self._apply(manifest)
@@ -562,6 +563,7 @@ class Committing:
     def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
         """Record a roll-up and switch to it. Return False if another driver was faster."""
         moved = replace(newest, number=0, sink=self._sink, staged=Staged(), rolled=rolled)
+        moved = replace(moved, replaces=False, past_window=None)
         try:
             self._manifests.move(newest, moved)
         except Fenced:
@@ -580,7 +582,7 @@ class Committing:
             return ["nothing is published yet"], None
         assert self._rolling is not None, "the sink has refused"
         newest, unpublished = moves
-        held = [move.held.window_id - 1 for move in unpublished if move.rolled is None]
+        held = [move.held.window_id - 1 for move in unpublished if not move.keeps_ledgers]
         up_to = min([newest.held.window_id, *held])
         plan = self._rolling.plan(up_to)
         if not plan.joins:
@@ -594,8 +596,8 @@ class Committing:
         return lines, partial(self._roll_up, self._rolling, plan, up_to)
 
     def _roll_up(self, rolling: Rolling, plan: RollUpPlan, up_to: int) -> None:
-        if any(move.rolled is not None for move in self._unpublished()):
-            # Settle a dead driver's roll-up before anything is swept.
+        if any(move.keeps_ledgers for move in self._unpublished()):
+            # Settle a dead driver's roll-up or redo before anything is swept.
             self._publish(0)
             plan = rolling.plan(up_to)
             if not plan.joins:
@@ -605,7 +607,7 @@ class Committing:
         if built.failure is not None:
             rolling.warn_once(built.failure)
         for _ in range(_MAX_LOST_RACES):
-            newest = self._wait_until_published()
+            newest = self.wait_until_published()
             if newest is None:
                 break
             rolled = rolling.complete(built)
@@ -618,7 +620,20 @@ class Committing:
             "Run the pipeline to publish them, then run `rollup --apply` again.",
         )
 
-    def _wait_until_published(self) -> Manifest | None:
+    def settle(self) -> None:
+        """Carry out the roll-ups and redos that wait for no window."""
+        self._publish(0)
+
+    def is_stalled(self) -> bool:
+        """Tell whether a held window waits, and no driver publishes it. Changes nothing."""
+        waiting = [move.number for move in self._unpublished() if not move.keeps_ledgers]
+        backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
+        while waiting and self._manifests.mark() < waiting[-1]:
+            if not backoff.wait("it has windows to publish"):
+                return True
+        return False
+
+    def wait_until_published(self) -> Manifest | None:
         """Return the newest manifest once all held windows are published, or None on a timeout."""
         backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
         # Only a driver may publish windows, because only it knows whether every sink holds them.

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from uuid import uuid4
 from weakref import WeakKeyDictionary
 
 from file_sink import layout, rollup_files
@@ -28,6 +29,7 @@ from file_sink.publishing import (
     Proposed,
     Publishing,
     foreign_rows,
+    joined_files,
     newest_window,
     refuse_file,
     refuse_mixed,
@@ -36,9 +38,9 @@ from file_sink.publishing import (
 )
 from file_sink.rollup import Rolling
 from file_sink.rollup_files import check_rollup
-from file_sink.settings import checked_settings, schema_findings, tree_of
+from file_sink.settings import checked_settings, row_counter, schema_findings, tree_of
 from file_sink.staging import Staging
-from file_sink.tree import ExchangingTree
+from file_sink.tree import ExchangingTree, walk
 from windowlog import records
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Sink, SinkContext
@@ -53,7 +55,7 @@ from windowlog.errors import (
 )
 from windowlog.modes import WriteMode, check_supported
 from windowlog.sink_place import SinkPlace
-from windowlog.wiring import Held, SinkIdentity, TargetState
+from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetState
 
 if TYPE_CHECKING:
     import pyarrow
@@ -159,6 +161,7 @@ class SinkRun:
         self._conforming = Conforming(settings, context.sink, places.path)
         # The folder's columns, from this run's first window on.
         self._columns: FolderColumns | None = None
+        self._seen_columns: Json = None
         self._staged: tuple[int, Staged, FolderColumns] | None = None
         self._prepared: pyarrow.Schema | None = None
         self._failure: str | None = None
@@ -248,7 +251,8 @@ class SinkRun:
             held = None
             with suppress(Exception):
                 held = self.held()
-            if held is not None and held.window_id >= window.id and held.digest != window.previous:
+            is_held = held and held.window_id >= window.id and held.digest != window.previous
+            if held and is_held and not self._context.redo:
                 raise self._fenced(f"it holds window {held.window_id} already") from error
             raise
 
@@ -269,7 +273,24 @@ class SinkRun:
 
     def _recorded_columns(self) -> Json:
         newest = self._newest()
-        return {} if newest is None else newest.columns
+        self._seen_columns = {} if newest is None else newest.columns
+        return self._seen_columns
+
+    def _check_staged(self, window: Window, newest: Manifest | None) -> None:
+        """Call it after reading `newest`: whoever sweeps later also takes our manifest number."""
+        assert self._staged is not None, "stage() comes first"
+        _, staged, columns = self._staged
+        if not self._staging.is_there(staged):
+            raise self._not_held(window, "its staged files were deleted by another process")
+        is_shared = newest is not None and (newest.redo or self._context.redo)
+        if newest and is_shared and newest.columns not in (self._seen_columns, columns.to_json()):
+            self._columns = None
+            raise self._not_held(window, "another process has changed the folder's columns")
+
+    def redo_number(self) -> int:
+        """Implement `Sink.redo_number`."""
+        newest = self._newest()
+        return 0 if newest is None else newest.redo
 
     def hold(self, window: Window, *, redo: bool = False) -> None:
         """Create the next manifest if log, previous window, digest and identity all match."""
@@ -283,9 +304,7 @@ class SinkRun:
         expected = (window.log_id, before, window.previous, self._identity)
         if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
             raise self._fenced(f"{self._at(held)}, not window {before}")
-        # Check after reading the ledger: a driver that sweeps later also takes our manifest number.
-        if not self._staging.is_there(staged):
-            raise self._not_held(window, "its staged files were deleted by another process")
+        self._check_staged(window, newest)
         after = Held(
             window.log_id,
             window.id,
@@ -306,6 +325,7 @@ class SinkRun:
             self._failure, self._staged = f"window {window.id}: the commit was interrupted", None
             raise
         self._staged, self._columns, self.row_count = None, columns, staged.rows
+        self._seen_columns = columns.to_json()
 
     def abandon(self) -> None:
         """Remove what was staged, if anything was."""
@@ -405,6 +425,20 @@ class SinkRun:
             raise self._not_held(window, error) from error
         raise self._fenced(f"{self._at(held)}, not window {before}") from error
 
+    def _probe_exchange(self) -> None:
+        assert isinstance(self._tree, ExchangingTree), "cannot_redo() comes first"
+        empty = self._staging.as_replacement(Staged(), 0)
+        scratch = replace(self._places, is_redo=bool(self._context.redo)).staged(empty.folder)
+        reason = self._tree.cannot_exchange(self._places.window(0), scratch)
+        self._staging.drop(empty)
+        if reason is not None:
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason=f"a redo must exchange two folders atomically, which failed: {reason}",
+                remedy="Use a local file system of Linux, such as ext4 or XFS.",
+            )
+
     def _usable(self) -> None:
         if self._failure is not None:
             raise PreviousFailure(what=f"Sink {self._context.sink}", reason=self._failure)
@@ -441,7 +475,6 @@ class BatchRun(SinkRun):
     def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
         super().__init__(tree, places, *others)
         self._job = Manifests(tree.records(Places(places.path).staging), self._fenced)
-        self._seen_columns: Json = None
         self._staging.number = 0
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
@@ -472,20 +505,6 @@ class BatchRun(SinkRun):
         staged, columns = super()._write(window, frame)
         return self._staging.as_replacement(staged, window.id), columns
 
-    def _probe_exchange(self) -> None:
-        assert isinstance(self._tree, ExchangingTree), "cannot_redo() comes first"
-        empty = self._staging.as_replacement(Staged(), 0)
-        scratch = self._places.staged(empty.folder)
-        reason = self._tree.cannot_exchange(self._places.window(0), scratch)
-        self._staging.drop(empty)
-        if reason is not None:
-            raise FolderUnsuitable(
-                sink=self._context.sink,
-                path=self._places.path,
-                reason=f"redo=True must exchange two folders atomically, which failed: {reason}",
-                remedy="Use a local file system of Linux, such as ext4 or XFS.",
-            )
-
     def hold(self, window: Window, *, redo: bool = False) -> None:
         """Record new columns for the other runs, then commit."""
         assert self._staged is not None, "stage() comes first"
@@ -503,6 +522,115 @@ class BatchRun(SinkRun):
         """Close the job's manifests too."""
         super().close()
         self._job.close()
+
+
+# A running driver may take the next manifest's number, or purge one while it is being read.
+_RACES_MAX = 100
+_UNPUBLISHED = "it holds a window that is not published yet"
+
+
+def _despite_driver(step: Callable[[], _Answer]) -> _Answer:
+    for _ in range(_RACES_MAX):
+        with suppress(Fenced):
+            return step()
+    return step()
+
+
+class RedoRun(SinkRun):
+    """A redo of past windows. It shares the manifests with the pipeline, which may be running.
+
+    Its staged folders lie apart and have the redo's number. After the exchange they contain the
+    old files, which the next redo deletes.
+    """
+
+    def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
+        super().__init__(tree, places, *others)
+        self._apart, context = replace(places, is_redo=True), self._context
+        self._staging = Staging(tree, self._apart, self._settings, context.sink, context.run_id)
+        self._staging.number = context.redo
+        # Listing every folder is slow, so it is repeated only after another process's manifest.
+        self._joined: list[layout.PublishedFile] | None = None
+        self._own_manifest: int | None = None
+
+    def _newest(self) -> Manifest | None:
+        return _despite_driver(super()._newest)
+
+    def stored_rows(self, window_id: int) -> StoredRows:
+        """Implement `Sink.stored_rows`."""
+        if _despite_driver(self._committing.is_stalled):
+            return StoredRows(None, (), _UNPUBLISHED, "Run the pipeline first.")
+        if obstacle := self._obstacle(window_id):
+            return StoredRows(None, (), *obstacle)
+        folder, total = self._places.window(window_id), 0
+        header = self._settings.format == "csv" and self._settings.is_enabled("header")
+        recorded = self._recorded_columns()
+        schema = FolderColumns.from_json(recorded).schema if recorded else None
+        columns = () if schema is None else (*schema.names, *self._settings.partition_by)
+        for name, _ in walk(self._tree, folder):
+            if (count := row_counter(self._settings, name)) is None:
+                return StoredRows(None, columns)
+            with self._tree.open(layout.join_path(folder, name)) as stream:
+                total += count(stream) - header
+        return StoredRows(total, columns)
+
+    def _obstacle(self, window_id: int) -> tuple[str, str] | None:
+        if self._joined is None:  # Windows come in ascending order.
+            self._joined = joined_files(self._tree, self._places, layout.WINDOWS, window_id)
+        if joined := next((f for f in self._joined if f.first <= window_id <= f.last), None):
+            reason = f"a roll-up has joined it with other windows in {joined.path}"
+            return reason, f"Choose windows after {joined.last}."
+        folder = self._places.window(window_id).rpartition("/")[2]
+        for path, _ in walk(self._tree, self._places.path, folder):
+            if layout.published_file(layout.WINDOWS, path) is None:
+                return f"the sink did not write the file {path}", "Move that file away."
+        return None
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """Also check that the file system can exchange folders."""
+        super().prepare(schema)
+        for folder in (self._apart.staging, self._apart.staged()):
+            self._tree.make(folder)
+        self._probe_exchange()
+
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        self._columns = None
+        staged, columns = super()._write(window, frame)
+        # The names show whether the exchange has been made, so each attempt needs its own.
+        return self._staging.as_replacement(staged, window.id, f"-{uuid4().hex[:8]}"), columns
+
+    def replace_rows(self, window: Window) -> None:
+        """Create the next manifest, and exchange the window's folder."""
+        if evidence := _despite_driver(lambda: self._commit(window)):
+            raise self._fenced(evidence)
+        _despite_driver(self._committing.settle)
+        self._staging.sweep(self._context.redo, ())
+
+    def _commit(self, window: Window) -> str | None:
+        """Return why this redo is fenced, if it is. Raises Fenced only for a lost race."""
+        assert self._staged is not None, "stage() comes first"
+        context, (_, staged, columns) = self._context, self._staged
+        # With all manifests carried out, the folder cannot change without another manifest.
+        if (newest := self._committing.wait_until_published()) is None:
+            raise self._not_held(window, _UNPUBLISHED)
+        if newest.redo > context.redo:
+            return f"its redo {newest.redo} has reached sink {context.sink}"
+        if not window.is_in(held := newest.ledgers.get(context.sink), self._identity):
+            return self._at(held)
+        if newest.number != self._own_manifest:
+            self._joined = None
+        if obstacle := self._obstacle(window.id):
+            raise self._taken(f"window {window.id} cannot be replaced: {obstacle[0]}", obstacle[1])
+        self._check_staged(window, newest)
+        moved = Manifest(0, context.pipeline, context.sink, newest.ledgers, staged, replaces=True)
+        moved = replace(moved, columns=columns.to_json(), past_window=window.id, redo=context.redo)
+        # After any other error the manifest may exist, so its files must stay.
+        kept, self._staged, self.row_count = self._staged, None, staged.rows
+        try:
+            self._own_manifest = self._manifests.move(newest, moved).number
+        except Fenced:
+            self._staged = kept
+            raise
+        return None
 
 
 # ----------------------------------------------------------------------------
@@ -633,7 +761,7 @@ class FileSink(Sink):
             allowed = "write_once keeps the files of each run apart. Remove rollup="
             raise BadArgument(argument="rollup", value=self._settings.rollup, allowed=allowed)
         places = Places(self._tree.place(self._path), context.batch_run)
-        kind = BatchRun if context.batch_run else SinkRun
+        kind = BatchRun if context.batch_run else RedoRun if context.redo else SinkRun
         self._run = kind(self._tree, places, self._settings, self.identity(), context)
         remember_open(self, places, context)
 
@@ -682,6 +810,26 @@ class FileSink(Sink):
     def redo(self, window: Window) -> None:
         """Commit files that `committed` exchanges with the window's published folder."""
         self._opened().hold(window, redo=True)
+
+    def cannot_replace(self) -> str | None:
+        """Require the same as `cannot_redo`."""
+        if self._settings.layout != layout.WINDOWS:
+            return f"its layout is {self._settings.layout!r}"
+        return self.cannot_redo()
+
+    def redo_number(self) -> int:
+        """Return the redo number of the newest manifest."""
+        return _despite_driver(self._opened().redo_number)
+
+    def stored_rows(self, window_id: int, table: str | None) -> StoredRows:
+        """Count the rows in the window's folder. For CSV, JSON and text, count lines."""
+        assert isinstance(self._run, RedoRun), "a redo has opened the sink"
+        return self._run.stored_rows(window_id)
+
+    def replace_rows(self, window: Window) -> None:
+        """Exchange the window's published folder with the staged one."""
+        assert isinstance(self._run, RedoRun), "a redo has opened the sink"
+        self._run.replace_rows(window)
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

@@ -148,7 +148,7 @@ class Staging:
         number = window_id if self.number is None else self.number
         return records.staged_name(number, self._run_id, uuid4().hex)
 
-    def as_replacement(self, staged: Staged, window_id: int) -> Staged:
+    def as_replacement(self, staged: Staged, window_id: int, suffix: str = "") -> Staged:
         """Give the files names that the window never had, and create a folder if there are none.
 
         A reader that has listed the old files then fails instead of mixing old and new rows.
@@ -160,7 +160,7 @@ class Staging:
         for file in staged.files:
             below, _, base = file.name.rpartition("/")
             stem, dot, ending = base.partition(".")
-            new = join_path(below, f"{stem}.v{self.number}{dot}{ending}")
+            new = join_path(below, f"{stem}.v{self.number}{suffix}{dot}{ending}")
             self._tree.rename(join_path(folder, file.name), join_path(folder, new))
             files.append(replace(file, name=new))
         for below in layout.folders_of(file.name for file in files):

@@ -67,6 +67,10 @@ _ADVANCING = ("window_id", "digest", "run_id", "positions", "skips", "updated_at
 # The run id while the user's own code runs. It is stored only if that code commits.
 UNFINISHED = "unfinished"
 
+# The row with a sink's redo number is named like that of a batch run with this key. In the sink's
+# own row, a running driver would overwrite the number.
+REDO = "redo"
+
 # What is left of the column's 200 characters beside the longest key.
 _SINK_OF_RUN_MAX = 95
 
@@ -391,6 +395,34 @@ class Ledger:
         if run_id == UNFINISHED:
             return self._update(connection, self._mark, before, {})
         return self._update(connection, self._advance, before, new)
+
+    def redo_number(self, connection: Connection) -> int:
+        """Return the number of the newest redo that has replaced a past window, or 0."""
+        key = {**self._key, "of_sink": row_name(self._sink, REDO)}
+        found = self.exists(connection) and self._one(connection, self._select, key)
+        return found[0].window_id if found else 0
+
+    def advance_redo(
+        self,
+        connection: Connection,
+        window: Window,
+        identity: SinkIdentity,
+        run_id: str,
+        number: int,
+    ) -> bool:
+        """Raise the redo number. Return False if it is higher, or if the window is not held."""
+        # First, so that all later reads see what the previous holder of the lock has committed.
+        connection.execute(self._lock, self._key)
+        if not window.is_in(self.read(connection), identity):
+            return False
+        table, row = self.table, _row(window.held_by(identity, run_id), Notes())
+        row |= {"window_id": number, "positions": joined_positions({}, Notes())}
+        key = {"pipeline": self._key["of_pipeline"], "sink": row_name(self._sink, REDO)}
+        if not self.redo_number(connection):
+            connection.execute(sql.insert(table), {**key, **row})
+            return True
+        raised = sql.update(table).filter_by(**key).where(table.c.window_id <= number).values(row)
+        return connection.execute(raised).rowcount == 1
 
     def finish(
         self,

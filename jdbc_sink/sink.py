@@ -28,14 +28,16 @@ from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import TableName
 from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import ZoneKept
-from jdbc_sink.ledger import Ledger, row_name
+from jdbc_sink.ledger import REDO, Ledger, row_name
 from jdbc_sink.ledger_site import Search, Site
 from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
+from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.tables import Ready, Tables
+from jdbc_sink.target.clearing import stored_window
 from jdbc_sink.target.rejects import DeadLetters, Staged
 from jdbc_sink.transaction import Committer
 from windowlog.access.hdfs_path import HdfsPlace
@@ -53,7 +55,7 @@ from windowlog.errors import (
 )
 from windowlog.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
-from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
+from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetState
 
 if TYPE_CHECKING:
     import pyarrow
@@ -315,7 +317,8 @@ class JdbcSink(Sink):
         )
 
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
-        row = context.pipeline, row_name(context.sink, context.batch_run)
+        run = f"{REDO}-{context.redo}" if context.redo else context.batch_run
+        row = context.pipeline, row_name(context.sink, run)
         owner = str(self._ledger_name), *row
         self._loads.open(owner, context.sink, schema=ledger.schema, is_copy=context.is_copy)
 
@@ -388,7 +391,7 @@ class JdbcSink(Sink):
             self._open_loads(context, self._ledger.name)  # Staging tables go beside the ledger.
         if self._tables.ready.uses_zone:
             self._keep_zone(wanted, context)
-        if held is not None and context.batch_run is None:
+        if held is not None and context.batch_run is None and not context.redo:
             self._loads.sweep(held.log_id, held.window_id)
         self._sweeps = True
 
@@ -471,6 +474,39 @@ class JdbcSink(Sink):
     def redo(self, window: Window) -> None:
         """Replace the window's rows and dead letters in one transaction."""
         self._commit(window, redo=True)
+
+    def cannot_replace(self) -> str | None:
+        """Require `replace_window` for every table."""
+        for name, mode in self._tables.modes:
+            if not isinstance(mode, ReplaceWindow):
+                return f"the mode of table {name} is {mode.describe()!r}"
+        return None
+
+    def redo_number(self) -> int:
+        """Return the number in the ledger's row for redos."""
+        return self._connections.run(self._opened().ledger.redo_number, reads=True)
+
+    def stored_rows(self, window_id: int, table: str | None) -> StoredRows:
+        """Count the table's rows with this window id."""
+        context, (name, mode) = self._opened().context, self._tables.mode_of(table)
+        assert isinstance(mode, ReplaceWindow), "cannot_replace() comes first"
+
+        def read(connection: Connection) -> StoredRows:
+            if self._ledger.exists(connection):
+                self._tables.refuse_rivals(connection, self._ledger, context.run_id)
+            return stored_window(connection, self._database, name, mode.column, window_id)
+
+        return self._connections.run(read, reads=True)
+
+    def replace_rows(self, window: Window) -> None:
+        """Replace a past window's rows and dead letters in one transaction."""
+        context, before = self._opened().context, self.redo_number()
+        self._commit(window, redo=True)
+        if before < context.redo and (held := self.held()) is not None:
+            # Earlier redos are fenced from now on, so what they have staged can go.
+            for number in range(max(before, 1), context.redo + 1):
+                self._open_loads(replace(context, redo=number), self._ledger.name)
+                self._loads.sweep(held.log_id, held.window_id)
 
     def _commit(self, window: Window, *, redo: bool) -> None:
         committer = self._usable()

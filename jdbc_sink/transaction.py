@@ -57,7 +57,7 @@ class Committer:
     tables: Tables
     letters: DeadLetters | None
     failure: str | None = field(default=None)
-    # Whether the window that is being committed replaces the one that the ledger holds.
+    # Whether the window that is being committed replaces one that the sink holds.
     redo: bool = field(default=False, init=False)
     # What became of the rows of the last committed window.
     counts: RowCounts | None = field(default=None, init=False)
@@ -177,7 +177,12 @@ class Committer:
         connection, transaction = begun
         try:
             with self.connections.watching():
-                moved = self.ledger.advance(connection, window, identity, run_id, redo=self.redo)
+                move = connection, window, identity, run_id
+                moved = (
+                    self.ledger.advance_redo(*move, self.context.redo)
+                    if self.context.redo
+                    else self.ledger.advance(*move, redo=self.redo)
+                )
         except BaseException as error:
             with suppress(Exception):
                 transaction.rollback()
@@ -290,6 +295,8 @@ class Committer:
     def _resolve(self, window: Window, error: Exception | None) -> None:
         """Find out the outcome of a commit by reading the ledger on a new connection."""
         self.connections.drop()
+        if self.context.redo:
+            raise self._not_replaced(window, error) from error
         sink = self.context.sink
         logger.warning(
             "Sink %s: the commit of window %d was not confirmed. Reading the ledger.",
@@ -321,6 +328,19 @@ class Committer:
                 ) from error
             evidence = f"the ledger of sink {sink} is at {_position(found)}"
             raise self.fenced(f"{evidence}, not at window {window.id - 1}") from error
+
+    def _not_replaced(self, window: Window, error: Exception | None) -> KitError:
+        """Explain a redo's failure. An unknown outcome may stay so, since a redo is repeatable."""
+        sink = self.context.sink
+        if error is not None:
+            self.failure = f"window {window.id}: {redacted(error)}"
+            return CommitUnknown(sink=sink, window_id=window.id, reason=redacted(error))
+        number = self.connections.run(self.ledger.redo_number, reads=True)
+        if number > self.context.redo:
+            return self.fenced(f"its redo {number} has reached sink {sink}")
+        if not window.is_in(found := self.held(), self.tables.identity()):
+            return self.fenced(f"the ledger of sink {sink} is at {_position(found)}")
+        return self._not_held(window, None)
 
     def _unfinished(self, window: Window) -> TransactionEnded:
         outcome = (

@@ -37,6 +37,8 @@ KitError
 ├── DecisionRefused         WD36  a sink refuses rows that were recorded and decided
 ├── SparkTooOld             WD45  the job runs on Spark 3.4 or older, or on Spark Connect 3.5
 ├── TooLargeToShare         WD49  sinks share more rows than fit without persist()
+├── RedoRefused             WD60  past windows cannot be computed again or replaced
+├── RedoInterrupted         WD61  a redo of past windows has failed part of the way
 └── WorkersUnfit            WD21  Spark's Python workers lack what the pipeline needs
 """
 
@@ -78,6 +80,9 @@ from windowed.run_errors import (
     NotLocated,
     OutOfTurn,
     ReadDifferently,
+    RedoInterrupted,
+    RedoRefused,
+    RedoUnfinished,
     RunsOnImport,
     StreamingFrame,
     TargetNotEmpty,
@@ -117,6 +122,9 @@ __all__ = [
     "PlansPurged",
     "PositionLost",
     "ReadDifferently",
+    "RedoInterrupted",
+    "RedoRefused",
+    "RedoUnfinished",
     "RedoUnsupported",
     "Refused",
     "RunsOnImport",

@@ -96,6 +96,24 @@ class TooLargeToShare(KitError):
     code = "WD49"
 
 
+class RedoRefused(KitError):
+    """Pipeline {pipeline!r} cannot redo {span}: {reason}. Nothing was changed. {remedy}"""
+
+    code = "WD60"
+
+
+class RedoInterrupted(KitError):
+    """The redo of {span} in pipeline {pipeline!r} stopped at window {window_id}. Earlier windows
+    have their new rows and later ones do not, and the sinks may disagree about this one. The
+    cause: {cause}"""
+
+    code = "WD61"
+
+
+class RedoUnfinished(UserWarning):
+    """A redo of past windows is still running or was interrupted."""
+
+
 class NotDeterministic(UserWarning):
     """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
 

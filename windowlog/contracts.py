@@ -18,7 +18,7 @@ from windowlog.arguments import known_arguments
 from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
-from windowlog.wiring import Held, InputIdentity, RowCounts, SinkIdentity, TargetState
+from windowlog.wiring import Held, InputIdentity, RowCounts, SinkIdentity, StoredRows, TargetState
 
 if TYPE_CHECKING:
     from abc import abstractmethod as required
@@ -547,6 +547,9 @@ class SinkContext:
     `time_zone` is that of the Spark session, or None without one. `is_sole` is True if no other
     sink takes part in the run, so that no other sink's work comes between `stage` and `hold`.
     `is_copy` is True in a pipeline without a transform. `spark` is the run's session, if any.
+
+    `redo` is the number of the redo of past windows that has opened the sink, or else 0. Its staged
+    rows must be kept apart from those of a run, which may go on beside it.
     """
 
     pipeline: str
@@ -560,6 +563,7 @@ class SinkContext:
     is_sole: bool = field(default=False, compare=False)
     is_copy: bool = field(default=False, compare=False)
     spark: Any = field(default=None, compare=False, repr=False)
+    redo: int = 0
 
 
 class Sink(_Interface):
@@ -675,6 +679,31 @@ class Sink(_Interface):
         never both or neither.
         """
         raise NotImplementedError(f"{self!r} does not implement redo().")
+
+    def cannot_replace(self) -> str | None:
+        """Say why `windowed redo` cannot replace a past window's rows. May precede `open`.
+
+        A sink that returns None implements `redo_number`, `stored_rows` and `replace_rows`. Each
+        of the last two gets a redo's windows in ascending order.
+        """
+        return "it does not keep the rows of each window apart"
+
+    def redo_number(self) -> int:
+        """Return the highest `SinkContext.redo` that has replaced rows here, or 0."""
+        raise NotImplementedError(f"{self!r} does not implement redo_number().")
+
+    def stored_rows(self, window_id: int, table: str | None) -> StoredRows:
+        """Describe a held window in one of `tables`, or in the sole target. Changes nothing."""
+        raise NotImplementedError(f"{self!r} does not implement stored_rows().")
+
+    def replace_rows(self, window: Window) -> None:
+        """Replace a held window's rows with the staged ones, and make them visible.
+
+        The same atomic step raises `redo_number` to `SinkContext.redo`. The entry that `held`
+        returns stays as it is. Errors are those of `hold`: Fenced if the number is higher already,
+        or if the sink no longer holds this window of this log.
+        """
+        raise NotImplementedError(f"{self!r} does not implement replace_rows().")
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given, or None if that is unknown."""

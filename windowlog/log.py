@@ -7,6 +7,7 @@
     adoptions/000000000042.1.json  the first decision about an input beside plan 42
     inputs/lines/000000000040.json what input `lines` remembers after window 40
     rows/, decisions/              recorded rows and outputs; see recordings.py
+    redos/                         redos of past windows; see redos.py
 
 A log may be opened by two drivers at once; each record is created exclusively, so at most one of
 them owns window n. Nothing is locked: a lock that outlives a killed driver is worse than a fence.
@@ -42,6 +43,7 @@ from windowlog.records import (
     new_header,
     stored_header,
 )
+from windowlog.redos import Redos
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage
 from windowlog.storage.mirror_sides import check_alone
@@ -194,6 +196,7 @@ class WindowLog:
         self._headers = self.storage.within(records.HEADERS)
         self.notes = Notes(self.storage)
         self.recordings = Recordings(self.storage)
+        self.redos = Redos(self.storage)
         self._header: Header | None = None
         self._header_bytes = b""
         self._state: LogState | None = None

@@ -44,6 +44,7 @@ INPUTS = "inputs"
 PAIRINGS = "pairings"
 ROWS = "rows"
 DECISIONS = "decisions"
+REDOS = "redos"
 
 # Twelve digits keep a listing in order for 10**12 windows: one each millisecond for thirty years.
 # More are accepted.

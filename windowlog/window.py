@@ -60,6 +60,12 @@ class Window:
         found = held and (held.log_id, held.window_id, held.digest, held.identity)
         return found == (self.log_id, self.id - 1, self.previous, identity)
 
+    def is_in(self, held: Held | None, identity: SinkIdentity) -> bool:
+        """Tell whether a sink with this ledger entry and identity is at this window or past it."""
+        if held is None or (held.log_id, held.identity) != (self.log_id, identity):
+            return False
+        return held.window_id >= self.id
+
     def held_by(self, identity: SinkIdentity, run_id: str) -> Held:
         """Return the ledger entry of a sink that has committed this window in this run."""
         entry = self.log_id, self.id, self.digest, run_id, identity

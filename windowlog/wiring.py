@@ -104,6 +104,23 @@ class RowCounts:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredRows:
+    """What a table or folder has of one past window.
+
+    Attributes:
+        count: The number of rows, or None if there are some that cannot be counted cheaply.
+        columns: The target's columns without the window id, if they are known.
+        obstacle: Why the rows cannot be replaced, as a clause, or "" if they can.
+        remedy: What to do about the obstacle, as a sentence.
+    """
+
+    count: int | None
+    columns: tuple[str, ...] = ()
+    obstacle: str = ""
+    remedy: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Adoption:
     """A decision recorded beside plan `window_id`: from the next window on `input` reads `identity`
     from `end`.

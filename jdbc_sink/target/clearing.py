@@ -18,10 +18,12 @@ from jdbc_sink.rows import pieces_of
 from jdbc_sink.statements import group_deletion, null_columns_sql
 from jdbc_sink.target.server_rows import ServerRows
 from windowlog.errors import warn
+from windowlog.wiring import StoredRows
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
+    from jdbc_sink.databases.base import Database, TableName
     from jdbc_sink.rows import Rows
     from jdbc_sink.target.table import TargetTable
 
@@ -201,6 +203,22 @@ class Clearing:
 
     def _filtered(self, reason: str) -> DeleteFiltered:
         return DeleteFiltered(sink=self.target.sink, table=str(self.target.name), reason=reason)
+
+
+def stored_window(
+    connection: Connection, database: Database, table: TableName, column: str, window_id: int
+) -> StoredRows:
+    """Describe the rows that a redo of this window would delete."""
+    names = {key: each.name for key, each in database.columns(connection, table).items()}
+    if (name := names.pop(fold(column), None)) is None:
+        return StoredRows(None, (), f"table {table} has no column {column}", "Restore the column.")
+    if database.row_security(connection, table) in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED):
+        obstacle = f"row-level security can hide rows of table {table} from this user's DELETE"
+        remedy = "Give the user policies for SELECT and DELETE with USING (true)."
+        return StoredRows(None, (), obstacle, remedy)
+    where = f"{quote(connection, name)} = {int(window_id)}"
+    found = execute(connection, f"SELECT count(*) FROM {table.quoted(connection)} WHERE {where}")
+    return StoredRows(int(found.scalar_one()), tuple(names.values()))
 
 
 def _matches(deletion: Deletion) -> str:

@@ -53,7 +53,9 @@ class OneStep(SeamStorage):
 
     def __init__(self, perform: Perform, folder: str) -> None:
         super().__init__(perform, folder)
-        self._quiet = folder.endswith((windowlog_records.SKIPS, windowlog_records.ADOPTIONS))
+        self._quiet = folder.endswith(
+            (windowlog_records.SKIPS, windowlog_records.ADOPTIONS, windowlog_records.REDOS)
+        )
 
     def create(self, name: str, data: bytes) -> None:
         """One step."""

@@ -75,8 +75,17 @@ def describe_pipeline(opened: Opened, window_count: int) -> dict[str, Any]:
         "inputs": [_input(opened, source) for source in facts.inputs],
         "sinks": [_sink(opened, sink) for sink in facts.sinks],
         **_state(opened),
+        **_redo(opened),
         "windows": [_window(opened, window_id) for window_id in _newest(opened, window_count)],
     }
+
+
+def _redo(opened: Opened) -> dict[str, Any]:
+    _, redo = opened.parts.log.redos.newest()
+    if redo is None:
+        return {}
+    text = f"Warning: {lifecycle.unfinished_text(opened.parts, redo)}"
+    return {"unfinished_redo": {"windows": redo.span, "text": text}}
 
 
 def _mirror(storage: Storage) -> dict[str, str]:
@@ -214,6 +223,8 @@ def _report_with_page(
         status = _with_lag(status, opened)
     else:
         status = replace(status, refusal=report["start"]["text"])
+    if "unfinished_redo" in report:
+        status = replace(status, problems=[*status.problems, report["unfinished_redo"]["text"]])
     _save(page, render(_with_history(status, parts, history), windows))
     return report
 
@@ -338,6 +349,8 @@ def _print(report: dict[str, Any]) -> None:
     console.print(answer, soft_wrap=True)
     if "id" not in report["log"]:
         return
+    if "unfinished_redo" in report:
+        typer.echo(report["unfinished_redo"]["text"])
     for source in report["inputs"]:
         if "held_back_bytes" in source:
             size = size_text(source["held_back_bytes"])

@@ -12,10 +12,12 @@ import typer
 
 from windowed.commands._common import Locator, opened_pipeline
 from windowed.commands.skip import amount_named
+from windowed.engine.lifecycle import unfinished_text
 from windowed.progress import count_text
 from windowlog import codec, records
 from windowlog.errors import KitError, RecordNotFound
 from windowlog.recordings import DECISION_KIND, ROWS_KIND
+from windowlog.redos import REDO_KIND
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
@@ -51,7 +53,7 @@ def differences(opened: Opened) -> Iterator[str]:
 def _folders(opened: Opened) -> list[str]:
     inputs = sorted(opened.parts.inputs.keys() | opened.facts.recorded_inputs().keys())
     fixed = [records.HEADERS, records.WINDOWS, records.MARKS, records.SKIPS, records.ADOPTIONS]
-    return fixed + [f"{records.INPUTS}/{name}" for name in inputs]
+    return [*fixed, records.REDOS, *(f"{records.INPUTS}/{name}" for name in inputs)]
 
 
 def _floor(opened: Opened, path: str, mirror: Storage) -> int:
@@ -91,6 +93,7 @@ PLURALS = {
     "adoption": "adoptions",
     records.MEMORY_KIND: "input memories",
     DECISION_KIND: "decisions",
+    REDO_KIND: "records of redos",
     ROWS_KIND: "pieces of recorded rows",
 }
 
@@ -122,6 +125,7 @@ def inspect(opened: Opened) -> Report:
     _notes(opened, report)
     _memories(opened, report)
     _recordings(opened, report)
+    _redos(opened, report)
     report.findings += differences(opened)
     for one in opened.facts.state.checkpoints if opened.facts.state is not None else ():
         report.checked["checkpoints"] += 1
@@ -212,6 +216,13 @@ def _recordings(opened: Opened, report: Report) -> None:
         if (number := records.staged_window(name) or 0) >= mark:
             check = partial(_unframe, rows, name, ROWS_KIND, number)
             report.check(ROWS_KIND, f"recording {name}", check)
+
+
+def _redos(opened: Opened, report: Report) -> None:
+    log, count = opened.parts.log, len(report.findings)
+    _decode_all(log.storage.within(records.REDOS), REDO_KIND, report, floor=0)
+    if len(report.findings) == count and (redo := log.redos.newest()[1]) is not None:
+        report.findings.append(unfinished_text(opened.parts, redo))
 
 
 def _ledger(opened: Opened, report: Report, sink: SinkFacts) -> Iterator[str]:

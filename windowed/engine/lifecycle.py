@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from windowed.recovery.facts import Facts
     from windowlog.contracts import Recorder
+    from windowlog.redos import Redo
 
 logger = logging.getLogger(__name__)
 
@@ -51,9 +52,19 @@ def open_and_read(
 ) -> Facts:
     """Open the log, the sinks and the state store, and read the facts. Creates nothing."""
     header = parts.log.open(parts.pipeline, run_id)
+    open_sinks(parts, run_id, spark, observes=observes)
+    if parts.store is not None:
+        parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))
+    return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+
+def open_sinks(
+    parts: Parts, run_id: str, spark: SparkSession | None, *, observes: bool = False, redo: int = 0
+) -> None:
+    """Open each sink for the open log."""
     zone, is_sole = session_zone(spark), len(parts.sinks) == 1
     for name, sink in parts.sinks.items():
-        names = parts.pipeline, name, header.log_id, run_id
+        names = parts.pipeline, name, parts.log.header.log_id, run_id
         sink.open(
             SinkContext(
                 *names,
@@ -63,11 +74,19 @@ def open_and_read(
                 is_sole=is_sole,
                 is_copy=parts.is_copy,
                 spark=spark,
+                redo=redo,
             )
         )
-    if parts.store is not None:
-        parts.store.open(StateContext(spark, parts.pipeline, header.log_id, run_id))
-    return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+
+def unfinished_text(parts: Parts, redo: Redo) -> str:
+    """Tell the user of an unfinished redo, and what to do."""
+    command = command_line(parts.located(), "redo", redo.span, "--apply")
+    return (
+        f"the redo of windows {redo.span} is unfinished, so some of them may have their old rows."
+        f" Unless it is still running, finish it with `{command}`, or add --abandon to give it up."
+        " Until then, runs keep the plans and the input data from these windows on."
+    )
 
 
 def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:

@@ -41,7 +41,7 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
-from windowed.run_errors import ReadDifferently
+from windowed.run_errors import ReadDifferently, RedoUnfinished
 from windowed.spark.frames import (
     Stager,
     computed_once,
@@ -76,6 +76,7 @@ if TYPE_CHECKING:
     from windowed.stopping import Clock
     from windowlog.contracts import Frame, Sink
     from windowlog.recordings import LogRecorder
+    from windowlog.redos import Redo
     from windowlog.wiring import RowCounts
 
 logger = logging.getLogger(__name__)
@@ -191,6 +192,7 @@ class Loop:
     _committed: int = 0
     _since_purge: int = 0
     _has_ledgers: bool = False
+    _unfinished_redo: Redo | None = None
     # What the newest plans were made from. None during the replays, which come first.
     _bounds: Mapping[str, Bounds] | None = None
     # While an input has nothing to infer its columns from, no input is read.
@@ -218,6 +220,7 @@ class Loop:
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             lifecycle.warn_of_existing_rows(self.parts, facts)
             self.parts.begin()
+            self._look_for_redo()
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
@@ -234,6 +237,19 @@ class Loop:
         if self._committed >= facts.log.oldest:
             self._notify_committed(self.parts.log.read(self._committed))
         return decision
+
+    def _look_for_redo(self) -> None:
+        _, redo = self.parts.log.redos.newest()
+        if redo is not None and redo != self._unfinished_redo:
+            text = lifecycle.unfinished_text(self.parts, redo)
+            self._log(logging.WARNING, "the redo of windows %s is unfinished", redo.span)
+            warn(RedoUnfinished(f"Pipeline {self.parts.pipeline!r}: {text}"))
+        self._unfinished_redo = redo
+
+    def _kept_after(self) -> int:
+        """Return the newest window that neither `keep` nor an unfinished redo needs."""
+        redo, last = self._unfinished_redo, self.parts.log.newest - self.parts.keep
+        return last if redo is None else min(last, redo.windows[0].id - 1)
 
     def _log_recovery(self, replay: range) -> None:
         held = ", ".join(
@@ -657,7 +673,7 @@ class Loop:
     def release(self) -> None:
         """Tell the inputs which windows no sink, state or restored backup will need again."""
         states = [self.keeper.floor] if self.keeper is not None else []
-        window_id = min(*self._held.values(), *states, self.parts.log.newest - self.parts.keep)
+        window_id = min(*self._held.values(), *states, self._kept_after())
         with self.timing.step("committed"):
             for source in self.parts.inputs.values():
                 source.release_windows(max(window_id, 0))
@@ -671,7 +687,8 @@ class Loop:
             # An input that has folded nothing needs every plan.
             inputs = (f if f is not None else 0 for f in folded)
             needed = min([*self._held.values(), *states, *inputs])
-            self.parts.log.purge(min(needed, self.parts.log.newest - self.parts.keep), at_once)
+            self._look_for_redo()
+            self.parts.log.purge(min(needed, self._kept_after()), at_once)
             if self.parts.records_rows:
                 self.parts.log.purge_recordings()
 

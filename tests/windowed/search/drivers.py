@@ -54,6 +54,7 @@ class Setting:
     random: bool = False
     deterministic: bool = True
     forgets: bool = False
+    keep: int = 0
     loop: type[Loop] = Loop
     log: type[WindowLog] = WindowLog
     log_storage: type[SeamStorage] = SeamStorage
@@ -74,7 +75,7 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
         source = RecordedNumbers(setting.count, take, run_id)
     log = setting.log(setting.log_storage(perform, "log"))
     parts = Parts(PIPELINE, {INPUT: source}, sinks, log, "MODULE:PIPELINE")
-    parts = replace(parts, deterministic=setting.deterministic)
+    parts = replace(parts, deterministic=setting.deterministic, keep=setting.keep)
     if setting.checkpoint_every is not None:
         store = setting.state(
             STAMPS if setting.random else SEEN, storage=SeamStorage(perform, STATE)

@@ -62,9 +62,7 @@ class Search:
         self.places: list[Place] = []
         self.runs = [
             [
-                Tracks(
-                    self.universe, self.places, run, program(setting, f"{d.name}{run + 1}", d.take)
-                )
+                Tracks(self.universe, self.places, run, self._program(d, f"{d.name}{run + 1}"))
                 for run in range(d.runs)
             ]
             for d in self.drivers
@@ -73,6 +71,9 @@ class Search:
         self.cut: set[int] = set()
         self.parents: dict[int, int] = {}
         self.found = Found()
+
+    def _program(self, driver: Driver, run_id: str):
+        return program(self.setting, run_id, driver.take)
 
     def worlds_after_power_cuts(self) -> list[World]:
         """What a search with `power` has met after power cuts: where a next one may begin."""

@@ -9,7 +9,7 @@ import pyarrow
 
 from tests.windowed.search.world import Action
 from windowed.testing.fakes import ListSink, ListStore
-from windowlog.records import ADOPTIONS, PAIRINGS, SKIPS
+from windowlog.records import ADOPTIONS, PAIRINGS, REDOS, SKIPS
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
@@ -22,11 +22,13 @@ Perform: TypeAlias = Callable[[Action], Any]
 class SeamStorage:
     """windowlog.contracts.Storage, step by step. Every step may be the last thing a driver does."""
 
+    QUIET: tuple[str, ...] = (SKIPS, ADOPTIONS, PAIRINGS, REDOS)
+
     def __init__(self, perform: Perform, folder: str) -> None:
         self._perform = perform
         self._folder = folder
         # No driver writes there: what nobody changes is no step.
-        self._quiet = folder.endswith((SKIPS, ADOPTIONS, PAIRINGS))
+        self._quiet = folder.endswith(self.QUIET)
 
     def read(self, name: str) -> bytes:
         """One step."""

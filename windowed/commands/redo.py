@@ -1,0 +1,154 @@
+"""`redo`: compute past windows again with today's transform, and replace their rows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
+from uuid import uuid4
+
+import typer
+
+from windowed.commands._common import (
+    Apply,
+    Locator,
+    Proposal,
+    SparkChoice,
+    carry_out,
+    command_words,
+    locate,
+    refuse,
+    session_for,
+)
+from windowed.components import close_quietly
+from windowed.engine.redo import Change, Redoer, Surveyed, check_supported
+from windowed.pipeline import folder_note
+from windowed.progress import count_text
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+
+_Windows = Annotated[
+    str, typer.Argument(metavar="FIRST..LAST", help="The windows, such as 3..7, or one window.")
+]
+_Include = Annotated[
+    list[str] | None,
+    typer.Option(metavar="SINK", help="Also write to this sink, which came after the windows."),
+]
+_Abandon = Annotated[
+    bool, typer.Option("--abandon", help="Give up an unfinished redo, and change no rows.")
+]
+
+
+def redo(
+    pipeline: Locator,
+    windows: _Windows,
+    include: _Include = None,
+    abandon: _Abandon = False,
+    spark: SparkChoice = None,
+    apply: Apply = False,
+) -> None:
+    """Compute past windows again and replace their rows.
+
+    Use it after correcting a transform. It needs the windows' plans (keep=) and input data. Each
+    sink must be a JdbcSink with replace_window() or a FileSink with the layout `windows`. The job
+    may keep running. If the command is interrupted, run it again.
+    """
+    choices = {"abandon": abandon, "spark": spark, "no_spark": spark is False}
+    words = command_words("redo", pipeline, windows, include=include, **choices)
+    wanted, found = _range(windows, words), locate(pipeline)
+    parts = replace(found.parts, locator=pipeline, locator_note=folder_note())
+    parts = replace(parts, is_copy=found.transform is None)
+    if unknown := sorted(set(include or ()) - parts.sinks.keys()):
+        known = ", ".join(parts.sinks)
+        raise refuse(words, f"there is no sink {unknown[0]}", f"Pass one of: {known}.")
+    with parts.exclusively(), parts.retry.applied():
+        try:
+            if abandon:
+                proposal = _abandonment(parts, wanted, words)
+            else:
+                check_supported(parts, wanted)
+                session = session_for(found, spark)
+                redoer = Redoer(parts, session, str(uuid4()), found._maker(), wanted)
+                proposal = _proposal(parts, redoer, include or [])
+            carry_out(proposal, words, apply=apply)
+        finally:
+            close_quietly(parts)
+
+
+def _range(text: str, words: list[str]) -> range:
+    match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
+    wanted = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
+    if not wanted or wanted[0] < 1:
+        remedy = "Pass the first and the last window, such as 3..7. `show` lists the windows."
+        raise refuse(words, f"{text!r} is not a range of windows", remedy)
+    return wanted
+
+
+def _abandonment(parts: Parts, wanted: range, words: list[str]) -> Proposal:
+    parts.log.open(parts.pipeline, str(uuid4()))
+    number, unfinished = parts.log.redos.newest()
+    if unfinished is None:
+        return Proposal([f"the log {parts.log.describe()} has no unfinished redo"], None)
+    if unfinished.span != f"{wanted[0]}..{wanted[-1]}":
+        raise refuse(words, f"the unfinished redo is that of {unfinished.span}", "Pass that range.")
+    lines = [
+        f"the redo of {unfinished.span} is given up, and no longer reported",
+        "each of these windows keeps the rows that it has, old or new, so the sinks may disagree",
+    ]
+    return Proposal(lines, partial(parts.log.redos.end, number, "abandoned"))
+
+
+def _proposal(parts: Parts, redoer: Redoer, included: list[str]) -> Proposal:
+    unfinished = redoer.open(included)
+    surveyed = redoer.survey()
+    lines = [f"the unfinished redo of {unfinished.span} starts over"] if unfinished else []
+    lines += [line for each in surveyed for line in _window_lines(parts, each)]
+    changes = [change for each in surveyed for change in each.changes]
+    lines += dict.fromkeys(line for change in changes for line in _column_lines(change))
+    advice = [
+        "all rows with these window ids are replaced, even those that others have added or edited",
+        "the other windows and the positions of the inputs stay as they are",
+    ]
+
+    def apply() -> None:
+        redoer.apply(surveyed, lambda window: typer.echo(f"Window {window.id} is done."))
+
+    return Proposal(lines, apply if changes else None, advice, slow=True)
+
+
+def _window_lines(parts: Parts, surveyed: Surveyed) -> Iterator[str]:
+    window = surveyed.window
+    start = f"window {window.id} ({window.planned_at:%Y-%m-%d %H:%M} UTC)"
+    for change in surveyed.changes:
+        count = change.stored.count
+        old = "all rows" if count is None else count_text(count, "row")
+        end = ", so it becomes EMPTY" if count != 0 and not change.count else ""
+        yield f"{start}, {_target(change)}: delete {old} and write {change.count:,}{end}"
+    for name in sorted(parts.sinks.keys() - set(surveyed.sinks)):
+        why = "it was added or changed later and has no rows with this id"
+        yield f"{start}, sink {name}: left out, because {why}; --include {name} writes them"
+    for skip in window.skips:
+        yield f"{start}, input {skip.input}: {skip.part} stays skipped"
+    for name, count in surveyed.set_aside.items():
+        yield f"{start}, input {name}: sets aside {count_text(count, 'record')}"
+    for name, source in parts.inputs.items():
+        if name in window.plans and (reason := source.reads_differently(window.plans[name])):
+            yield f"{start}, input {name}: may be read differently now, because {reason}"
+
+
+def _column_lines(change: Change) -> Iterator[str]:
+    old, new = (
+        {name.lower(): name for name in names} for names in (change.stored.columns, change.columns)
+    )
+    if old and (added := [new[key] for key in new if key not in old]):
+        names = ", ".join(added)
+        yield f"{_target(change)}: new columns, which its evolve= adds or refuses: {names}"
+    if missing := [old[key] for key in old if key not in new]:
+        yield f"{_target(change)}: the new rows have no values for: {', '.join(missing)}"
+
+
+def _target(change: Change) -> str:
+    return f"sink {change.sink}" + (f", table {change.table}" if change.table else "")

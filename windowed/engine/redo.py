@@ -1,0 +1,339 @@
+"""The steps of a redo, which computes past windows again and replaces their rows.
+
+    step        what happens                                       what is durable afterwards
+    1 open      read the sinks' redo numbers, then the log's       nothing new
+    2 survey    compute every window and ask every sink            nothing new
+    3 stage     compute one window, and stage it in every sink     at most invisible leftovers
+    4 begin     before the first commit, log the redo exclusively  its number and its plans
+    5 replace   each sink commits the rows with the redo's number  the new rows; go on with step 3
+    6 end       log that it has finished                           its end
+
+Nobody continues an interrupted redo. The next one takes a higher number and replaces all of its
+windows again, so the result comes from one version of the transform. A sink refuses a lower number
+than it has seen, which keeps a paused redo from overwriting the rows of a later one (I10).
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from windowed.accounts import Account
+from windowed.engine import lifecycle
+from windowed.engine.decisions import TwoPhases
+from windowed.run_errors import RedoInterrupted, RedoRefused
+from windowed.spark.frames import (
+    Stager,
+    computed_once,
+    count_rejects,
+    explaining_input_errors,
+    read_all,
+)
+from windowed.spark.workers import explaining_worker_errors
+from windowlog.access.urls import redacted
+from windowlog.errors import (
+    Fenced,
+    KitError,
+    NotHeld,
+    RecordingLost,
+    SourceChanged,
+    pipeline_command,
+)
+from windowlog.log import RECORD_BYTES_MAX
+from windowlog.redos import Redo
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from windowed.components import Parts
+    from windowed.recovery.facts import Facts
+    from windowed.state import Made
+    from windowlog.contracts import Frame
+    from windowlog.window import Window
+    from windowlog.wiring import StoredRows
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What a redo does to one window in one table or folder: `stored` becomes `count` rows."""
+
+    sink: str
+    table: str | None
+    stored: StoredRows
+    count: int
+    columns: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Surveyed:
+    """One window's changes, and how many records each input sets aside in it."""
+
+    window: Window
+    changes: tuple[Change, ...]
+    set_aside: Mapping[str, int]
+
+    @property
+    def sinks(self) -> list[str]:
+        """The sinks that take part, in the order of their commits."""
+        return sorted({change.sink for change in self.changes})
+
+
+def check_supported(parts: Parts, wanted: range) -> None:
+    """Refuse a pipeline that can never redo a window. Opens nothing."""
+    if parts.store is not None:
+        reason = "it has a state, so each window depends on all earlier ones"
+        raise _refused(parts, wanted, reason, "Run a new pipeline into new targets instead.")
+    reasons = [
+        f"sink {name} cannot replace a past window, because {why}"
+        for name, sink in parts.sinks.items()
+        if (why := sink.cannot_replace()) is not None
+    ]
+    if reasons:
+        remedy = (
+            "A redo needs JdbcSink with replace_window(), or a local FileSink with"
+            " layout='windows'. Elsewhere it could repeat rows or revert newer ones."
+        )
+        raise _refused(parts, wanted, "; ".join(reasons), remedy)
+
+
+def _refused(parts: Parts, wanted: range, reason: str, remedy: str) -> RedoRefused:
+    span = f"{wanted[0]}..{wanted[-1]}"
+    return RedoRefused(pipeline=parts.pipeline, span=span, reason=reason, remedy=remedy)
+
+
+class Redoer:
+    """One redo. After `check_supported`, call `open`, `survey` and `apply`, and close the parts."""
+
+    def __init__(
+        self,
+        parts: Parts,
+        spark: SparkSession | None,
+        run_id: str,
+        make: Callable[[Window, Mapping[str, Frame], None], Made],
+        wanted: range,
+    ) -> None:
+        self._parts = parts
+        self._spark = spark
+        self._run_id = run_id
+        self._make = make
+        self._wanted = wanted
+        self._stager = Stager(parts.pipeline)
+        self._account = Account(parts.pipeline)
+        self._has_begun = False
+
+    def open(self, included: Collection[str] = ()) -> Redo | None:
+        """Step 1. Return the unfinished redo that this one takes over, if there is one."""
+        parts = self._parts
+        facts, _ = lifecycle.decide_start(parts, self._run_id, self._spark)
+        if self._wanted[-1] > facts.held_min:
+            reason = f"not every sink holds window {self._wanted[-1]}"
+            remedy = f"They hold the windows up to {facts.held_min}, and a run writes later ones."
+            raise self._refused(reason, remedy)
+        # Read in this order, a sink's number is higher only if the log was restored or replaced.
+        numbers = [sink.redo_number() for sink in parts.sinks.values()]
+        number, unfinished = parts.log.redos.newest()
+        if unfinished is not None:
+            self._check_covers(unfinished)
+            included = {*included, *unfinished.included}
+        windows = tuple(self._windows(facts, unfinished))
+        self._redo = Redo(max(number, *numbers) + 1, windows, tuple(sorted(included)))
+        if (size := len(self._redo.encode(self._run_id))) > RECORD_BYTES_MAX:
+            reason = f"the plans take {size} bytes, and a record can have {RECORD_BYTES_MAX}"
+            raise self._refused(reason, "Redo fewer windows at a time.")
+        lifecycle.open_sinks(parts, self._run_id, self._spark, redo=self._redo.number)
+        for sink in parts.sinks.values():
+            sink.held()  # As at every start, a sink first learns what its ledger says.
+        lifecycle.open_inputs(parts, self._spark, read_only=True)
+        return unfinished
+
+    def _check_covers(self, unfinished: Redo) -> None:
+        command = pipeline_command("redo", unfinished.span)
+        reason = f"the redo of {unfinished.span} is unfinished"
+        if unfinished.windows[0].log_id != self._parts.log.header.log_id:
+            remedy = f"It belongs to an earlier log. Give it up with `{command} --abandon`."
+            raise self._refused(reason, remedy)
+        if any(window.id not in self._wanted for window in unfinished.windows):
+            remedy = f"Finish it first with `{command}`, or add --abandon to give it up."
+            raise self._refused(reason, remedy)
+
+    def _windows(self, facts: Facts, unfinished: Redo | None) -> Iterator[Window]:
+        carried = {window.id: window for window in unfinished.windows} if unfinished else {}
+        for window_id in self._wanted:
+            if window_id not in carried and window_id < facts.log.oldest:
+                remedy = (
+                    f"The oldest plan is that of window {facts.log.oldest}. Pipeline(keep=…) keeps"
+                    f" more plans from now on; it is {self._parts.keep}."
+                )
+                raise self._refused(f"the log has no plan of window {window_id}", remedy)
+            yield carried.get(window_id) or self._parts.log.read(window_id)
+
+    def survey(self) -> list[Surveyed]:
+        """Step 2: find out what would change, or refuse. Changes nothing."""
+        stored = [self._stored(window) for window in self._redo.windows]
+        for sink in self._parts.sinks.values():
+            sink.idle()  # A running job needs its database file back.
+        return list(map(self._survey, self._redo.windows, stored))
+
+    def _stored(self, window: Window) -> dict[tuple[str, str | None], StoredRows]:
+        """Ask the sinks, and leave out those that came later and have nothing of the window."""
+        found: dict[tuple[str, str | None], StoredRows] = {}
+        for name, sink in self._parts.sinks.items():
+            tables: list[str | None] = [*sink.tables] or [None]
+            own = {(name, table): sink.stored_rows(window.id, table) for table in tables}
+            for rows in own.values():
+                if rows.obstacle:
+                    reason = f"sink {name} cannot replace window {window.id}, because"
+                    raise self._refused(f"{reason} {rows.obstacle}", rows.remedy)
+            if window.sinks.get(name) == sink.identity() or name in self._redo.included:
+                found |= own
+            elif any(rows.count != 0 for rows in own.values()):
+                reason = (
+                    f"sink {name} was added, renamed or changed after window {window.id} was"
+                    " planned, so its rows with that id may be another job's"
+                )
+                raise self._refused(reason, f"If they are this pipeline's, add --include {name}.")
+        return found
+
+    def _survey(
+        self, window: Window, stored: Mapping[tuple[str, str | None], StoredRows]
+    ) -> Surveyed:
+        self._check_inputs(window)
+        changes, counts = [], dict[int, int]()
+        try:
+            with self._computed(window) as made:
+                for (name, table), rows in stored.items():
+                    output = made.outputs[name]
+                    frame: Any = output[table or ""] if isinstance(output, Mapping) else output
+                    if id(frame) not in counts:
+                        is_arrow = isinstance(frame, pyarrow.Table)
+                        counts[id(frame)] = frame.num_rows if is_arrow else frame.count()
+                    columns = tuple(frame.schema.names)
+                    changes.append(Change(name, table, rows, counts[id(frame)], columns))
+        except (SourceChanged, RecordingLost) as error:
+            reason = f"the data of window {window.id} is gone or has changed ({_cause(error)})"
+            raise self._refused(reason, "Restore it, or choose other windows.") from error
+        return Surveyed(window, tuple(changes), count_rejects(self._parts.inputs))
+
+    def _check_inputs(self, window: Window) -> None:
+        for name, plan in window.plans.items():
+            source, then = self._parts.inputs.get(name), window.inputs[name]
+            if not plan.empty and (source is None or source.identity() != then):
+                reason = (
+                    f"window {window.id} was read from input {name} ({then.kind} {then.place}),"
+                    " which has since been removed or changed"
+                )
+                raise self._refused(reason, "Choose later windows.")
+
+    @contextmanager
+    def _computed(self, window: Window) -> Iterator[Made]:
+        """Read and transform a window, and verify its sources once the rows have been used."""
+        inputs = self._parts.inputs
+        with explaining_worker_errors(), explaining_input_errors(inputs):
+            yield self._make(window, read_all(inputs, window), None)
+            for name in sorted(inputs.keys() & window.plans.keys()):
+                inputs[name].verify(window.plans[name], window.skips)
+
+    def apply(self, surveyed: list[Surveyed], done: Callable[[Window], None]) -> None:
+        """Steps 3 to 6. `done` hears of each window that all sinks have replaced."""
+        self._parts.begin()
+        try:
+            for each in surveyed:
+                with self._explaining(each.window):
+                    self._replace_with_retries(each.window, each.sinks)
+                done(each.window)
+        finally:
+            self._account.report()
+        self._parts.log.redos.end(self._redo.number, "finished")
+
+    @contextmanager
+    def _explaining(self, window: Window) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            if not self._has_begun:
+                raise
+            command = pipeline_command("redo", self._redo.span)
+            again = "Remove the cause, and finish the redo"
+            if isinstance(error, Fenced):
+                again = "Unless another redo has taken over, finish this one"
+            raise RedoInterrupted(
+                pipeline=self._parts.pipeline,
+                span=self._redo.span,
+                window_id=window.id,
+                cause=_cause(error),
+                choices=[(again, command), ("Leave the rows as they are", f"{command} --abandon")],
+            ) from error
+
+    def _replace_with_retries(self, window: Window, names: list[str]) -> None:
+        retry = self._parts.retry
+        for attempt in range(1, retry.window_attempts + 1):
+            try:
+                self._replace(window, names)
+                return
+            except NotHeld as error:
+                if attempt == retry.window_attempts or error.refuses_rows:
+                    raise
+                logger.warning(
+                    "%s: retrying the redo of window %d", self._parts.pipeline, window.id
+                )
+                for name in names:
+                    self._parts.sinks[name].abandon(window)
+                time.sleep(retry.pause_s(attempt))
+
+    def _replace(self, window: Window, names: list[str]) -> None:
+        parts, phases = self._parts, None
+        sinks = {name: parts.sinks[name] for name in names}
+        with self._computed(window) as computed:
+            if parts.deterministic:
+                made = computed.with_shared_rows(parts.pipeline)
+            else:
+                phases = TwoPhases(parts.log.recordings, window.id, window.digest, self._run_id)
+                phases.compute(computed)
+                made = phases.made(self._spark, sinks)
+            with computed_once(made.outputs):
+                for name, sink in sinks.items():
+                    self._stager.stage(name, sink, window, made.outputs[name])
+        self._begin()
+        if phases is not None:
+            # Otherwise a sink that is restored from a backup would get the old recorded rows.
+            self._check_newest()
+            phases.decide()
+        for name, sink in sinks.items():
+            sink.replace_rows(window)
+            self._account.add(name, sink.held_counts(), f"window {window.id}")
+
+    def _begin(self) -> None:
+        if not (self._has_begun or self._parts.log.redos.begin(self._redo, self._run_id)):
+            evidence = f"it has begun redo {self._redo.number}"
+            raise Fenced(pipeline=self._parts.pipeline, evidence=evidence)
+        self._has_begun = True
+
+    def _check_newest(self) -> None:
+        """The decision's attempt is chosen by now, so that of any later redo will not be lower."""
+        if (number := self._parts.log.redos.newest_number()) > self._redo.number:
+            raise Fenced(pipeline=self._parts.pipeline, evidence=f"it has begun redo {number}")
+
+    def _refused(self, reason: str, remedy: str) -> RedoRefused:
+        return _refused(self._parts, self._wanted, reason, remedy)
+
+
+def _cause(error: Exception) -> str:
+    """Describe an error without the advice that only suits a run, such as to skip a part."""
+    for kind, text in (
+        (SourceChanged, "input {input}, {part}: expected {expected}, found {found}"),
+        (RecordingLost, "the recording {name} in {where} is {found}"),
+        (NotHeld, "sink {sink} answered: {reason}"),
+        (Fenced, "another process is at work: {evidence}"),
+    ):
+        if isinstance(error, kind):
+            return redacted(text.format(**error.values))
+    line = redacted(error).partition("\n")[0]
+    return line if isinstance(error, KitError) else f"{type(error).__name__}: {line}"
