@@ -34,7 +34,7 @@ plugins:
           options:
             extensions: [docs/.site/docstrings.py]
             docstring_section_style: list
-            filters: ["!^_"]
+            filters: ["!^_", "!^parts$"]
             heading_level: 3
             line_length: 88
             members: false  # Only the loop calls a connector's methods. A page names those for users.

@@ -64,3 +64,18 @@ def test_the_methods_that_a_page_names_exist():
     for name in ENTRIES:
         for member in options_of(name).get("members") or []:
             pkgutil.resolve_name(f"{name}.{member}")
+
+
+def test_an_arguments_text_has_its_numeric_default():
+    """A signature often shows only the name of a constant."""
+    wrong = []
+    for name in ENTRIES:
+        thing = pkgutil.resolve_name(name)
+        section = inspect.getdoc(thing).partition("\nArgs:\n")[2].partition("\n\n")[0]
+        for argument, text in re.findall(r"^ {4}(\w+): (.*(?:\n {8}.*)*)", section, re.MULTILINE):
+            default = inspect.signature(thing).parameters[argument].default
+            numbers = re.findall(r"(\d+(?:\.\d+)?)(\s+MiB)?", text.replace(",", ""))
+            stated = [float(number) * (2**20 if unit else 1) for number, unit in numbers]
+            if type(default) in (int, float) and default not in stated:
+                wrong.append(f"{name}: {argument}={default}")
+    none_of(wrong)

@@ -1,0 +1,32 @@
+"""docs/tutorial.md works from its first step to its last, and prints what it shows."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.docs.blocks import DOCS
+from tests.docs.terminal import follow, matches
+from tests.machine import need_java
+from windowed.testing.services.standing import stop
+
+
+@pytest.mark.slow
+def test_every_step_prints_what_the_page_shows(postgresql, tmp_path, monkeypatch):
+    """The page starts its own server. The fixture installs the programs."""
+    need_java()
+    monkeypatch.chdir(tmp_path)
+    programs = postgresql.program.parent
+    monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
+    try:
+        follow((DOCS / "tutorial.md").read_text())
+    finally:
+        stop(tmp_path / ".services")
+    assert "Last run succeeded" in Path("status.html").read_text()
+
+
+def test_only_durations_and_marked_gaps_may_differ():
+    assert matches("…\nwindow 1 in 0.2 s\na|…\n", "x\ny\nwindow 1 in 13.0 s\na|b\n")
+    assert not matches("window 1 in 0.2 s\n", "window 2 in 0.2 s\n")
+    assert not matches("…\n4\n", "14\n")
+    assert not matches("a|…\n", "a|b\na|b\n")
