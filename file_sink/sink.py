@@ -53,6 +53,7 @@ from windowlog.errors import (
     RecordTorn,
     SinkUsedAlone,
 )
+from windowlog.findings import Findings
 from windowlog.modes import WriteMode, check_supported
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetState
@@ -215,13 +216,7 @@ class SinkRun:
         self._usable()
         if schema == self._prepared:
             return
-        findings = schema_findings(self._settings, schema)
-        if findings:
-            raise FrameUnsuitable(
-                sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
-            )
-        refuse_file(self._tree, self._places, self._context.sink)
-        refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+        self._check_schema(schema)
         for folder in (self._places.path, self._places.staging, self._places.staged()):
             self._tree.make(folder)
         if not self._tree.one_system(self._places.path, self._places.staged()):
@@ -239,6 +234,32 @@ class SinkRun:
             held = self.held()
             self._rolling.probe(held.window_id if held is not None else 0)
         self._prepared = schema
+
+    def _check_schema(self, schema: pyarrow.Schema) -> None:
+        findings = schema_findings(self._settings, schema)
+        if findings:
+            raise FrameUnsuitable(
+                sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
+            )
+        refuse_file(self._tree, self._places, self._context.sink)
+        refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Implement `Sink.preflight`."""
+        about, sink = (self._tree, self._places), self._context.sink
+        if self.held() is None and self._context.inputs:
+            with findings.trying():
+                refuse_published(*about, self._settings.layout, sink, window.id - 1)
+        findings.add("unchecked", "The format's writer and the renames need a write to try.")
+        if rows is None:
+            return
+        self._check_schema(rows.schema)
+        warn_of_hidden_files(*about, self._settings, sink)
+        path, recorded = self._places.path, self._recorded_columns()
+        columns = find_columns(self._tree, path, self._settings, recorded, rows.schema)
+        self._conforming.compare(rows.schema, columns.foreign)
+        with self._conforming.converted(rows, rows.schema, columns.schema):
+            pass
 
     def stage(self, window: Window, frame: Frame) -> None:
         """Write the window's files, replacing anything staged earlier."""
@@ -830,6 +851,10 @@ class FileSink(Sink):
         """Exchange the window's published folder with the staged one."""
         assert isinstance(self._run, RedoRun), "a redo has opened the sink"
         self._run.replace_rows(window)
+
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Check the folder, and the rows against its published columns, without writing a file."""
+        self._opened().preflight(findings, window, rows)
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

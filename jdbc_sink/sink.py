@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from os import PathLike
@@ -36,12 +36,14 @@ from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.policy import ValuePolicy, checked_zone
+from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.tables import Ready, Tables
 from jdbc_sink.target.clearing import stored_window
 from jdbc_sink.target.rejects import DeadLetters, Staged
 from jdbc_sink.transaction import Committer
 from windowlog.access.hdfs_path import HdfsPlace
 from windowlog.access.jdbc_properties import with_properties
+from windowlog.access.rights import need_file
 from windowlog.access.server_urls import SERVER_ZONE, url_time_zone
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Sink
@@ -53,6 +55,7 @@ from windowlog.errors import (
     SinkUsedAlone,
     warn,
 )
+from windowlog.findings import Findings
 from windowlog.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetState
@@ -425,6 +428,40 @@ class JdbcSink(Sink):
             )
             warn(ZoneKept(text))
         self._ledger.zone = stored or wanted
+
+    def preflight(self, findings: Findings, window: Window, rows: Output | None) -> None:
+        """Check the rights, the tables and the rows, by queries alone."""
+        run, url = self._opened(), self._url
+        if url and self._database.in_file and (file := database_file(url.database)):
+            need_file(findings, file)
+        if isinstance(spool := spool_place(self._arguments["spool"], None), Path):
+            findings.need_folder(str(spool))
+        if url and self._connections.missing:
+            # Connecting would create the file. An empty database in memory gives the same answers.
+            arguments = {**self._arguments, "database": f"{url.get_backend_name()}:///:memory:"}
+            with closing(JdbcSink(**arguments)) as empty:
+                empty.open(run.context)
+                empty.preflight(findings, window, rows)
+            return
+        if self._arguments["load"] == "executors":
+            findings.add("unchecked", "Loading through the executors needs a write to try.")
+        with findings.trying():
+            self._connections.run(partial(check_rights, findings, run), reads=True)
+        if rows is not None:
+            self._connections.run(partial(self._plan_tables, rows), reads=True)
+            check_rows(findings, run, window, rows)
+
+    def _plan_tables(self, rows: Output, connection: Connection) -> None:
+        context = self._opened().context
+        schema = (
+            {n: e.schema for n, e in rows.items()} if isinstance(rows, Mapping) else rows.schema
+        )
+        self._tables.only_plan()
+        if not all(self._tables.existing(connection).values()):
+            self._ledger.notes = replace(self._ledger.notes, own_types=True)
+        self._tables.ready, wanted = self._prepare_in_zone(connection, schema, context)
+        if self._tables.ready.uses_zone:
+            self._keep_zone(wanted, replace(context, batch_run=None))
 
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""

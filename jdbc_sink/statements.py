@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from jdbc_sink.databases.base import Column, Database, Deletion, Merge, fold
+from windowlog.modes import WriteMode
 
 # A helper column. Frames must not use this name.
 RANK = "windowed_rank"
@@ -129,6 +130,22 @@ def null_columns_sql(terms: Terms) -> str:
     return f"SELECT {counts} FROM {terms.source}"
 
 
+def surplus_rows_sql(terms: Terms, key: Sequence[str]) -> str:
+    """Build a query for the number of rows that repeat a unique key of an earlier row."""
+    values = (terms.database.lookup_sql(terms.quote(n), terms.stored[fold(n)]) for n in key)
+    has_key = " AND ".join(f"{terms.quote(name)} IS NOT NULL" for name in key)
+    groups = f"{terms.source} WHERE {has_key} GROUP BY {', '.join(values)}"
+    return f"SELECT sum(n - 1) FROM (SELECT count(*) AS n FROM {groups}) counted"
+
+
+def known_rows_sql(terms: Terms, key: Sequence[str]) -> str:
+    """Build a query for the number of rows whose unique key is stored."""
+    return (
+        f"SELECT count(*) FROM (SELECT {terms.names(key)} FROM {terms.source}) given"
+        f" JOIN {terms.table} AS known ON {terms.same_key(key, 'known', 'given', exact=False)}"
+    )
+
+
 def group_deletion(terms: Terms) -> Deletion:
     """Describe the stored rows that equal a row of the source in all of the source's columns."""
     return Deletion(
@@ -206,6 +223,16 @@ def ambiguous_key_sql(
         f"SELECT {names} FROM (SELECT DISTINCT {different} FROM {source}) rows_of_key"
         f" GROUP BY {names} HAVING {conflict}"
     )
+
+
+def merged_nulls_sql(terms: Terms, mode: WriteMode, column: str) -> str:
+    """Build a query for the number of keys whose combined row has NULL in this column."""
+    name = terms.quote(column)
+    if dict(mode.combine).get(column, "last") != "last":
+        groups = f"{terms.source} GROUP BY {terms.names(mode.key)} HAVING count({name}) = 0"
+        return f"SELECT count(*) FROM (SELECT 1 AS one FROM {groups}) lacking"
+    query = f"SELECT count(*) FROM {_newest(terms, mode.key, mode.order_by)} AND {name} IS NULL"
+    return query if mode.delete is None else f"{query} AND {_is_delete(terms, mode.delete)} = 0"
 
 
 def key_deletion(terms: Terms, keys: Sequence[str], order_by: str | None, flag: str) -> Deletion:

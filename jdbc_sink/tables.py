@@ -146,6 +146,10 @@ class Tables:
         self.ready = Ready({}, {}, {})
         self._seen: Connection | None = None
 
+    def only_plan(self) -> None:
+        """Have `prepare` create and alter nothing until the next `reset`, for a check."""
+        self._targets = {key: replace(each, planned={}) for key, each in self._targets.items()}
+
     @property
     def names(self) -> tuple[str, ...]:
         """The names given in `tables=`, or an empty tuple."""
@@ -243,7 +247,8 @@ class Tables:
             )
         self._seen = connection
         for key in ready.schemas:
-            ready.definitions[key] = self._database.definition(connection, self._targets[key].name)
+            if (target := self._targets[key]).planned is None:
+                ready.definitions[key] = self._database.definition(connection, target.name)
         return ready
 
     def append(self, connection: Connection, rows: Rows, window: Window, *, checks: bool) -> None:
@@ -321,6 +326,7 @@ class Tables:
         direct = (
             type(target.mode) in (Mode, Overwrite)
             and target.mode.on_conflict == "fail"
+            and target.planned is None
             and self._database.can_append(connection, target.name, kinds)
             and not target.casts(connection, kinds)
         )

@@ -177,11 +177,7 @@ class Run:
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create or evolve the table for a frame with these columns, or refuse it."""
         table, given = self.table, schema
-        self.load()
-        with self._refusing_changes():
-            self._derived = derived_for(self._mode, given, self._where)
-        if self._derived is not None:
-            table.mode, schema = self._derived.upsert, self._derived.schema
+        schema = self._load_for(given)
         stored = table.mode.stored(schema)
         if table.columns is None:
             self._refuse_unfit(schema, None)
@@ -196,6 +192,32 @@ class Run:
             self.load()
         self._refuse_unfit(schema, table.columns)
         self._schema, self._layout = given, table.layout
+
+    def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
+        """Load the table, settle its mode, and return the columns that the mode gets."""
+        self.load()
+        with self._refusing_changes():
+            self._derived = derived_for(self._mode, given, self._where)
+        if self._derived is None:
+            return given
+        self.table.mode = self._derived.upsert
+        return self._derived.schema
+
+    def try_rows(self, window: Window, rows: pyarrow.Table) -> None:
+        """Raise what `prepare` and `stage` would, and change nothing."""
+        table, schema = self.table, self._load_for(rows.schema)
+        stored = table.mode.stored(schema)
+        self._refuse_unfit(schema, columns := self._evolved(stored))
+        if columns is None:
+            columns = table.mode.new_columns(stored, table.smallest_integer_bits)
+        with self._naming(window):
+            if self._derived is not None:
+                self._derived.staged(rows, table.context.sink)
+            elif table.mode.merges:
+                table.mode.collected(rows, columns)
+            else:
+                conform(rows, columns)
+            self._as_overwrite(window, Change(row_count=len(rows)))
 
     def _evolved(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
         columns, evolve = self.table.columns, self._options.evolve

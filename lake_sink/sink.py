@@ -27,6 +27,7 @@ from windowlog.errors import (
     SinkUsedAlone,
     warn,
 )
+from windowlog.findings import Findings
 from windowlog.retry import check_seconds
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
@@ -163,6 +164,13 @@ class LakeSink(Sink):
         """Commit the staged rows together with the ledger."""
         run = self._opened()
         run.either_way(lambda: run.hold(window, self.identity()))
+
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Check the columns and values, without creating the table or writing a file."""
+        run = self._opened()
+        findings.add("unchecked", "The right to commit, and any constraints, need a write to try.")
+        if rows is not None:
+            run.either_way(lambda: run.try_rows(window, rows))
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

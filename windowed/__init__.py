@@ -9,6 +9,7 @@ import logging
 from windowed.engine.run import Run, drained, every, forever, windows
 from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once
+from windowed.jobs.checking import check
 from windowed.jobs.stream import exactly_once
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
@@ -26,6 +27,7 @@ from windowlog.errors import (
     PreviousFailure,
     SourceChanged,
 )
+from windowlog.findings import Findings
 from windowlog.log import WindowLog
 from windowlog.retry import RetryPolicy
 from windowlog.sink_place import SinkPlace
@@ -40,6 +42,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Bounds",
     "CommitUnknown",
     "Fenced",
+    "Findings",
     "Held",
     "Input",
     "InputContext",
@@ -71,6 +74,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Window",
     "WindowLog",
     "WindowMetrics",
+    "check",
     "drained",
     "every",
     "exactly_once",

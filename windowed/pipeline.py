@@ -14,6 +14,7 @@ from uuid import uuid4
 import pyarrow
 
 from windowed import validation
+from windowed.checking import PipelineCheck
 from windowed.components import Parts, close_quietly
 from windowed.copying import Copy
 from windowed.engine import lifecycle
@@ -34,6 +35,7 @@ from windowlog.access.urls import naming_argument
 from windowlog.arguments import known_arguments
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
+from windowlog.findings import Findings
 from windowlog.log import WindowLog
 from windowlog.retry import RetryPolicy
 from windowlog.window import Window
@@ -408,6 +410,18 @@ class Pipeline:
                 explaining_input_errors(loop.parts.inputs),
             ):
                 return dict(make(window, loop.read(window), loop.state).outputs)
+
+    @known_arguments
+    def check(self, spark: SparkSession | None = None) -> Findings:
+        """Try connections, rights, settings and the next window's rows, and return all findings.
+
+        It changes nothing, and another driver may run meanwhile. See docs/check.md.
+
+        Args:
+            spark: The session. Default: none, and frames are pyarrow tables.
+        """
+        validation.check_spark(spark)
+        return PipelineCheck(self._loop(spark, None, []), self._maker, self.transform).run()
 
     @known_arguments
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:

@@ -15,6 +15,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
 from windowlog.arguments import known_arguments
+from windowlog.findings import Findings
 from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
@@ -74,7 +75,11 @@ class _Interface(ABC):  # noqa: B024 (see `required`)
 
 
 # The hooks that stand in for other methods, with those methods.
-_SHORTCUTS = {"read_batches": ("read", "read_aside"), "stage_batches": ("stage",)}
+_SHORTCUTS = {
+    "read_batches": ("read", "read_aside"),
+    "stage_batches": ("stage",),
+    "preflight": ("prepare", "stage"),
+}
 
 
 def _bypasses(cls: type, hook: str, methods: Sequence[str]) -> bool:
@@ -174,6 +179,15 @@ class Storage(_Interface):
     @required
     def close(self) -> None:
         """Release connections and locks. Idempotent. The next call reopens the storage (I7)."""
+
+    def preflight(self, findings: Findings) -> None:
+        """Add to a check what would keep records from being written. It must change nothing."""
+        if self.folder is None:
+            findings.add("unchecked", f"The right to write to {self.describe()} was not tried.")
+        else:
+            findings.need_folder(self.folder)
+        if self.mirror is not None:
+            Storage.adapt(self.mirror).preflight(findings)
 
     def for_pipeline(self, pipeline: str) -> Storage | None:
         """Return one pipeline's part of a location that pipelines share, without any I/O.
@@ -365,6 +379,16 @@ class Input(_Interface):
         """Save the position and release everything, also after a failed or missing `open`."""
 
     # Optional hooks
+
+    def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
+        """Add to a check what only a run would stumble on. It must change nothing.
+
+        Return whether the check may call `plan`. Otherwise it reads an empty plan for the columns.
+        """
+        if self.is_consumed or self.limits_deliveries:
+            findings.add("unchecked", "No records were read, since that would count as a delivery.")
+            return False
+        return True
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the rows of `read` and the rejected records. Needed if `sets_aside` is True.
@@ -652,6 +676,14 @@ class Sink(_Interface):
         """Release all connections and locks, also after a failed or missing `open`."""
 
     # Optional hooks
+
+    def preflight(self, findings: Findings, window: Window, rows: Output | None) -> None:
+        """Add to a check, or raise, what would keep the sink from writing these Arrow tables.
+
+        `rows` is None if not even the columns are known. The sink was opened with `observes`, and
+        is closed afterwards. It must change nothing, and must not disturb a running job.
+        """
+        findings.add("unchecked", "Rights and rows were not tried, since it has no preflight().")
 
     def idle(self) -> None:
         """Release what others need, such as a file lock, before the run waits.

@@ -68,6 +68,7 @@ from windowlog.access.hdfs_path import (
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
+from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -411,6 +412,13 @@ class FileInput(Input):
         """Return the files that have data to read once they are quiet."""
         paths = [p for p in self._planner(bounds).waiting() if p not in self._without_records]
         return paths + (self._cleanup.waiting if self._cleanup else [])
+
+    def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
+        """Check the folders that `on_committed` changes."""
+        if self._remover is not None:
+            for folder in filter(None, (*self.folders(), self._remover.target)):
+                findings.need_folder(folder)
+        return True
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""

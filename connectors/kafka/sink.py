@@ -34,6 +34,7 @@ from windowlog.access.spark_batches import consume_batches
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.contracts import Sink, SinkContext
 from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone, warn
+from windowlog.findings import Findings
 from windowlog.modes import WriteMode, check_supported, column_names
 from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetState
@@ -211,6 +212,10 @@ class KafkaSink(Sink):
         """Send the records, the inputs' group offsets and the ledger entry, and commit."""
         self._opened().hold(window)
 
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Check the topics and encode the rows, without a producer, which would fence a job."""
+        self._opened().preflight(findings, window, rows)
+
     def held_row_count(self) -> int | None:
         """Return how many records the last `hold` sent."""
         return None if self._run is None else self._run.record_count
@@ -358,7 +363,26 @@ class _Run:
     # ------------------------------------------------------------------------
     # Staging
 
-    def prepare(self, schema: pyarrow.Schema) -> None:
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        topic, ledger = self._options.topic, self.ledger.name
+        replicas = None
+        with findings.trying():
+            replicas = self._existing([topic])[topic].replicas if topic else None
+        with findings.trying():
+            self.ledger.create(replicas, validate_only=True)
+        if rows is not None:
+            with findings.trying():
+                self.prepare(rows.schema, registers=False)
+                self.stage(window, rows)
+        others = [topic] if topic else list(self.staged.partitions) if self.staged else []
+        for name in self.connection.read_only([ledger, *others]):
+            findings.add("error", self.connection.refusal(f"it may not write to {name}", GRANT))
+        text = f"Transactions with the id {ledger} were not tried, since that would fence a job."
+        findings.add("unchecked", text)
+        if self._options.avro:
+            findings.add("unchecked", "Whether the registry accepts the schemas was not tried.")
+
+    def prepare(self, schema: pyarrow.Schema, *, registers: bool = True) -> None:
         options, sink, avro = self._options, self._context.sink, self._options.avro
         encoder = Encoder(schema, options.topic, options.metadata, options.formats)
         findings = list(encoder.findings())
@@ -371,7 +395,9 @@ class _Run:
         if doubt := doubts.of_columns(sink, encoder):
             warn(doubt)
         self._encodings = {
-            role: avro[role].encoder(kind, sink) if role in avro else json_text.to_json
+            role: avro[role].encoder(kind, sink, registers=registers)
+            if role in avro
+            else json_text.to_json
             for role, kind in kinds.items()
         }
         self._encoder = encoder

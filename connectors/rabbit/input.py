@@ -38,6 +38,7 @@ from windowlog.arguments import (
 )
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, pipeline_command
+from windowlog.findings import Findings
 from windowlog.retry import Backoff
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -275,6 +276,13 @@ class RabbitInput(Input):
         """Return how many messages are left, including duplicates."""
         backlog = _backlog(bounds)
         return Lag(records=max(0, backlog.last - backlog.consumer.settled))
+
+    def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
+        """Warn of how the queue may lose messages. Receiving one would use up a delivery."""
+        traits = _backlog(bounds).consumer.traits
+        self._notices.deletions(traits)
+        self._notices.discards(traits)
+        return super().preflight(findings, after, bounds)
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Receive and record the next new messages. They stay unacknowledged.

@@ -30,6 +30,7 @@ from windowlog.access.spark_versions import spark_schema
 from windowlog.arguments import check_window_records, known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, pipeline_command, warn
+from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -203,6 +204,18 @@ class TableInput(Input):
         """Name what held rows back from the last plan, such as an open transaction."""
         # Asking the database again could end a drained run just as those rows become readable.
         return self._waiting
+
+    def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
+        """Check the right that `on_committed="delete"` needs."""
+        from windowlog.access.rights import need_rights
+
+        if self._settings.deletes and (table := self._settings.table):
+            with self._in_use():
+                self._source.link.run(
+                    "read the rights", lambda each: need_rights(findings, each, table, ["DELETE"])
+                )
+        findings.add("unchecked", "Only a run looks for open transactions that hold rows back.")
+        return True
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Fetch and record the next rows that no open transaction can precede."""

@@ -7,6 +7,7 @@ import string
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
+from dataclasses import field as dataclass_field
 from enum import Enum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -64,6 +65,7 @@ class Column:
         generated: An INSERT must omit it.
         collation: The collation of a text, if the database's `lookup_sql` needs it.
         serial: An INSERT that omits it takes a number from a sequence, even if it only updates.
+        refuses_null: An INSERT of NULL fails. Only a check uses it.
     """
 
     name: str
@@ -72,6 +74,7 @@ class Column:
     generated: bool = False
     collation: str | None = None
     serial: bool = False
+    refuses_null: bool = dataclass_field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,6 +372,7 @@ class Database:
                 optional=column["nullable"]
                 or any(map(column.get, ("default", "computed", "identity"))),
                 generated="computed" in column,
+                refuses_null=not column["nullable"],
             )
             for column in sql.inspect(connection).get_columns(table.name, table.schema)
         }

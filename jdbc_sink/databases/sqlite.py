@@ -180,6 +180,7 @@ class Sqlite(Database):
                 type=row["type"].upper(),
                 optional=row["name"] == number or _optional(row),
                 generated=row["hidden"] in _GENERATED,
+                refuses_null=bool(row["notnull"]),
             )
             for row in rows
         }

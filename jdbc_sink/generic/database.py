@@ -179,6 +179,7 @@ class Generic(Database):
                 or each.get("autoincrement") is True
                 or any(map(each.get, ("default", "computed", "identity"))),
                 generated="computed" in each,
+                refuses_null=not each["nullable"],
             )
             for each in found
         }

@@ -202,7 +202,7 @@ class DeadLetters:
 
     def __init__(self, name: TableName, most: int, database: Database) -> None:
         self.most = most
-        self._name = name
+        self.name = name
         self._database = database
         text = database.exact_text(None)
         self._table = sql.Table(
@@ -220,29 +220,29 @@ class DeadLetters:
 
     def prepare(self, connection: Connection, sink: str) -> None:
         """Create the table, or check it and raise DeadLettersUnsuitable."""
-        is_table = self._database.is_table(connection, self._name)
+        is_table = self._database.is_table(connection, self.name)
         findings = self._table_findings(connection) if is_table else self._name_findings(connection)
         if findings:
             finding = "; ".join(findings)
-            raise DeadLettersUnsuitable(table=str(self._name), sink=sink, finding=finding)
+            raise DeadLettersUnsuitable(table=str(self.name), sink=sink, finding=finding)
         if not is_table:
             self._table.create(connection, checkfirst=False)
-            for statement in self._database.keyless_statements(self._name.quoted(connection)):
+            for statement in self._database.keyless_statements(self.name.quoted(connection)):
                 execute(connection, statement)
 
     def _name_findings(self, connection: Connection) -> list[str]:
-        if self._database.is_view(connection, self._name):
+        if self._database.is_view(connection, self.name):
             return ["it is a view"]
-        if not self._database.has_schema(connection, self._name):
-            return [f"there is no schema {self._name.schema}: create it first"]
-        return self._database.name_findings(connection, self._name)
+        if not self._database.has_schema(connection, self.name):
+            return [f"there is no schema {self.name.schema}: create it first"]
+        return self._database.name_findings(connection, self.name)
 
     def _table_findings(self, connection: Connection) -> list[str]:
-        found = self._database.columns(connection, self._name)
+        found = self._database.columns(connection, self.name)
         lacking = [column.name for column in self._table.columns if column.name not in found]
         if lacking:
             return [f"it has no column {', '.join(lacking)}"]
-        return self._database.table_findings(connection, self._name, ())
+        return self._database.table_findings(connection, self.name, ())
 
     def delete(self, connection: Connection, context: SinkContext, window_id: int) -> None:
         """Delete the rejects of a window that is replaced."""

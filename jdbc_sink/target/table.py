@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from dataclasses import field as dataclass_field
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName, execute, fold, quote
+from jdbc_sink.databases.base import Column, TableName, execute, fold, quote
 from jdbc_sink.errors import KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, Overwrite, OwnStatements, ReplaceWindow
@@ -26,7 +26,7 @@ from windowlog.errors import warn
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, Database, ValueCheck
+    from jdbc_sink.databases.base import Database, ValueCheck
 
 logger = logging.getLogger(__name__)
 
@@ -51,6 +51,7 @@ class TargetTable:
     Attributes:
         in_window: The ledger has moved in the current transaction, so nothing may commit it.
         stored: The table's columns by lower-case name, as `prepare` last found them.
+        planned: In a check, the columns that a run would create or alter. No DDL is run then.
     """
 
     name: TableName
@@ -61,6 +62,7 @@ class TargetTable:
     policy: ValuePolicy = dataclass_field(default_factory=ValuePolicy)
     in_window: bool = False
     stored: dict[str, Column] = dataclass_field(default_factory=dict)
+    planned: dict[str, Column] | None = None
 
     def exists(self, connection: Connection) -> bool:
         """Return whether a table or view of this name exists."""
@@ -71,6 +73,22 @@ class TargetTable:
         """Return whether a table, or a view that takes an INSERT, has this name."""
         database, name = self.database, self.name
         return database.is_table(connection, name) or database.is_writable_view(connection, name)
+
+    def _is_only_planned(self, connection: Connection) -> bool:
+        return self.planned is not None and not self.exists(connection)
+
+    def _columns(self, connection: Connection) -> dict[str, Column]:
+        if self._is_only_planned(connection):
+            return dict(self.planned or {})
+        return self.database.columns(connection, self.name) | (self.planned or {})
+
+    def _plan(self, column: Column, kind: str) -> None:
+        if self.planned is not None:
+            self.planned[fold(column.name)] = replace(column, type=kind)
+
+    def _log(self, message: str, *values: object) -> None:
+        if self.planned is None:
+            logger.info("Sink %s: %s", self.sink, message % values)
 
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
@@ -155,7 +173,7 @@ class TargetTable:
         Return the SQL types of the converted frame, and the conversions that it needs.
         """
         if not schema.names and self.takes_rows(connection):
-            self.stored.update(self.database.columns(connection, self.name))
+            self.stored.update(self._columns(connection))
             return {}, {}  # Arrow infers no columns from an empty list of rows.
         self._check_names(schema.names)
         database = self.database
@@ -172,7 +190,7 @@ class TargetTable:
                 ):
                     self._widen(connection, converted_schema(schema, conversions), kinds)
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
-            stored = database.columns(connection, self.name)
+            stored = self._columns(connection)
             ignores = self.mode.on_conflict == "ignore"
             keys = self.keys_among(connection, given.names) if ignores else []
             unique = {name for key in keys for name in key}
@@ -181,12 +199,14 @@ class TargetTable:
         remarks = [each.remark(schema.field(name).type) for name, each in conversions.items()]
         self._create_or_check(connection, kinds, findings, remarks)
         if self.mode.makes_table:
-            self.stored.update(self.database.columns(connection, self.name))
+            self.stored.update(self._columns(connection))
             self._warn_of_time_forms(connection, kinds)
         return kinds, conversions
 
     def _warn_of_time_forms(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         for name in (*self.mode.key, *self.mode.by):
+            if fold(name) in (self.planned or ()):
+                continue
             column = self.stored[fold(name)]
             if value := self.database.other_time_form(connection, self.name, column, kinds[name]):
                 text = (
@@ -201,7 +221,7 @@ class TargetTable:
         self, connection: Connection, schema: pyarrow.Schema, kinds: Mapping[str, str]
     ) -> None:
         """Give the frame's types to the columns that are narrower, or are empty text."""
-        database, found = self.database, self.database.columns(connection, self.name)
+        database, found = self.database, self._columns(connection)
         for field in schema:
             there, kind = (
                 found.get(fold(field.name)),
@@ -227,16 +247,15 @@ class TargetTable:
                 and is_placeholder(connection, database, self.name, there, field.type)
             ):
                 continue
-            logger.info(
-                "Sink %s: widening column %s of %s to %s.", self.sink, there.name, self.name, kind
-            )
+            self._log("widening column %s of %s to %s.", there.name, self.name, kind)
+            self._plan(there, kind)
             for statement in database.widening_statements(connection, self.name, there, kind):
                 self._run_ddl(connection, statement, _RETYPE.format(there.name, kind))
 
     def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
         """Give the frame's types to columns that were created without one."""
         database, placeholder = self.database, self.database.placeholder_type
-        found, typed = database.columns(connection, self.name), []
+        found, typed = self._columns(connection), []
         for field in schema:
             there = None if field.name == self.mode.flag else found.get(fold(field.name))
             if there is not None and placeholder is not None and placeholder in there.type:
@@ -254,6 +273,7 @@ class TargetTable:
             self._create(connection, {each.name: each.type for each in found.values()} | kinds)
             return
         for column, kind in kinds.items():
+            self._plan(found[fold(column)], self._stored_type(column, kind))
             change = database.retype_sql(quote(connection, column), self._stored_type(column, kind))
             self._define(connection, "ALTER", change)
 
@@ -292,7 +312,7 @@ class TargetTable:
     ) -> None:
         database = self.database
         found, is_table = (
-            database.columns(connection, self.name),
+            self._columns(connection),
             database.is_table(connection, self.name),
         )
         new = [name for name in kinds if fold(name) not in found and name not in self.mode.key]
@@ -316,7 +336,7 @@ class TargetTable:
             self.refuse([*findings, *remarks], remedy)
         for column in new:
             definition = self._definition(connection, column, kinds[column])
-            logger.info("Sink %s: adding column %s to %s.", self.sink, column, self.name)
+            self._log("adding column %s to %s.", column, self.name)
             self._define(connection, "ALTER", f"{database.add_column} {definition}")
 
     def _option_findings(self) -> Iterator[str]:
@@ -338,7 +358,7 @@ class TargetTable:
             yield "it does not exist: create it first"
 
     def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
-        logger.info("Sink %s: creating table %s.", self.sink, self.name)
+        self._log("creating table %s.", self.name)
         kinds = {**kinds, **self.database.key_types({key: kinds[key] for key in self.mode.key})}
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if self.mode.key:
@@ -350,7 +370,7 @@ class TargetTable:
             statements += self.database.window_column_statements(table, quote(connection, column))
         if isinstance(self.mode, Overwrite | ReplaceWindow):
             statements += self.database.keyless_statements(table)
-        for statement in statements:
+        for statement in statements if self.planned is None else ():
             execute(connection, statement)
 
     def _options(self, connection: Connection) -> str:
@@ -360,6 +380,7 @@ class TargetTable:
         return str(compiler.post_create_table(table))
 
     def _definition(self, connection: Connection, column: str, kind: str) -> str:
+        self._plan(Column(column, kind, optional=True), self._stored_type(column, kind))
         return f"{quote(connection, column)} {self._stored_type(column, kind)}"
 
     def _stored_type(self, column: str, kind: str) -> str:
@@ -369,6 +390,8 @@ class TargetTable:
         self._run_ddl(connection, f"{verb} TABLE {self.name.quoted(connection)} {what}")
 
     def _run_ddl(self, connection: Connection, statement: str, remedy: str = "") -> None:
+        if self.planned is not None:
+            return
         if self.in_window and not self.database.transactional_ddl:
             self.refuse(["it was altered while the window was computed: start again"])
         try:
@@ -385,16 +408,16 @@ class TargetTable:
         """Return the lower-case names of the columns that must not get NULL, with the reason."""
         if not self.mode.makes_table:
             return {}
-        key = self.mode.key
-        if key and self.database.key_takes_null(connection, self.name, key):
+        key, exists = self.mode.key, not self._is_only_planned(connection)
+        if key and exists and self.database.key_takes_null(connection, self.name, key):
             key = tuple(name for name in key if not self.stored[fold(name)].optional)
         refused = dict.fromkeys(key, "a key may not be NULL")
-        column = self.database.numbered_column(connection, self.name)
+        column = self.database.numbered_column(connection, self.name) if exists else None
         numbered = {} if column is None else {column: _NUMBERED}
         return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
 
     def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
-        found = self.database.columns(connection, self.name)
+        found = self._columns(connection)
         for column, kind in kinds.items():
             there = found.get(fold(column))
             if there is None:
@@ -419,7 +442,7 @@ class TargetTable:
                 f"it has no primary key or unique constraint on exactly ({keys}): add one, or use"
                 " sql(…) to merge by a partial or expression index"
             )
-        there = database.columns(connection, self.name)
+        there = self._columns(connection)
         keys_there = [column for column in self.mode.key if fold(column) in there]
         for column in database.inexact_keys(connection, self.name, keys_there):
             yield f"the collation of column {column} makes distinct keys equal: use a binary one"

@@ -129,6 +129,25 @@ class Writer:
                 return f"column {column} holds {value}: {reason}"
         return None
 
+    def refusals(self, rows: pyarrow.Table) -> dict[str, str]:
+        """Return the `refusal` of each column that has one."""
+        self._convert(rows)  # This raises for all unrelated types at once.
+        found = {}
+        for name in rows.column_names:
+            names = [each for each in rows.column_names if each in (name, self.target.mode.flag)]
+            if reason := self.only(names).refusal(rows.select(names)):
+                found[name] = reason
+        return found
+
+    def only(self, names: Sequence[str]) -> Writer:
+        """Return the writer for some of the columns."""
+        return replace(
+            self,
+            kinds={name: each for name, each in self.kinds.items() if name in names},
+            conversions={name: each for name, each in self.conversions.items() if name in names},
+            checks={name: each for name, each in self.checks.items() if name in names},
+        )
+
     def _findings(self, rows: Rows, *, thorough: bool) -> list[tuple[str, str, str]]:
         empty = [
             (column, "NULL", self.never_null[fold(column)])
@@ -252,13 +271,13 @@ class Writer:
     def _merge(self, connection: Connection, rows: Rows | ServerRows, window: Window) -> None:
         if isinstance(rows, ServerRows):
             source = rows.source(connection)
-            repeats = self._repeats(connection, source, window)
+            repeats = self.repeats(connection, source, window)
             self._apply(connection, source, window, repeats=repeats)
         elif len(split := self._parts(rows)) == 1:
             # The check and the statements share one relation, since creating it may copy the rows.
             with self.target.database.source(connection, rows) as source:
                 distinct = self._has_distinct_keys(connection, rows, window)
-                repeats = not distinct and self._repeats(connection, source, window)
+                repeats = not distinct and self.repeats(connection, source, window)
                 self._apply(connection, source, window, repeats=repeats)
         else:
             self._apply_split(connection, rows, split, window)
@@ -270,7 +289,7 @@ class Writer:
         repeats = True
         if mode.ambiguity_queries(self._terms(connection, "", window)):
             with database.relation(connection, rows) as source:
-                repeats = self._repeats(connection, source, window)
+                repeats = self.repeats(connection, source, window)
                 if repeats and mode.flag is not None:
                     # A deleted row leaves no order_by behind, so another part could restore it.
                     self._apply(connection, source, window, repeats=True)
@@ -309,7 +328,7 @@ class Writer:
         keys = rows.select(mode.key).rename_columns(names)
         return len(keys.group_by(names, use_threads=False).aggregate([])) == len(rows)
 
-    def _repeats(self, connection: Connection, source: str, window: Window) -> bool:
+    def repeats(self, connection: Connection, source: str, window: Window) -> bool:
         """Return False if all keys are known to be distinct. Raise AmbiguousKey on a conflict."""
         mode = self.target.mode
         terms = self._terms(connection, source, window)

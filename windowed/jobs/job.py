@@ -135,6 +135,13 @@ class Job:
 
     def open(self, log_id: str, frame: Frame) -> dict[str, SinkContext]:
         """Open or reopen the sinks under a new run id, for this frame. Return their contexts."""
+        contexts = self.contexts(log_id, frame)
+        for context in contexts.values():
+            self.open_sink(context)
+        return contexts
+
+    def contexts(self, log_id: str, frame: Frame) -> dict[str, SinkContext]:
+        """Take a new run id, and return what each sink is to be opened with."""
         self.run_id, self.stager = str(uuid4()), Stager(self.name)
         spark, is_sole = session_of(frame), len(self.sinks) == 1
         about: dict[str, Any] = {
@@ -142,15 +149,17 @@ class Job:
             "is_sole": is_sole,
             "spark": spark,
         }
-        contexts = {
+        return {
             name: SinkContext(self.name, name, log_id, self.run_id, **about) for name in self.sinks
         }
-        for name, sink in self.sinks.items():
-            if self._uses[name].run_id is not None:
-                self._close(name)
-            self._uses[name].run_id = self.run_id
-            sink.open(contexts[name])
-        return contexts
+
+    def open_sink(self, context: SinkContext) -> None:
+        """Open or reopen one sink."""
+        name = context.sink
+        if self._uses[name].run_id is not None:
+            self._close(name)
+        self._uses[name].run_id = self.run_id
+        self.sinks[name].open(context)
 
     def close(self) -> None:
         """Close the sinks that this job has open. Never raises."""

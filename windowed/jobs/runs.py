@@ -64,10 +64,14 @@ _CHOICES = (
 )
 
 
+def batch_log_id(job: str) -> str:
+    """Return what a batch job's ledger entries have in place of a log's id."""
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{BATCH_JOB} {job}"))
+
+
 def open_run(job: Job, run: str, frame: Frame) -> dict[str, ListedRun]:
     """Open or reopen the job's sinks, and return the run's bookkeeping in each."""
-    log_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{BATCH_JOB} {job.name}"))
-    contexts, found = job.open(log_id, frame), {}
+    contexts, found = job.open(batch_log_id(job.name), frame), {}
     for name, sink in job.sinks.items():
         kind = SeparateRun if sink.keeps_runs else ListedRun
         found[name] = kind(sink, contexts[name], run)

@@ -79,13 +79,15 @@ class AvroOutput:
         return []
 
     def encoder(
-        self, kind: pyarrow.DataType, sink_name: str
+        self, kind: pyarrow.DataType, sink_name: str, *, registers: bool = True
     ) -> Callable[[pyarrow.Array], pyarrow.BinaryArray]:
         """Find or register the schema. The result keeps NULL, and may raise BadRecordError."""
         text, schema, adapt = self._plan(kind)
         with explaining(self._address, f"Sink {sink_name}"):
             registry = connect(self._address, self._timeout_s)
-            if self._is_key:
+            if not registers:  # A check only connects, and sends no record with this id.
+                schema_id = registry.latest_id(self._subject) or 0
+            elif self._is_key:
                 schema_id = self._key_schema_id(registry, text, sink_name)
             else:
                 schema_id = registry.register(self._subject, text)

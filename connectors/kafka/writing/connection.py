@@ -62,6 +62,12 @@ class SinkConnection(Connection):
         found = self.call("a topic lookup", lambda: self.client.describe(wanted)) if wanted else {}
         return {name: _topic(about) for name, about in found.items()}
 
+    def read_only(self, names: list[str]) -> list[str]:
+        """Return those existing topics to which the brokers say that this user may not write."""
+        found = self.call("a topic lookup", lambda: self.client.describe(names))
+        rights = {name: about.get("authorized_operations") for name, about in found.items()}
+        return [name for name, granted in rights.items() if granted and "WRITE" not in granted]
+
     def config(self, topic: str) -> dict[str, str]:
         """Return a topic's settings, or none if this user may not see them."""
 

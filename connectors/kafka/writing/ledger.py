@@ -75,7 +75,7 @@ class Ledger:
         self.name = name
         self._connection = connection
 
-    def create(self, replicas: int | None) -> None:
+    def create(self, replicas: int | None, *, validate_only: bool = False) -> None:
         """Create the topic if it is missing, and check that it keeps its newest record."""
         connection = self._connection
 
@@ -85,18 +85,21 @@ class Ledger:
             count = replicas or min(3, len(connection.admin.describe_cluster()["brokers"]))
             topic = {"num_partitions": 1, "replication_factor": count, "configs": _CONFIG}
             # The client's own exception buries the brokers' reason in a dump of the request.
-            (answer,) = connection.admin.create_topics({self.name: topic}, raise_errors=False)[
-                "topics"
-            ]
+            (answer,) = connection.admin.create_topics(
+                {self.name: topic}, validate_only=validate_only, raise_errors=False
+            )["topics"]
             error = errors.for_code(answer["error_code"])
             if answer["error_code"] in _REFUSALS:
                 raise self._refusal(count, error.message, answer["error_message"])
             if error not in (errors.NoError, errors.TopicAlreadyExistsError):
                 raise error(answer["error_message"])
-            connection.admin.wait_for_topics([self.name])
+            if not validate_only:
+                connection.admin.wait_for_topics([self.name])
 
         if not connection.topics([self.name]):
             connection.call(f"creating the ledger topic {self.name}", request)
+            if validate_only:
+                return
         policy = connection.config(self.name).get("cleanup.policy", "compact")
         if policy != "compact":
             reason = f"its ledger topic {self.name} has cleanup.policy={policy}, and would expire"

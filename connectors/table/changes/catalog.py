@@ -56,6 +56,12 @@ _TABLES = sql.text("""
     LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
     LEFT JOIN pg_publication p ON p.pubname = :publication
 """)
+_MAY_PUBLISH = sql.text("""
+    SELECT bool_and(pg_has_role(relowner, 'USAGE')) AND coalesce(
+        (SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = :publication),
+        has_database_privilege(current_database(), 'CREATE'))
+    FROM pg_class WHERE oid::regclass::text = ANY (CAST(:names AS text[]))
+""")
 # From this version on, a replica identity may have only generated columns that are published.
 _GENERATED_FROM = 18
 
@@ -79,7 +85,8 @@ class Catalog:
         missing = [row.sql_name for row in found.values() if row.details is None]
         if missing and publishes:
             exists = any(row.publication for row in found.values())
-            self._publish(position.publication, missing, exists=exists, owns=owns)
+            statement = self._publishing(position.publication, missing, exists=exists, owns=owns)
+            self._server.execute("publish the tables", statement)
             found = self._look_up(position.publication)
         # A table that is taken out misses changes, so it is copied again if it comes back.
         tables = {name: old.forgotten() for name, old in position.tables.items()}
@@ -110,7 +117,9 @@ class Catalog:
         )
         return reason, f"Run: ALTER TABLE {row.sql_name} REPLICA IDENTITY DEFAULT"
 
-    def _publish(self, publication: str, names: Sequence[str], *, exists: bool, owns: bool) -> None:
+    def _publishing(
+        self, publication: str, names: Sequence[str], *, exists: bool, owns: bool
+    ) -> str:
         verb, clause = ("ALTER", "ADD") if exists else ("CREATE", "FOR")
         statement = f"{verb} PUBLICATION {publication} {clause} TABLE {', '.join(names)}"
         if not exists and self._server.version >= _GENERATED_FROM:
@@ -118,7 +127,22 @@ class Catalog:
         if exists and not owns:
             reason = f"publication {publication} lacks {', '.join(names)}"
             raise self._server.refused(reason, f"Have its owner run: {statement}")
-        self._server.execute("publish the tables", statement)
+        return statement
+
+    def check_publishing(self, publication: str, *, owns: bool) -> None:
+        """Raise ChangesRefused if a run would have to publish tables, and may not."""
+        rows = self._look_up(publication).values()
+        if not (missing := [row.sql_name for row in rows if row.details is None]):
+            return
+        exists = any(row.publication for row in rows)
+        values = {"names": missing, "publication": publication}
+        # The default name depends on the id of the log, which may not exist yet.
+        name = "NAME" if owns and not exists else publication
+        statement = self._publishing(name, missing, exists=exists, owns=owns)
+        if not self._server.run("read the rights", lambda c: c.scalar(_MAY_PUBLISH, values)):
+            first = "Have" if name == publication else "Pass publication='NAME', and have"
+            reason = f"this user may not publish {', '.join(missing)}"
+            raise self._server.refused(reason, f"{first} an administrator run: {statement}")
 
     def _check_publication(self, old: Followed, row: Any, publication: str) -> None:
         was, now = old.definition, _definition(row)

@@ -21,6 +21,7 @@ from windowlog.arguments import check_count, known_arguments
 from windowlog.changes import with_change_columns
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
+from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -166,6 +167,20 @@ class ChangeInput(Input):
     def _prefix(self) -> str:
         words = f"{self._opened.pipeline}_{self._opened.name}".lower()
         return f"windowed_{re.sub('[^a-z0-9]+', '_', words)[:44]}_"
+
+    def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
+        """Check the tables, the publication and the slot. Only a first copy's rows are read."""
+        position = self._position(after)
+        with findings.trying():
+            self._server.check_slot_rights(position.slot, is_new=position.lsn is None)
+        with findings.trying():
+            self._catalog.check_publishing(position.publication, owns=self._publication is None)
+        if (lsn := position.lsn) is None:
+            return True
+        self._catalog.followed(position, publishes=False, owns=False)
+        self._server.run("read the slot", lambda c: self._server.check_slot(c, position.slot, lsn))
+        findings.add("unchecked", "No changes were read, since that locks a job out of its slot.")
+        return False
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Fetch and record the next transactions, and the next rows of a copy.

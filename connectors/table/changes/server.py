@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
 import sqlalchemy as sql
@@ -40,6 +40,11 @@ _SIMILAR = sql.text(
     "SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"
     " AND slot_name <> :slot AND slot_name ~ :pattern"
 )
+_HAS_FREE_SLOT = sql.text(
+    "SELECT current_setting('max_replication_slots')::int > count(*) FROM pg_replication_slots"
+)
+# The server checks the right to replicate before it looks at the arguments.
+_PEEK_NOTHING = sql.text("SELECT pg_logical_slot_peek_binary_changes(NULL, NULL, NULL)")
 _PUBLICATION = sql.text("SELECT true FROM pg_publication WHERE pubname = :name")
 _CLOCK = sql.text("SELECT extract(epoch FROM clock_timestamp()) * 1000000")
 _NEW_XID = sql.text("SELECT pg_current_xact_id()::text")
@@ -207,6 +212,17 @@ class Server(Link):
         if end_lsn(connection, "flush") < lsn:
             raise self.lost(f"the server's log ends before the position {lsn_text(lsn)}")
         return slot
+
+    def check_slot_rights(self, name: str, *, is_new: bool) -> None:
+        """Raise what creating or reading the slot would, without touching any slot."""
+
+        def work(connection: sql.Connection) -> None:
+            with suppress(sql.exc.DataError), connection.begin_nested():
+                connection.execute(_PEEK_NOTHING)
+            if is_new and not (self.slot(connection, name) or connection.scalar(_HAS_FREE_SLOT)):
+                raise self.refused("all replication slots are in use", _NO_FREE_SLOT.remedy)
+
+        self.ask_slot("use a replication slot", work)
 
     def make_slot(self, name: str, similar: str) -> None:
         """Create the slot unless it is usable. This waits for the open transactions."""

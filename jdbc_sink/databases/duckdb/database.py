@@ -249,6 +249,7 @@ class DuckDb(Database):
                 optional=nullable or default is not None,
                 generated=default is not None and not _is_writable(connection, table, name),
                 serial=str(default).startswith("nextval("),
+                refuses_null=not nullable,
             )
             for name, kind, nullable, default in rows
         }

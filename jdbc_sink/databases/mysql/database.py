@@ -250,6 +250,7 @@ class MySql(Database):
                 generated,
                 collation,
                 "auto_increment" in extra,
+                refuses_null=nullable != "YES",
             )
         return found
 

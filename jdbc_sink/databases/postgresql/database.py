@@ -179,7 +179,12 @@ class PostgreSql(Database):
         """Return the columns, with the base types of domains."""
         return {
             fold(row.name): Column(
-                row.name, row.type, row.optional, row.generated, serial=row.serial
+                row.name,
+                row.type,
+                row.optional,
+                row.generated,
+                serial=row.serial,
+                refuses_null=row.refuses_null,
             )
             for row in _ask(connection, _COLUMNS, table)
         }
@@ -606,6 +611,8 @@ SELECT DISTINCT ON (step.attnum) attname AS name, has_domain_items,
     ELSE format('%s.%I', typnamespace::regnamespace, typname) END || brackets AS type,
     filled OR NOT required
         OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid AND tgtype & 7 = 7) AS optional,
+    required AND NOT EXISTS (
+        SELECT FROM pg_trigger WHERE tgrelid = attrelid AND tgtype & 7 = 7) AS refuses_null,
     attgenerated <> '' OR attidentity = 'a' AS generated,
     has_column_privilege(attrelid, a.attnum, 'SELECT')
         AND has_column_privilege(attrelid, a.attnum, 'INSERT') AND (attidentity <> '' OR EXISTS (

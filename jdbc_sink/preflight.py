@@ -1,0 +1,94 @@
+"""JdbcSink's part of a check: the rights that a run needs, and its rows against the tables."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+from jdbc_sink.changes import DERIVED
+from jdbc_sink.databases.base import fold
+from jdbc_sink.ledger import UNFINISHED
+from jdbc_sink.target.preflight import RowTrial
+from jdbc_sink.target.rejects import Staged
+from windowlog.access.rights import need_rights
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.modes import Mode
+    from jdbc_sink.target.writer import Writer
+    from jdbc_sink.transaction import Committer
+    from windowlog.contracts import Output
+    from windowlog.findings import Findings
+    from windowlog.window import Window
+
+
+def check_rights(findings: Findings, run: Committer, connection: Connection) -> None:
+    """Check the rights on the ledger, the tables and the dead letters."""
+    held, database = run.ledger.read(connection), run.database
+    if held is not None and held.run_id == UNFINISHED:
+        text = "Your own SQL or function committed a part of a window. Undo that part, and run:"
+        findings.add("error", f"{text} {run.ledger.unmark_sql(connection)}")
+    inserts = held is None or run.context.batch_run is not None
+    needs = {run.ledger.name: ["SELECT", "UPDATE", *["INSERT"] * inserts]}
+    if run.letters is not None:
+        needs[run.letters.name] = ["INSERT"]
+    for name in needs:
+        if not database.has_schema(connection, name):
+            findings.add("error", f"There is no schema {name.schema} for {name}. Create it.")
+    needs |= {name: _rights(mode) for name, mode in run.tables.modes if mode.makes_table}
+    for name, rights in needs.items():
+        if database.has_schema(connection, name):
+            is_new = not (database.is_table(connection, name) or database.is_view(connection, name))
+            need_rights(findings, connection, str(name), ["CREATE"] * is_new + rights)
+    if run.letters is not None and database.is_table(connection, run.letters.name):
+        run.letters.prepare(connection, run.context.sink)
+    if run.ledger.exists(connection):
+        run.tables.refuse_rivals(connection, run.ledger, run.context.run_id)
+
+
+def _rights(mode: Mode) -> list[str]:
+    merges = bool(mode.key) or mode.name in DERIVED
+    deletes = bool(mode.flag) or mode.name in ("overwrite", *DERIVED)
+    reads = merges or bool(mode.by or mode.added())
+    wanted = {"SELECT": reads, "INSERT": True, "UPDATE": merges, "DELETE": deletes}
+    return [right for right, is_needed in wanted.items() if is_needed]
+
+
+def check_rows(findings: Findings, run: Committer, window: Window, rows: Output) -> None:
+    """Try the rows against the tables, after a dry `Tables.prepare`."""
+    read = partial(run.connections.run, reads=True)
+    frames = run.tables.net_rows(rows, read)
+    assert isinstance(frames, Mapping)
+
+    def may_have_window() -> bool:
+        held = run.held()
+        return held is not None and max(held.window_id, run.ledger.notes.reached) >= window.id
+
+    most = None if run.letters is None else run.letters.most
+    for key, frame in frames.items():
+        writer = run.tables.ready.writers[key]
+        with findings.trying():
+            read(partial(_check_definition, findings, writer))
+            RowTrial(findings, run.connections, writer, window, most, may_have_window).run(frame)
+    run.tables.refuse_empty(Staged(window.id, frames), window)
+
+
+def _check_definition(findings: Findings, writer: Writer, connection: Connection) -> None:
+    target, name = writer.target, str(writer.target.name)
+    planned = ", ".join(f"{each.name} {each.type}" for each in (target.planned or {}).values())
+    if not target.mode.makes_table:
+        findings.add("unchecked", f"Your own SQL or function for table {name} was not run.")
+    elif not target.exists(connection):
+        findings.add("ok", f"A run would create table {name} ({planned}).")
+    else:
+        if planned:
+            findings.add("ok", f"A run would alter table {name} to have {planned}.")
+        given = set(map(fold, writer.kinds))
+        defaulted = [each.name for folded, each in target.stored.items() if folded not in given]
+        if planned or target.database.has_search_path:
+            need_rights(findings, connection, name, ["ALTER"] * bool(planned), defaulted)
+        rest = "other unique indexes, " if target.mode.key else ""
+        text = f"Any {rest}CHECK constraints, foreign keys and triggers of table {name}"
+        findings.add("unchecked", f"{text} need a write to try.")

@@ -1,0 +1,21 @@
+"""`check`: try what the next run would stumble on."""
+
+from __future__ import annotations
+
+import typer
+
+from windowed.commands._common import Locator, SparkChoice, locate, session_for
+from windowlog.redaction import in_message
+
+
+def check(pipeline: Locator, spark: SparkChoice = None) -> None:
+    """Try connections, rights, settings and the next window's rows, and change nothing.
+
+    All findings are printed at once. The exit status is 1 if any is an error, and otherwise 0.
+    """
+    found = locate(pipeline)
+    found._locator = found._locator or str(in_message(pipeline))
+    findings = found.check(session_for(found, spark))
+    typer.echo(findings)
+    if not findings.ok:
+        raise typer.Exit(1)
