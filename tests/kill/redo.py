@@ -23,6 +23,7 @@ from pathlib import Path
 
 import duckdb
 import pyarrow
+import pyarrow.dataset
 import pyarrow.parquet
 
 from connectors import FileInput
@@ -189,6 +190,13 @@ class Story:
                     raise Violation(f"{sink} has {found} in window {window}, not one of {versions}")
 
 
+def warm_up(folder):
+    """Import what each child would otherwise import again. This starts no threads."""
+    pyarrow.array([0])
+    with redirect_stdout(io.StringIO()):
+        command(["redo", f"{__name__}:build({folder!r}, 0)", "1", "--abandon"])
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=100)
@@ -198,9 +206,7 @@ def main():
     chance, midway = random.Random(options.seed), 0
     for done in range(0, options.rounds, ROUNDS_PER_PIPELINE):
         with tempfile.TemporaryDirectory() as folder:
-            # Otherwise each child would import these again.
-            build(folder, 0)
-            pyarrow.array([0])
+            warm_up(folder)
             story = Story(Path(folder), chance)
             rounds = min(ROUNDS_PER_PIPELINE, options.rounds - done)
             midway += sum(story.kill() for _ in range(rounds))
