@@ -230,6 +230,8 @@ class Changes(story.Story):
         self.spark = spark
 
     def install(self, trap):
+        # The transform only passes the frame on.
+        warnings.filterwarnings("ignore", ".*lack the large values")
         self.target.install(trap, self.root / "archive")
         moments.after(self.source.kind, "committed", lambda *_: trap.passed("committed told"))
 

@@ -13,10 +13,9 @@ from decimal import Decimal
 
 import pyarrow.dataset
 
-import connectors.kafka.cluster.ranges
 import jdbc_sink.sink
 from connectors import KafkaInput, TableInput
-from connectors.kafka.cluster import native
+from connectors.kafka.cluster import client, native, ranges
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
 from jdbc_sink.tables import Tables
@@ -52,8 +51,7 @@ class TopicCopy(story.Story):
         "ledger advanced",
         "after commit",
     )
-    # This leaves enough records after the first fetch for confluent-kafka to take over.
-    window_records = 9000
+    window_records = 1200
     delay_max_s = 0.2
 
     def __init__(self, root, rng, url, bootstrap, *, spark=False):
@@ -64,7 +62,9 @@ class TopicCopy(story.Story):
 
     def install(self, trap):
         copy_job.WINDOW_RECORDS = self.window_records
-        connectors.kafka.cluster.ranges.BATCH_RECORDS = self.window_records // 6
+        # With these limits, a small window takes the path of a large one.
+        client.PARTITION_FETCH_BYTES_MAX = 2**15
+        ranges.BATCH_RECORDS = ranges._NATIVE_RECORDS_MIN = self.window_records // 6
         jdbc_sink.sink.BATCHES_FROM_BYTES = 0
         if self.rng.random() < 0.3:
             sys.modules["confluent_kafka"] = None

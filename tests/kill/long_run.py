@@ -110,7 +110,7 @@ VARIANTS = {
     "pgbench": Variant("samples.mirror.demo --kills {}", 80, 40),
     "spark/pgbench": Variant("samples.mirror.demo --spark-every 1 --crash-every 5 --kills {}", 6),
     "spark/stream": Variant("tests.kill.stream --executors 4 --workers 20 --drivers {}", 10, 5),
-    "trouble/brokers": Variant(f"{GEARS} --input kafka --trouble-rounds 24"),
+    "trouble/brokers": Variant(f"{GEARS} --input kafka --trouble-rounds 48"),
     **{
         f"trouble/{name}": Variant(f"{GEARS} --sink kafka --producer {name} --pause-rounds 24")
         for name in ("kafka-python", "confluent-kafka")

@@ -40,10 +40,10 @@ class Story:
     def install(self, trap):
         """Add further named moments, in the driver's process."""
 
-    def kill_at(self, moment):
+    def kill_at(self, moment, occurrence=None):
         for _ in range(ATTEMPTS_MAX):
             self.produce()
-            killed = self._run(moment)
+            killed = self._run(moment, occurrence)
             self.check(finished=not killed)
             if killed:
                 return
@@ -64,9 +64,9 @@ class Story:
         self.finish()
         return tally.kills
 
-    def _run(self, moment):
+    def _run(self, moment, occurrence=None):
         """Return whether the driver was killed."""
-        trap = moments.Trap(moment, self.rng.randint(1, 2), group=True)
+        trap = moments.Trap(moment, occurrence or self.rng.randint(1, 2), group=True)
         delay_s = self.rng.uniform(0, self.delay_max_s) if moment == RANDOM else None
         if child := os.fork():
             return was_killed(child)

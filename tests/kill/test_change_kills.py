@@ -26,7 +26,7 @@ def _kill(folder, sink, moments, damage=None):
     with ExitStack() as stack:
         story = changes.build(options, stack, folder, random.Random(1))
         for moment in moments:
-            story.kill_at(moment)
+            story.kill_at(moment, occurrence=1)
         story.finish()
         if damage:
             with closing(sqlite3.connect(folder / "copy.db")) as copy, copy:
@@ -38,7 +38,7 @@ def _kill(folder, sink, moments, damage=None):
     ("sink", "moments"),
     [
         ("sqlite", ["rows written", "after commit", "committed told"]),
-        ("delta", ["log synced", "version committed"]),
+        ("delta", ["after commit", "version committed"]),
         ("iceberg", ["metadata file written", "catalog updated"]),
     ],
 )
