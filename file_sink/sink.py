@@ -453,10 +453,11 @@ class SinkRun:
         reason = self._tree.cannot_exchange(self._places.window(0), scratch)
         self._staging.drop(empty)
         if reason is not None:
+            what = "a redo" if self._context.redo else "redo=True"
             raise FolderUnsuitable(
                 sink=self._context.sink,
                 path=self._places.path,
-                reason=f"a redo must exchange two folders atomically, which failed: {reason}",
+                reason=f"{what} must exchange two folders atomically, which failed: {reason}",
                 remedy="Use a local file system of Linux, such as ext4 or XFS.",
             )
 

@@ -182,6 +182,15 @@ def test_new_columns_follow_evolve(shop):
     shop.has(2, 2, 1)
 
 
+def test_a_running_driver_keeps_the_columns_that_a_redo_has_added(shop):
+    shop.names, shop.file_options["evolve"] = ["files"], "add_columns"
+    shop.run(1)
+    with before(FileSink, "hold", lambda: shop.command("redo 1 --apply", times(2, tax=7))):
+        shop.run(1)
+    assert shop.files() == expected(2, 1)
+    assert "no values for: tax" in shop.command("redo 1")
+
+
 def test_several_tables_and_dead_letters_are_replaced(shop):
     def both(factor):
         return lambda rows: {"db": dict.fromkeys("tu", times(factor)(rows))}
