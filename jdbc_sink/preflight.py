@@ -63,6 +63,7 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
     assert isinstance(frames, Mapping)
 
     def may_have_window() -> bool:
+        """Read the ledger again, since a job may be running."""
         held = run.held()
         return held is not None and max(held.window_id, run.ledger.notes.reached) >= window.id
 

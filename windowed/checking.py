@@ -62,6 +62,7 @@ def collecting(findings: Findings, retry: RetryPolicy) -> Iterator[None]:
     thread, show = threading.get_ident(), warnings.showwarning
 
     def note(message: Warning | str, *rest: Any, **named: Any) -> None:
+        """Leave other threads their warnings, since a job may run in one."""
         if threading.get_ident() == thread and isinstance(message, UserWarning | RuntimeWarning):
             findings.add("warning", message)
         else:
@@ -132,7 +133,8 @@ def try_sink(findings: Findings, sink: Sink, window: Window, rows: Output | None
     if rows is None:
         findings.add("unchecked", "Columns and rows were not tried, because they are not known.")
     else:
-        count = sum(len(frame) for frame in frames_of({"": rows}))
+        tables: list[pyarrow.Table] = frames_of({"": rows})
+        count = sum(map(len, tables))
         target = (sink.place() or sink.identity()).target
         _confirm(findings, f"{count_text(count, 'row')} for {target}")
 
@@ -258,6 +260,8 @@ class PipelineCheck:
         decision = decide(facts)
         if not decision.refused:
             lifecycle.warn_of_existing_rows(parts, facts)
+            if (redo := parts.log.redos.newest()[1]) is not None:
+                self._findings.add("warning", lifecycle.unfinished_text(parts, redo))
             self._loop.open_state(facts)
             return facts
         if len(parts.sinks) < len(self._all.sinks):

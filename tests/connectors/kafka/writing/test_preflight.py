@@ -1,15 +1,21 @@
 """A check creates no topic and fences no producer."""
 
 from contextlib import closing
+from urllib.error import HTTPError
+from urllib.request import urlopen
 from uuid import uuid4
 
 import pyarrow
+import pytest
 from kafka import KafkaProducer
 from kafka.admin import ACL, ACLOperation, ACLPermissionType, ResourcePattern, ResourceType
 
 from connectors.kafka import KafkaInput, KafkaSink
+from tests.connectors.kafka import registries
 from tests.windowed.snapshots import agreed, files, texts
 from windowed import Pipeline, check
+
+registry = registries.registry
 
 
 def pipeline(broker, folder, name, source, target):
@@ -54,3 +60,12 @@ def test_a_topic_that_may_not_be_written_is_an_error(kafka, broker, listeners):
     sinks = {"out": KafkaSink(kafka.address("SECRET"), topic=topic, client=login)}
     findings = check(pyarrow.table({"value": [b"a"]}), uuid4().hex, sinks=sinks)
     assert f"may not write to {topic}" in texts(findings), findings
+
+
+def test_no_schema_is_registered(broker, registry):
+    topic = broker.create()
+    sink = KafkaSink(broker.bootstrap, topic=topic, value="avro", schema_registry=registry.url)
+    assert check(pyarrow.table({"id": [1]}), uuid4().hex, sinks={"out": sink}).ok
+    with pytest.raises(HTTPError, match="404") as answer:
+        urlopen(f"{registry.url}/subjects/{topic}-value/versions/latest")
+    answer.value.close()
