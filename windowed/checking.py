@@ -313,7 +313,7 @@ class PipelineCheck:
                     after = positions.get(name)
                     plan = source.plan(after, bounds) if may_plan else Plan((), after)
                     window = replace(window, plans={**window.plans, name: plan})
-                    if waiting := source.waiting(bounds):
+                    if plan.empty and (waiting := source.waiting(bounds)):
                         self._findings.add("unchecked", f"A run would wait for {waiting[0]}.")
                     if not source.knows_columns(plan):
                         self._findings.add("unchecked", "It has no data to infer columns from.")

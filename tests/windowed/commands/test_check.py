@@ -52,7 +52,7 @@ def pipeline(source, sink, **options):
 
 @pytest.mark.parametrize(
     ("column", "status", "words"),
-    [("id", 0, "0 errors, 1 warning"), ("other", 1, "job.py, line 8: return rows.select")],
+    [("id", 0, "1 warning, 1 unchecked"), ("other", 1, "job.py, line 8: return rows.select")],
 )
 def test_only_an_error_fails_the_command(tmp_path, snapshot, capsys, column, status, words):
     (tmp_path / "job.py").write_text(JOB)
