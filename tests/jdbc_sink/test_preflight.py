@@ -11,7 +11,7 @@ from jdbc_sink import JdbcSink, accumulate, append, history, overwrite, replace_
 from tests import servers
 from tests.windowed.snapshots import ONCE, agreed, ask, dump, files, texts
 from windowed import Pipeline, check, write_once
-from windowed.testing import RowsInput
+from windowed.testing import ListSink, RowsInput
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowed.run_errors.TargetNotEmpty")
 
@@ -160,3 +160,13 @@ def test_a_batch_job_is_checked_as_a_new_run(server_url):
     write_once(rows, "daily", run=1, sinks=sinks)
     assert "already has the key" in texts(check(rows, "daily", sinks=sinks))
     assert "WD33" in texts(check(rows, "daily", sinks={"renamed": sinks["out"]}))
+
+
+def test_the_grants_for_a_log_in_the_database_are_named(server_url, reader_url):
+    inputs = {"rows": RowsInput([[(1,)]], schema="id int")}
+    job = Pipeline("p", inputs=inputs, sinks={"out": ListSink()}, log=reader_url, retry=ONCE)
+    findings = agreed(job, lambda: dump(server_url))
+    assert "window_log" in texts(findings)
+    assert "power cut" in texts(findings, "warning")
+    grant(server_url, findings)
+    assert agreed(job, lambda: dump(server_url)).ok

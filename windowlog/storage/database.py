@@ -11,6 +11,7 @@ from windowlog.access.servers import Password, describe_engine, server_engine
 from windowlog.access.urls import engine_for_file, make_engine, naming_argument, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, RecordExists, RecordNotFound
+from windowlog.findings import Findings
 from windowlog.records import check_name
 from windowlog.retry import check_seconds
 from windowlog.storage.by_url import UrlStorage
@@ -216,6 +217,10 @@ class DatabaseStorage(UrlStorage):
         inner = copy.copy(self)
         inner._path = _key_part("folder", f"{self._path}/{folder}")
         return inner
+
+    def preflight(self, findings: Findings) -> None:
+        """Check the rights on the table, or the right to create it."""
+        self._table.preflight(findings, self._folder_key())
 
     def describe(self) -> str:
         """Return the database, table, pipeline and subfolder, without credentials."""

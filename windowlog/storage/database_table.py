@@ -18,6 +18,7 @@ from windowlog.access.server_errors import (
 )
 from windowlog.access.urls import redacted
 from windowlog.errors import StorageFailed, StorageUnsuitable
+from windowlog.findings import Findings
 from windowlog.retry import Backoff
 
 if TYPE_CHECKING:
@@ -250,6 +251,20 @@ class RecordTable:
             raise KeyTaken
         return rows
 
+    def preflight(self, findings: Findings, key: Mapping[str, str]) -> None:
+        """Add the rights that are missing, and a setting with which commits can be lost."""
+        from windowlog.access.rights import need_file, need_rights
+
+        def work() -> None:
+            rights = ["CREATE"] * (not self._exists()) + ["SELECT", "INSERT", "UPDATE", "DELETE"]
+            need_rights(findings, self._connect(), self._table.fullname, rights)
+            self._warn_if_unsafe(self._connect())
+
+        if self._file is not None:
+            need_file(findings, self._file)
+        else:
+            self._retry("checking", key, work)
+
     def remember(self, created: Mapping[str, Any]) -> None:
         """Keep the values of a new record, to write them again if the server loses it."""
         self._recent.add(created)
@@ -374,11 +389,14 @@ class RecordTable:
             return False
         if defect := _defect(connection, self._table):
             raise StorageUnsuitable(where=self._where, reason=defect[0], remedy=defect[1])
+        self._warn_if_unsafe(connection)
+        self._seen = True
+        return True
+
+    def _warn_if_unsafe(self, connection: Connection) -> None:
         query = _UNSAFE_SETTING.get(self._dialect)
         if query and (setting := connection.exec_driver_sql(query).scalar()):
             logger.warning("Window log %s needs %s to survive a power cut", self._where, setting)
-        self._seen = True
-        return True
 
     def _create(self) -> None:
         import sqlalchemy as sql
