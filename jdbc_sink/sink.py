@@ -112,7 +112,8 @@ class JdbcSink(Sink):
         mode: How rows change the table: `append()` (the default), `overwrite`, `upsert`,
             `accumulate`, `apply_changes`, `history`, `replace_window`, `sql` or `call`. The first
             six may also be given by name, with their options as arguments of the sink.
-        key: For the modes with a key, its column or a list of them.
+        key: For the modes with a key, its column or a list of them. For "apply_changes" and
+            "history", it replaces the source's key.
         order_by: For "upsert", "accumulate" and "history", the column that orders a key's rows.
         delete: For "upsert", the boolean column that marks rows which delete their key.
         add: For "accumulate", the columns to sum.
@@ -124,7 +125,8 @@ class JdbcSink(Sink):
         by: For "overwrite", the columns whose groups are replaced.
         allow_empty: For "overwrite", whether a frame without rows is accepted.
         tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
-            returns a dict with a frame for each. All are written in one transaction.
+            returns a dict with a frame for each. All are written in one transaction. Only "append"
+            and "overwrite" can be given by name here.
         evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
             "widen" adds them too, and gives narrower columns the frame's types.
         load: How rows leave Spark. "driver" collects them in memory. "executors" writes them to a

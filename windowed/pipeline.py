@@ -170,7 +170,8 @@ class Pipeline:
         name: The pipeline's key in the log and in ledgers. Never change it.
         inputs: The inputs by name.
         sinks: The sinks by name. The name is the sink's key in its ledger.
-        log: The path or URL of the log's folder, a database URL or engine, or a WindowLog.
+        log: The path or URL of the log's folder, a database URL or engine, or a WindowLog. A
+            relative path starts at the working directory.
         transform: Called for each window with one keyword argument per input (a frame), plus
             NAME_rejects for each input that sets records aside, plus `window` if it has such a
             parameter. With only one input, that input's parameter may have any name.
@@ -181,7 +182,7 @@ class Pipeline:
             State) and return a pair: the frames for the sinks, and the result of `state.replace`,
             `state.change` or `state.unchanged`. Default: no state.
         checkpoint_every: Windows between checkpoints of the state. A run that ends normally also
-            makes one. Default: 10.
+            makes one. Requires `state`. Default: 10.
         keep: How many windows' plans to keep beyond what a restart needs, for `read_window` and
             for restoring a database backup. Default: 0.
         locator: What commands call this pipeline, such as "jobs.counts:pipeline". Default: found
@@ -322,8 +323,8 @@ class Pipeline:
     ) -> Run:
         """Run in a background thread and return the Run, to `stop` or `wait` for.
 
-        The arguments are those of `run`, but progress is off by default. `Run.wait` raises the
-        error that ended the run.
+        `spark`, `until`, `trigger`, `listeners` and `clock` are as in `run`, but `progress` is off
+        by default. `Run.wait` raises the error that ended the run.
         """
         run = self._run(spark, until, trigger, listeners, progress, clock)
         run.start()
@@ -393,6 +394,9 @@ class Pipeline:
     def preview(self, spark: SparkSession | None = None) -> dict[str, Output]:
         """Return, by sink name, what the next window or replay would write. Changes nothing.
 
+        Args:
+            spark: The session, or None to work with pyarrow tables.
+
         Raises:
             Refused: A run would be refused too.
         """
@@ -429,6 +433,10 @@ class Pipeline:
 
         Returns a frame for each input, plus NAME_rejects for each that sets records aside.
 
+        Args:
+            spark: The session, or None to work with pyarrow tables.
+            window_id: The window's number.
+
         Raises:
             RecordNotFound: The log has no plan of this window. `keep=` keeps more plans.
         """
@@ -445,6 +453,9 @@ class Pipeline:
     @known_arguments
     def read_state(self, spark: SparkSession | None) -> Frame:
         """Return the state that the next run would load, before any replay. Changes nothing.
+
+        Args:
+            spark: The session, or None to work with pyarrow tables.
 
         Raises:
             BadArgument: The pipeline has no state.

@@ -376,7 +376,10 @@ class Input(_Interface):
 
     @required
     def close(self) -> None:
-        """Save the position and release everything, also after a failed or missing `open`."""
+        """Save the position and release everything, also after a failed or missing `open`.
+
+        It must not hide an earlier error by raising another.
+        """
 
     # Optional hooks
 
@@ -560,6 +563,9 @@ class Input(_Interface):
 @dataclass(frozen=True, slots=True)
 class SinkContext:
     """What a sink receives when it is opened: the names and ids that its ledger stores.
+
+    `pipeline` and `sink` are the key of its ledger entry. `log_id` identifies the log, and
+    `run_id` this run.
 
     With `observes`, the caller only reports the ledger, so `held` need not wait for a commit.
 

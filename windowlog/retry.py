@@ -38,7 +38,7 @@ class RetryPolicy:
             committed window or a successful idle poll resets the count. None never gives up.
             Default: 10.
         first_pause_s: Seconds before the first retry of a window or run. Each further pause is
-            twice as long. Default: 1, or `max_pause_s` if that is less.
+            twice as long. It may not exceed `max_pause_s`. Default: 1, or that limit if it is less.
         max_pause_s: The longest pause in seconds, at any level. Default: 60.
 
     Raises:

@@ -53,7 +53,7 @@ class Plan:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """A snapshot of what a source contains. Only its input interprets it; it is never stored."""
+    """A snapshot of what a source contains. Only its input reads `detail`; it is never stored."""
 
     detail: object
 
@@ -61,10 +61,10 @@ class Bounds:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class Skip:
-    """The user's decision to leave out one part of an input's plan in window `window_id`.
+    """The user's decision to leave out one `part` of an `input` in window `window_id`.
 
     `number` counts a window's skips from 1 (0: not recorded yet). `amount` describes how much data
-    is left out.
+    is left out, and `reason` is the user's explanation.
     """
 
     window_id: int
@@ -94,7 +94,7 @@ class Seek:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class Lag:
-    """How much of a source is unread, in the units that its input knows. The others are None."""
+    """The unread `records` and `bytes` of a source. Each is None if its input does not know it."""
 
     records: int | None = None
     bytes: int | None = None

@@ -32,7 +32,10 @@ class Draft:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A window that the log holds: fixed for ever (I2).
+    """A logged window, which never changes. A transform gets it as `window`.
+
+    `id` is its number. `plans` says what each input reads, and `inputs` and `sinks` have their
+    identities, all by name. `run_id` identifies the run that planned it, and `log_id` its log.
 
     `planned_at` is UTC and never decreases from window to window; it is what "now" means inside a
     transform. `previous` is the digest of the record before it (the first one's: of the header),

@@ -40,7 +40,8 @@ class Held:
 
     `digest` is that of window `window_id`'s record; for a sink that holds nothing yet `window_id`
     is the log's first - 1 and `digest` the header's. `positions` are the inputs' ends after the
-    window, `skips` the number of skips the window was read with.
+    window, `skips` the number of skips the window was read with. `log_id` and `run_id` identify
+    the log and the run that wrote the entry, and `identity` is the sink's target and mode.
     """
 
     log_id: str
@@ -60,7 +61,7 @@ def held_from_json(body: Any) -> Held:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class TargetState:
-    """Whether a sink's target exists, and which other sinks hold windows of this log in it.
+    """Whether a sink's target `exists`, and which `other_sinks` hold windows of this log in it.
 
     `other_windows` has their windows in the same order, or is empty if the sink cannot tell.
     `rows` is how many rows the target has, or None if they were not counted. From ROWS_COUNTED_MAX

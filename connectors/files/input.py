@@ -92,23 +92,29 @@ class FileInput(Input):
 
     A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
     compressed or restored within the folder, or are deleted after they were read. Other changes
-    stop the run when a window detects them. docs/file_input.md lists the cases.
+    stop the run when a window detects them. See docs/file_input.md.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
     to the folder) and `offset` (of the line's first byte). None of them is ever null. The other
     formats have typed columns, which are matched by name in each file and in folder names such as
     `day=2026-12-24`. The arguments from `schema` to `metadata` are only for them.
 
+    The first run reads everything in the folder. If another job has processed those files, stop
+    the writers and first run `windowed adopt PIPELINE INPUT --from end --apply`. To start within a
+    file, use `--from NAME@BYTES`.
+
     Args:
         path: A local folder, an HDFS folder as Spark sees it (`hdfs://namenode:8020/in`), or a
             folder in a bucket: `s3://bucket/in`, `gs://…`, `abfss://…` or `az://…`.
         format: "lines" (default; also "text"), "csv", "json", "parquet", "orc" or "avro".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
-            spans folders. A file that was begun is followed under any name. Default: all files.
+            spans folders. Case matters: "*.{csv,CSV}" matches both spellings. A file that was begun
+            is followed under any name. Default: all files.
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
             a file that is read whole. Default: 64 MiB.
         max_files_per_window: The most files that a window reads. Default: 1000.
-        quiet_s: Seconds without a write before an unterminated last line is read. Default: 2.
+        quiet_s: Seconds without a write before an unterminated last line is read. It does not apply
+            in a bucket. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
         reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
             chooses by the size of the window and the kind of session.
@@ -119,10 +125,14 @@ class FileInput(Input):
         schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred, kept in
             the log, and widened when later values need it.
         options: The format's options under Spark's names, such as {"dateFormat": "dd/MM/yyyy"}.
-        evolve: What to do with a file that has other columns than the schema. Default: "fail".
+        evolve: What to do with a file that has other columns than the schema. "fail" (default)
+            stops. "ignore_extra" leaves extra columns out, "allow_missing" fills missing ones with
+            NULL, and "any" does both. "add_columns" and "widen" add extra columns and fill missing
+            ones. "widen" also widens a schema that an earlier version of the kit inferred.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
-        max_rejects: The most records that one window may set aside. Default: 100.
+        max_rejects: The most records that one window may set aside. The driver holds them in
+            memory. Default: 100.
         metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
         on_committed: "keep" (default) or None, "delete" or "move:FOLDER": what happens to a file
             that was read to its end, once no replay can need it. A bucket supports only "keep".
@@ -132,7 +142,7 @@ class FileInput(Input):
         time_zone: The same as the option "timeZone".
         truncate_nanos: The same as the option "truncateNanos".
         types: Without `schema`, the types of some columns, such as {"zip": "string"}. The others
-            are inferred. "string" infers only the names.
+            are inferred. "string" infers only the names of CSV and JSON columns.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.

@@ -137,7 +137,8 @@ class KafkaInput(Input):
     unless `flatten` is set. See docs/kafka.md.
 
     With value="debezium", each topic gives a frame of changes as from ChangeInput. `topics`,
-    `schema` and `key_schema` may then be dicts by the frames' names. See docs/debezium.md.
+    `schema` and `key_schema` may then be dicts by the frames' names. The schemas are for topics
+    that are still empty. See docs/debezium.md.
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list. A prefix such as
@@ -174,8 +175,8 @@ class KafkaInput(Input):
         epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
         time_zone: The zone of timestamps sent without one, such as "UTC". Default: refuse them.
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
-        schema_registry: For "avro", the registry's URL, or a dict with "url" and optionally
-            "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
+        schema_registry: For "avro", and "debezium" in Avro, the registry's URL, or a dict with
+            "url" and optionally "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
         key_schema: Like `schema`, or one type such as "bigint". Required with key="json". Default
             for "avro": from subject TOPIC-key.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.

@@ -73,7 +73,7 @@ class TableInput(Input):
             sets the cursor, and otherwise 10 with a warning.
         on_committed: "delete" deletes the rows that every sink holds. "keep" and None (default) do
             not.
-        max_rows_per_window: Default: 1,000,000.
+        max_rows_per_window: The most rows in a window. Default: 1,000,000.
         max_bytes_per_window: The rows' size in memory; a larger row comes alone. Default: 64 MiB.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
         max_records_per_window: Another name for `max_rows_per_window`.

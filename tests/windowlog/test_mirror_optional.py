@@ -1,4 +1,4 @@
-"""A log whose mirror is not required: docs/mirror.md, the rows for `False`."""
+"""A log whose mirror is not required."""
 
 from __future__ import annotations
 

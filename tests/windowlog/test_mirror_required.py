@@ -1,4 +1,4 @@
-"""A log whose mirror is required: docs/mirror.md, the rows for `True`."""
+"""A log whose mirror is required."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Two sides that belong together, or not: docs/mirror.md, the rows about what is named, and about
-changes."""
+"""Whether the two sides of a mirrored log belong together."""
 
 from __future__ import annotations
 

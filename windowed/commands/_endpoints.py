@@ -183,7 +183,7 @@ def _sink(target: Endpoint, mode: dict[str, Any], source: Call) -> Call:
         if options["mode"] not in ("apply_changes", "history", "append"):
             allowed = "With --changes, pass apply_changes, history or append"
             raise BadArgument(argument="mode", value=options["mode"], allowed=allowed)
-        keys = {name: options.pop(name) for name in ("key", "order_by") if name in options}
+        keys = {name: options.pop(name) for name in sorted(options.keys() & {"key", "order_by"})}
         tables = dict.fromkeys(target.tables, Call(f"jdbc_sink.{options.pop('mode')}", (), keys))
         return Call("jdbc_sink.JdbcSink", place, {"tables": tables, **options})
     if target.kind == "database":

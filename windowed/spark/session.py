@@ -75,7 +75,8 @@ def local_session(
     Args:
         settings: Further Spark settings, such as `{"spark.driver.memory": "4g"}`.
         name: The application's name, if this call starts Spark.
-        short_lived: Start faster but compute more slowly, which suits tests. Default: False.
+        short_lived: Start faster but compute more slowly, without Java's optimizing compiler and
+            parallel collector. This suits tests. Default: False.
 
     Raises:
         BadArgument: If `settings` is not a mapping, or PySpark is only a client without a server.

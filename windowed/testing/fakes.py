@@ -245,7 +245,7 @@ def parse_schema(schema: str | StructType | pyarrow.Schema) -> pyarrow.Schema:
 @known_arguments
 @dataclass
 class ListStore:
-    """What survives a crash: the rows by window, and in `memory` the ledger by (pipeline, sink)."""
+    """What survives a crash: the rows in `windows`, and in `memory` each sink's ledger entry."""
 
     windows: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
     memory: dict[tuple[str, str], Held] = field(default_factory=dict)

@@ -144,7 +144,7 @@ def spark_type(kind: pyarrow.DataType, *, keeps_local_times: bool = True) -> Any
 
 @known_arguments
 def to_arrow(frame: Any) -> pyarrow.Table:
-    """Return the rows of a DataFrame as `toArrow` does, also on Spark 3.5. A table stays as it is.
+    """Return the rows of `frame` as `toArrow` does, also on Spark 3.5. A table stays as it is.
 
     Example:
         >>> to_arrow(pyarrow.table({"n": [1]})).to_pylist()
@@ -180,7 +180,10 @@ def with_offsets(rows: _Rows) -> _Rows:
 def to_dataframe(spark: Any, table: pyarrow.Table, schema: Any = None) -> Any:
     """Return a DataFrame of a table as `createDataFrame` does, also on Spark 3.5.
 
-    `schema` is a StructType that overrides the table's types.
+    Args:
+        spark: The session.
+        table: The rows, as a pyarrow.Table.
+        schema: A StructType that overrides the table's types.
     """
     if not (is_spark_3() and hasattr(spark, "_jsparkSession")):
         return spark.createDataFrame(table, *([] if schema is None else [schema]))

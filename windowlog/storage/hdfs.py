@@ -321,6 +321,9 @@ class HdfsStorage(UrlStorage):
         """Rename the temporary file to the record, or raise RecordExists.
 
         Returns False if another process deleted the temporary file.
+
+        After a lost response, the rename has happened exactly if the temporary file is gone. Two
+        writers can have equal bytes, and a file id would cost one more request for each record.
         """
         began, response_lost = time.time(), False
         for _ in self._web.attempts():

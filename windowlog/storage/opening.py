@@ -78,7 +78,13 @@ def _unsupported(where: object) -> BadArgument:
 
 @known_arguments
 def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
-    """Return the storage of a log, mirrored if `mirror` is given. Does no I/O."""
+    """Return the storage of a log, mirrored if `mirror` is given. Does no I/O.
+
+    Args:
+        where: The log's location, as for `open_storage`.
+        mirror: A second location, or None.
+        required: If False, runs continue while the mirror is unavailable.
+    """
     if not isinstance(required, bool):
         allowed = "Pass True or False"
         raise BadArgument(argument="mirror_required", value=required, allowed=allowed)

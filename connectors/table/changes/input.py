@@ -59,7 +59,8 @@ class ChangeInput(Input):
             from the pipeline, the input and the window log.
         publication: The publication, which is created if it is missing, but never altered. Default:
             one with that name, to which tables are added as needed.
-        max_records_per_window: A larger transaction still comes whole. Default: 1,000,000.
+        max_records_per_window: The most rows of a copy in a window, and about the most changes.
+            A larger transaction still comes whole. Default: 1,000,000.
         max_bytes_per_window: The same for the rows' size. Default: 64 MiB.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
 
