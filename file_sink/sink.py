@@ -570,9 +570,10 @@ class RedoRun(SinkRun):
         self._apart, context = replace(places, is_redo=True), self._context
         self._staging = Staging(tree, self._apart, self._settings, context.sink, context.run_id)
         self._staging.number = context.redo
-        # Listing every folder is slow, so it is repeated only after another process's manifest.
+        # Listing every folder is slow. Doing it for each attempt loses all races to a busy driver.
         self._joined: list[layout.PublishedFile] | None = None
         self._own_manifest: int | None = None
+        self._checked_files: Sequence[tuple[str, int]] = ()
 
     def _newest(self) -> Manifest | None:
         return _despite_driver(super()._newest)
@@ -638,8 +639,11 @@ class RedoRun(SinkRun):
             return f"its redo {newest.redo} has reached sink {context.sink}"
         if not window.is_in(held := newest.ledgers.get(context.sink), self._identity):
             return self._at(held)
-        if newest.number != self._own_manifest:
+        # A roll-up of this window takes files from its folder, and their names never come back.
+        files = walk(self._tree, self._places.window(window.id))
+        if newest.number != self._own_manifest and not (files and files == self._checked_files):
             self._joined = None
+        self._checked_files = files
         if obstacle := self._obstacle(window.id):
             raise self._taken(f"window {window.id} cannot be replaced: {obstacle[0]}", obstacle[1])
         self._check_staged(window, newest)

@@ -331,6 +331,19 @@ def test_a_driver_in_another_thread_is_not_disturbed(shop):
     shop.has(*[2] * 6, *[1] * 6)
 
 
+@pytest.mark.filterwarnings("ignore::windowed.errors.RedoUnfinished")
+def test_a_driver_that_commits_during_each_listing_does_not_starve_a_redo(shop, monkeypatch):
+    def slow_listing(*arguments):
+        assert shop.count < 5
+        shop.run(1)
+        return publishing.joined_files(*arguments)
+
+    shop.run(1)
+    monkeypatch.setattr("file_sink.sink.joined_files", slow_listing)
+    shop.command("redo 1 --apply")
+    shop.has(2, 1, 1)
+
+
 def test_a_restored_log_continues_after_the_numbers_of_the_sinks(shop):
     shop.run(1)
     for factor in (2, 3, 4):
