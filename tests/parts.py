@@ -211,7 +211,7 @@ class _Attempt:
                     stderr=log,
                     process_group=0,
                 )
-            except (Exception, SystemExit) as error:  # noqa: BLE001 (the other parts must still run)
+            except (Exception, SystemExit) as error:  # noqa: BLE001 (the other parts must run)
                 print(f"The part could not start: {error}", file=log)
 
     def is_over(self):
