@@ -20,6 +20,7 @@ SERVICES = {"postgresql": PostgresService, "mariadb": MariaDbService}
 # Each package, and the fixture that runs it. One without a version is the newest.
 PACKAGES = {
     "postgresql=13": "postgresql",
+    "postgresql=14": "postgresql",
     "postgresql": "postgresql",
     "mysql-server=8.4": "mariadb",
     "mysql-server=9": "mariadb",
@@ -39,6 +40,8 @@ FILES = {
     "debezium": ["tests/connectors/kafka/debezium"],
     "kill": ["tests/kill/test_server_kills.py", "tests/docs/test_database_log.py"],
 }
+# These use ChangeInput, whose oldest PostgreSQL is 14.
+NEED_14 = ("connectors/changes", "debezium")
 
 
 def from_conda_forge(package, folder):
@@ -78,6 +81,7 @@ def listed(folder):
         )
         for name, files in (parts.file_groups(FOLDERS, files_max=15) | FILES).items()
         for package in PACKAGES
+        if package != ("postgresql=13" if name.startswith(NEED_14) else "postgresql=14")
     ]
 
 
