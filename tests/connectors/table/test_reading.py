@@ -19,6 +19,7 @@ from connectors.table.errors import (
 from jdbc_sink import JdbcSink, append
 from tests import servers
 from tests.connectors.table.gear import Copy, ask, ids, url_of
+from tests.machine import absent
 from windowed import Pipeline, RetryPolicy, forever
 from windowlog.errors import BadArgument
 
@@ -63,6 +64,8 @@ def test_a_replay_does_not_need_the_database(tmp_path, insert, count):
 )
 def test_text_keys_are_compared_by_their_collation(request, tmp_path, name, text):
     url = url_of(request, name)
+    if "icu" in text and not ask(url, "SELECT 1 FROM pg_collation WHERE collname = 'und-x-icu'"):
+        absent("This PostgreSQL was built without ICU.")
     values = ", ".join(f"('{key}', 1)" for key in ("c", "B", "a''%s:x", "D"))
     ask(url, f"CREATE TABLE orders (id {text}, version int)", f"INSERT INTO orders VALUES {values}")
     copy = Copy(url, tmp_path, cursor="version", key=["id"], max_rows_per_window=1)

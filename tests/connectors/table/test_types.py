@@ -91,6 +91,8 @@ CASES = {"postgresql": POSTGRESQL, "mariadb": MARIADB, "sqlite": SQLITE, "duckdb
 
 def fill(url, cases):
     """Insert the literals and a row of NULLs, and return both. None expects an equal Decimal."""
+    if url.startswith("postgresql") and int(ask(url, "SHOW server_version_num")[0][0]) < 150_000:
+        cases = [case for case in cases if case[0] != "numeric(2, -3)"]
     columns = ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(cases))
     ask(
         url,
