@@ -92,7 +92,7 @@ CASES = {"postgresql": POSTGRESQL, "mariadb": MARIADB, "sqlite": SQLITE, "duckdb
 def fill(url, cases):
     """Insert the literals and a row of NULLs, and return both. None expects an equal Decimal."""
     if url.startswith("postgresql") and int(ask(url, "SHOW server_version_num")[0][0]) < 150_000:
-        cases = [case for case in cases if case[0] != "numeric(2, -3)"]
+        cases = [(kind.replace("numeric(2, -3)", "numeric"), *rest) for kind, *rest in cases]
     columns = ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(cases))
     ask(
         url,
