@@ -14,7 +14,7 @@ from jdbc_sink.errors import KeyInDoubt, TargetUnsuitable
 from tests import servers
 from tests.connectors.changes.gear import LARGE
 from tests.connectors.table.gear import DATABASES, Killed, Waits, url_of
-from tests.connectors.table.test_types import POSTGRESQL
+from tests.connectors.table.test_types import POSTGRESQL, columns_sql
 from windowed import windows
 from windowed.errors import ChangesDropped
 from windowed.testing import ListSink
@@ -85,7 +85,7 @@ def test_a_frame_has_each_change_in_order(mirror):
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 def test_copies_and_changes_have_the_values_of_a_table_input(mirror, driver):
-    columns = ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(POSTGRESQL))
+    columns = columns_sql(mirror.source, POSTGRESQL)
     values = ", ".join(literal for _, literal, _ in POSTGRESQL)
     mirror.change(f"CREATE TABLE kinds (id int PRIMARY KEY, {columns})")
     mirror.change(f"INSERT INTO kinds VALUES (1, {values})")

@@ -89,11 +89,16 @@ DUCKDB = [
 CASES = {"postgresql": POSTGRESQL, "mariadb": MARIADB, "sqlite": SQLITE, "duckdb": DUCKDB}
 
 
-def fill(url, cases):
-    """Insert the literals and a row of NULLs, and return both. None expects an equal Decimal."""
+def columns_sql(url, cases):
+    """Declare a column for each case. PostgreSQL has negative scales from version 15 on."""
     if url.startswith("postgresql") and int(ask(url, "SHOW server_version_num")[0][0]) < 150_000:
         cases = [(kind.replace("numeric(2, -3)", "numeric"), *rest) for kind, *rest in cases]
-    columns = ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(cases))
+    return ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(cases))
+
+
+def fill(url, cases):
+    """Insert the literals and a row of NULLs, and return both. None expects an equal Decimal."""
+    columns = columns_sql(url, cases)
     ask(
         url,
         f"CREATE TABLE orders ({columns}, id integer PRIMARY KEY)",
