@@ -50,12 +50,14 @@ class JobFile:
 
     Attributes:
         secrets: The environment variables that the text reads, with their values.
+        hidden: The same, with stars for what is secret.
     """
 
     def __init__(
         self, name: str, inputs: dict[str, Call], sinks: dict[str, Call], log: str
     ) -> None:
         self.secrets: dict[str, str] = {}
+        self.hidden: dict[str, str] = {}
         self._imports = {"windowed": {"Pipeline"}}
         parts = {
             "name": _quoted(name),
@@ -88,6 +90,7 @@ class JobFile:
             variable = re.sub(r"[^A-Z0-9]", "_", variable.upper())
             while self.secrets.setdefault(variable, value) != value:
                 variable += "_"
+            self.hidden[variable] = "***" if is_secret(key, "") else str(as_argument(value))
             return f'os.environ["{variable}"]'
         return _quoted(value)
 

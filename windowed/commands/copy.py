@@ -96,11 +96,11 @@ def copy(
     mode = _mode(key or [], order_by, cursor, changes=changes)
     with _explained():
         job, path = _job(start, end, mode, name, log, changes=changes)
+    with _explained(job):
         pipeline = job.load(path)
         if print_:
             typer.echo(job.text, nl=False)
-            if job.secrets:
-                tell(f"The job reads its secrets from these variables: {', '.join(job.secrets)}.")
+            _tell_of_secrets(job)
             return
         _save(job, path)
         if cursor and not mode and "mode" not in end.options:
@@ -217,8 +217,15 @@ def _save(job: JobFile, path: Path) -> None:
         tell(f"{path} was not saved ({error.strerror}). Other commands need a file from --print.")
 
 
+def _tell_of_secrets(job: JobFile) -> None:
+    if job.secrets:
+        tell("The job's file has no passwords. Before you use it, set them in place of the stars:")
+    for variable, shown in job.hidden.items():
+        tell(f"  export {variable}={shlex.quote(shown)}")
+
+
 @contextmanager
-def _explained() -> Iterator[None]:
+def _explained(job: JobFile | None = None) -> Iterator[None]:
     """Say how to follow a connector's advice, which is written for Python, on the command line."""
     try:
         yield
@@ -231,4 +238,6 @@ def _explained() -> Iterator[None]:
             )
         elif re.search(r"(?<!-[st]) [a-z_]+=", str(error)):
             tell("With copy, pass -s NAME=VALUE for the source and -t NAME=VALUE for the target.")
+        if job is not None and any(command for _, command in error.choices):
+            _tell_of_secrets(job)
         raise typer.Exit(1) from error

@@ -506,8 +506,12 @@ class Planner:
             "path": printable(file.path),
             "known": entry.offset,
         }
+        again = (
+            "read the file again from its beginning; its earlier rows stay, so they are repeated"
+            " unless the sink upserts by key or overwrites"
+        )
         choices = [
-            ("read the file again from its beginning", self._reset(file.path, 0)),
+            (again, self._reset(file.path, 0)),
             ("skip the file's current content", self._reset(file.path, "end")),
         ]
         if file.status.size < entry.offset:

@@ -241,6 +241,15 @@ def test_secrets_stay_out_of_the_job(copy):
     assert "variable 'WINDOWED_SOURCE_SCHEMA_REGISTRY_PASSWORD" in copy("job.py", 1, verb="show")
 
 
+def test_an_error_says_which_variables_its_commands_need(copy, postgresql_url):
+    line = f"landing {postgresql_url} --table orders"
+    copy(line)
+    put("landing/a.csv", "id,item\n1,pad\n2,ink\n3,pen\n")
+    text = copy(line, 1)
+    assert "its earlier rows stay" in text
+    assert re.search(r"export WINDOWED_TARGET='postgresql.*:\*\*\*@", text)
+
+
 TEXTS = st.text("a'\"\\\n{}é\0\udc80 #")
 VALUES = st.recursive(TEXTS | st.integers(), lambda v: st.lists(v) | st.dictionaries(TEXTS, v))
 
