@@ -44,7 +44,7 @@ from jdbc_sink.values import (
 )
 from windowlog.access.embedded.sqlite_engines import sqlite_engine
 from windowlog.conversion import is_bytes, is_text, shown_value
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, warn
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
@@ -296,6 +296,12 @@ class Sqlite(Database):
         target, name = table.quoted(connection), quote(connection, column.name)
         value = f"{name} || ' 00:00:00.000000'" if column.type == "DATE" else name
         if decimal := _DECIMAL.fullmatch(kind):
+            if not _DECIMAL.fullmatch(column.type):
+                text = (
+                    f"Column {column.name} of table {table} is widened to decimals, which SQLite"
+                    f" stores as text. Queries that compare or sort it need CAST({name} AS REAL)."
+                )
+                warn(UserWarning(text))
             # Decimals are compared as text, so they get all of their places.
             point, places = f"iif(instr({name}, '.'), '', '.')", int(decimal[2])
             padded = f"{name} || {point} || '{'0' * places}'"

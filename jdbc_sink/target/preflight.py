@@ -6,19 +6,21 @@ An INSERT that is rolled back would still fire triggers, use up sequences and bl
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink import statements
+from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.connections import Connections, one_line
 from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.target.rejects import sift
 from windowlog.access.urls import redacted
+from windowlog.conversion import Changed
 from windowlog.history import DIGEST
 
 if TYPE_CHECKING:
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from windowlog.window import Window
 
 _FOR_VALUES = "Correct or filter such rows, change the column, or pass dead_letters= to the sink."
+_FOR_ROUNDING = "Change the column, or pass the sink exact=True to refuse or False to accept this."
 _FOR_KEYS = 'Filter such rows, or use mode=upsert(KEY) or append(on_conflict="ignore").'
 
 
@@ -54,7 +57,10 @@ class RowTrial:
             rows, _ = sift(rows, self.writer.refusal, self.max_rejects)
         for reason in refused.values():
             self._reject(reason, _FOR_VALUES, count - len(rows))
+        self._warn_of_rounding(rows)
         if self.max_rejects is None:
+            for name in () if target.mode.key else self._null_columns(rows.select(list(refused))):
+                self._reject_nulls(name, rows[name].null_count)
             rows = rows.drop_columns(list(refused))
         if not (len(rows) and target.mode.makes_table):
             return
@@ -68,6 +74,20 @@ class RowTrial:
             self._unchecked("The keys", "they need a column that has an error")
         else:
             self._in_database(rows)
+
+    def _warn_of_rounding(self, rows: pyarrow.Table) -> None:
+        if self.writer.target.policy.exact is not None:
+            return
+        for name, conversion in self.writer.conversions.items():
+            if conversion.rules is None or conversion.rules.rounding != "all":
+                continue
+            try:
+                replace(conversion, rules=replace(conversion.rules, rounding="noise"))(rows[name])
+            except Rounded as value:
+                finding = f"Table {self.writer.target.name}: {conversion.finding}"
+                self.findings.add("warning", f"{finding}, so {value} is rounded. {_FOR_ROUNDING}")
+            except Changed:
+                continue  # That is reported as an error.
 
     def _unchecked(self, what: str, why: str) -> None:
         table = self.writer.target.name

@@ -72,12 +72,12 @@ def test_check_and_run_agree_on_a_server(tmp_path, server_url, case):
 def test_all_faults_of_a_file_are_reported_at_once(tmp_path, server_url):
     ask(server_url, TABLE, "INSERT INTO t VALUES (1, 'a', 1)")
     (tmp_path / "in").mkdir()
-    (tmp_path / "in/a.csv").write_text("id,name,n\n1,much too long,1\n2,b,70000\n2,c,1\n")
+    (tmp_path / "in/a.csv").write_text("id,name,n\n1,much too long,1\n2,b,70000\n2,,1\n")
     inputs = {"rows": FileInput(tmp_path / "in", format="csv", on_committed="delete")}
     sinks = {"out": JdbcSink(server_url, table="t")}
     job = Pipeline("p", inputs=inputs, sinks=sinks, log=tmp_path / "log", retry=ONCE)
     findings = agreed(job, lambda: (files(tmp_path), dump(server_url)))
-    for words in ("much too long", "70000", "repeat the key", "already has the key"):
+    for words in ("much too long", "70000", "NOT NULL", "repeat the key", "already has the key"):
         assert words in texts(findings), findings
     assert "already has 1 row" in texts(findings, "warning")
 
@@ -170,3 +170,12 @@ def test_the_grants_for_a_log_in_the_database_are_named(server_url, reader_url):
     assert "power cut" in texts(findings, "warning")
     grant(server_url, findings)
     assert agreed(job, lambda: dump(server_url)).ok
+
+
+@pytest.mark.parametrize(("n", "exact", "warns"), [(2.5, None, 1), (2.0, None, 0), (2.5, False, 0)])
+def test_a_value_that_a_run_would_round_is_a_warning(tmp_path, n, exact, warns):
+    ask(url := f"sqlite:///{tmp_path}/shop.db", NARROW)
+    sinks = {"out": JdbcSink(url, table="t", exact=exact)}
+    findings = check(pyarrow.table({"id": [1], "n": [n]}), "p", sinks=sinks)
+    assert findings.ok
+    assert texts(findings, "warning").count(f"{n} is rounded") == warns, findings
