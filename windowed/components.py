@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from windowed.run_errors import InUse
 from windowlog.contracts import Input, Sink
-from windowlog.errors import PIPELINE, KitError
+from windowlog.errors import PIPELINE, KitError, at_work
 from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
 
@@ -83,9 +83,10 @@ class Parts:
 
     @contextmanager
     def exclusively(self) -> Iterator[None]:
-        """Reserve the components or raise InUse, and put the locator into errors raised inside."""
+        """Reserve the components or raise InUse, and put the locator into errors and warnings."""
         if not self.lock.acquire(blocking=False):
             raise InUse(pipeline=self.pipeline)
+        outer, at_work.locator = at_work.locator, lambda: self.located().locator
         try:
             yield
         except KitError as error:
@@ -94,6 +95,7 @@ class Parts:
                 error.call_pipeline(located.locator, located.locator_note)
             raise
         finally:
+            at_work.locator = outer
             self.lock.release()
 
 

@@ -35,8 +35,9 @@ from __future__ import annotations
 import inspect
 import shlex
 import sys
+import threading
 import warnings
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import ClassVar, TypeAlias
 
@@ -334,11 +335,25 @@ class MirrorBack(UserWarning):
 _OURS = ("windowlog", "windowed", "connectors", "jdbc_sink", "file_sink", "lake_sink", "contextlib")
 
 
+class _AtWork(threading.local):
+    """Finds the locator of this thread's pipeline, for the commands in warnings."""
+
+    locator: Callable[[], str] | None = None
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _AtWork, ()  # `warn` may be shipped to Spark's tasks, which have no pipeline.
+
+
+at_work = _AtWork()
+
+
 def warn(warning: Warning) -> None:
     """Issue a warning at the user's line that runs the pipeline.
 
     The empty registry stops Python from suppressing the same text at the next outage.
     """
+    if at_work.locator and PIPELINE in (text := str(warning)):
+        warning.args = (text.replace(PIPELINE, shlex.quote(redacted(at_work.locator()))),)
     frame = sys._getframe(1)
     while frame.f_back is not None and frame.f_globals.get("__name__", "").split(".")[0] in _OURS:
         frame = frame.f_back

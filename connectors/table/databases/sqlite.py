@@ -125,7 +125,8 @@ class Sqlite(Source):
             raise self.unsuitable(
                 f"the times in {self.order[0]} are written in more than one way, so that a row"
                 f" which is later than {text} is sorted before it",
-                "Make every writer use that format, and convert the other rows to it.",
+                "Make every writer use that format, and convert the other rows to it. A converted"
+                " row may be read again, so a sink that appends could get it twice.",
             )
 
     def fetch(

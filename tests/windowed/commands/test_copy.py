@@ -202,6 +202,26 @@ def test_a_table_by_its_cursor(copy):
     assert rows() == FIRST
 
 
+def test_the_command_in_a_warning_names_the_job(copy):
+    line = f"old.sqlite {SHOP} --table orders --cursor at --key id -s lag_s=0"
+    ask(
+        old := "sqlite:///old.sqlite",
+        "CREATE TABLE orders (id int PRIMARY KEY, item, at text)",
+    )
+    ask(old, "INSERT INTO orders VALUES (1, 'pen', '2024-01-01 10:00:02')")
+    copy(line)
+    ask(old, "INSERT INTO orders VALUES (2, 'ink', '2024-01-01 10:00:01')")
+    with pytest.warns(UserWarning, match=f"reset .*{JOB}:pipeline orders"):
+        copy(line)
+
+
+def test_numbers_that_become_text_in_sqlite_are_reported(copy):
+    copy(line := "landing shop.sqlite --table orders -t evolve=widen")
+    put("landing/b.csv", "id,item\n2.5,pad\n")
+    with pytest.warns(UserWarning, match="Column id of table orders .* as text"):
+        copy(line)
+
+
 def test_a_change_log_is_mirrored_and_compared(copy, source):  # noqa: F811
     for table in ("orders", "stock"):
         ask(source, f"CREATE TABLE {table} (id int PRIMARY KEY, item text)")
