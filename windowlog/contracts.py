@@ -495,6 +495,13 @@ class Input(_Interface):
         """
         return None
 
+    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
+        """Say in a clause why the last read of this plan may have lacked records without failing.
+
+        A redo asks after `verify`, and then refuses to delete the rows of those records.
+        """
+        return None
+
     def recognised(self) -> tuple[int, int] | None:
         """Return how many remembered items, such as files, are present, and how many there are.
 

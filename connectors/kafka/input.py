@@ -431,6 +431,20 @@ class KafkaInput(Input):
         is_same = end.get("decoding") == decoding.checksum
         return None if is_same else "its schema or another argument for decoding has changed"
 
+    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
+        """Count the gaps in compacted topics. The plan does not say which of them are new."""
+        pieces = self._pieces(plan, skips)
+        for topic in sorted({piece.topic for piece in pieces}):
+            policy = self._client.config(topic).get("cleanup.policy")
+            if policy is not None and "compact" not in policy:
+                continue
+            own = [piece for piece in pieces if piece.topic == topic]
+            reading = Reading(self._connection, own, self._window_in_flight(), None, None)
+            if gaps := sum(piece.length for piece in own) - sum(map(len, reading.batches())):
+                kind = "is compacted" if policy else "may be compacted (no DESCRIBE_CONFIGS)"
+                return f"topic {topic} {kind} and has no record at {gaps:,} of its offsets"
+        return None
+
     def explain(self, error: Exception) -> Exception | None:
         """Translate a task's error about bad records, a codec, the registry or a stalled read."""
         place = self._name, self._window_in_flight()

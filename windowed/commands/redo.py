@@ -37,6 +37,9 @@ _Include = Annotated[
     list[str] | None,
     typer.Option(metavar="SINK", help="Also write to this sink, which came after the windows."),
 ]
+_AllowGaps = Annotated[
+    bool, typer.Option("--allow-gaps", help="Accept that a compacted topic may have lost records.")
+]
 _Abandon = Annotated[
     bool, typer.Option("--abandon", help="Give up an unfinished redo, and change no rows.")
 ]
@@ -47,6 +50,7 @@ def redo(
     windows: _Windows,
     include: _Include = None,
     abandon: _Abandon = False,
+    allow_gaps: _AllowGaps = False,
     spark: SparkChoice = None,
     apply: Apply = False,
 ) -> None:
@@ -57,7 +61,9 @@ def redo(
     may keep running. If the command is interrupted, run it again.
     """
     choices = {"abandon": abandon, "spark": spark, "no_spark": spark is False}
-    words = command_words("redo", pipeline, windows, include=include, **choices)
+    words = command_words(
+        "redo", pipeline, windows, include=include, allow_gaps=allow_gaps, **choices
+    )
     wanted, found = _range(windows, words), locate(pipeline)
     parts = replace(found.parts, locator=pipeline, locator_note=folder_note())
     parts = replace(parts, is_copy=found.transform is None)
@@ -71,7 +77,9 @@ def redo(
             else:
                 check_supported(parts, wanted)
                 session = session_for(found, spark)
-                redoer = Redoer(parts, session, str(uuid4()), found._maker(), wanted)
+                redoer = Redoer(
+                    parts, session, str(uuid4()), found._maker(), wanted, allow_gaps=allow_gaps
+                )
                 proposal = _proposal(parts, redoer, include or [])
             carry_out(proposal, words, apply=apply)
         finally:

@@ -119,12 +119,15 @@ class Redoer:
         run_id: str,
         make: Callable[[Window, Mapping[str, Frame], None], Made],
         wanted: range,
+        *,
+        allow_gaps: bool = False,
     ) -> None:
         self._parts = parts
         self._spark = spark
         self._run_id = run_id
         self._make = make
         self._wanted = wanted
+        self._allow_gaps = allow_gaps
         self._stager = Stager(parts.pipeline)
         self._account = Account(parts.pipeline)
         self._has_begun = False
@@ -240,6 +243,14 @@ class Redoer:
             yield self._make(window, read_all(inputs, window), None)
             for name in sorted(inputs.keys() & window.plans.keys()):
                 inputs[name].verify(window.plans[name], window.skips)
+                if not self._allow_gaps:
+                    self._check_gaps(window, name)
+
+    def _check_gaps(self, window: Window, name: str) -> None:
+        if why := self._parts.inputs[name].may_lack_records(window.plans[name], window.skips):
+            reason = f"input {name} may have lost records of window {window.id}, because {why}"
+            remedy = "Their rows would be deleted for good. To accept that, add --allow-gaps."
+            raise self._refused(reason, remedy)
 
     def apply(self, surveyed: list[Surveyed], done: Callable[[Window], None]) -> None:
         """Steps 3 to 6. `done` hears of each window that all sinks have replaced."""
@@ -330,6 +341,7 @@ def _cause(error: Exception) -> str:
     for kind, text in (
         (SourceChanged, "input {input}, {part}: expected {expected}, found {found}"),
         (RecordingLost, "the recording {name} in {where} is {found}"),
+        (RedoRefused, "{reason}"),
         (NotHeld, "sink {sink} answered: {reason}"),
         (Fenced, "another process is at work: {evidence}"),
     ):

@@ -539,6 +539,22 @@ class Client:
             },
         )
 
+    def config(self, topic: str) -> dict[str, str]:
+        """Return a topic's settings, or none if this user may not see them."""
+
+        def request() -> dict[str, str]:
+            from kafka.admin import ConfigResource
+            from kafka.errors import AuthorizationError
+
+            try:
+                resource = ConfigResource("TOPIC", topic)
+                found = self._connection.admin.describe_configs([resource], config_filter="all")
+            except AuthorizationError:
+                return {}
+            return {k: v["value"] for k, v in found.get("topic", {}).get(topic, {}).items()}
+
+        return self._connection.call(f"a lookup of the settings of {topic}", request)
+
     def describe(self, names: list[str] | None) -> dict[str, dict[str, Any]]:
         """Describe the named topics that exist, or all if `names` is None. Use it inside `call`."""
         from kafka.errors import TopicAuthorizationFailedError, for_code

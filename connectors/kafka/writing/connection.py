@@ -70,20 +70,8 @@ class SinkConnection(Connection):
 
     def config(self, topic: str) -> dict[str, str]:
         """Return a topic's settings, or none if this user may not see them."""
-
-        def request() -> dict[str, str]:
-            from kafka.admin import ConfigResource
-            from kafka.errors import AuthorizationError
-
-            try:
-                resource = ConfigResource("TOPIC", topic)
-                found = self.admin.describe_configs([resource], config_filter="all")
-            except AuthorizationError:
-                return {}
-            return {k: v["value"] for k, v in found.get("topic", {}).get(topic, {}).items()}
-
         if topic not in self._configs:
-            self._configs[topic] = self.call(f"a lookup of the settings of {topic}", request)
+            self._configs[topic] = self.client.config(topic)
         return self._configs[topic]
 
     def batch_bytes_max(self, topic: str, *, fresh: bool = False) -> int | None:
