@@ -179,6 +179,12 @@ def sinks_for(target: Endpoint, mode: dict[str, Any], name: str, source: Call) -
 
 def _sink(target: Endpoint, mode: dict[str, Any], source: Call) -> Call:
     place, options = (target.place,), mode | target.options
+    if str(options.get("mode")).lower() == "overwrite":
+        allowed = (
+            "A copy writes only new rows, in windows of limited size, and each window would delete"
+            " the rows before it. Pass --key to update rows, or use write_once for a full reload"
+        )
+        raise BadArgument(argument="mode", value=options["mode"], allowed=allowed)
     if target.kind == "database" and "tables" in source.options:
         if options["mode"] not in ("apply_changes", "history", "append"):
             allowed = "With --changes, pass apply_changes, history or append"

@@ -148,6 +148,7 @@ def test_the_advice_of_errors_can_be_followed(copy):
         (f"{ORDERS} --table more", "Name one table"),
         (f"{ORDERS} --changes", "PostgreSQL database or a topic"),
         (f"{ORDERS} --from-table x", "not a database"),
+        (f"{ORDERS} -t mode=overwrite", "each window would delete"),
         (f"{ORDERS} -s evolve", "NAME=VALUE"),
         (f"{ORDERS} -t evolv=widen", "evolve"),
         (f". {SHOP} --table t", "landing/a.csv and notes.pdf"),
