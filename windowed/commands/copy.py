@@ -195,6 +195,10 @@ def _with_format(source: Call, name: str, logged: str | None) -> Call:
     (folder,), options = source.arguments, source.options
     if not logged and is_delta_table(folder, options, name):
         raise ends.lake_as_source(folder)
+    # FileInput warns of this only in its first run.
+    expects_files = logged and "pattern" in options and "on_committed" not in options
+    if expects_files and not formats_in(folder, options, name):
+        tell(f"Warning: no file matches {options['pattern']!r}. If one should, correct the source.")
     known = options.get("format", logged)
     found = {known: ""} if known else formats_in(folder, options, name)
     if len(found) == 1 and None not in found:

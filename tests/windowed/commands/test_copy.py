@@ -100,6 +100,13 @@ def test_a_file_or_glob_selects_what_a_shell_would(copy, path):
     assert rows() == FIRST
 
 
+def test_a_mistyped_file_is_reported_in_a_later_run(copy, capsys):
+    copy(ORDERS)
+    for name, is_missing in (("a.csv", False), ("typo.csv", True)):
+        command("copy", f"landing/{name}", SHOP, "--table", "orders")
+        assert ("no file matches" in capsys.readouterr().err) is is_missing
+
+
 def test_a_key_keeps_the_newest_row(copy):
     copy(f"{ORDERS} --key id")
     put("landing/b.csv", "id,item\n1,pad\n")
