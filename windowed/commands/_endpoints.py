@@ -16,6 +16,8 @@ from windowlog.redaction import is_connection_string
 
 _GLOB = re.compile(r"[*?\[{]")
 _DATA_FILE = re.compile(r"(?i)\.(csv|tsv|jsonl?|ndjson|parquet|orc|avro|txt|gz|zip|xlsx)\Z")
+# A password may look like the start of the settings, and a setting after a port may have an @.
+_LOGIN = re.compile(r"://[^/:?;\[@]*:(?!\d{1,5}[/?,])[^@]*@")
 _DATABASE_FILES = {".duckdb": "duckdb", ".ddb": "duckdb", ".sqlite": "sqlite", ".sqlite3": "sqlite"}
 
 
@@ -42,7 +44,7 @@ class Endpoint:
         if self.kind == "folder" and "://" not in text:
             text = os.path.relpath(text)
         if self.kind == "database":
-            text = re.split(r"[?;]\w+=", text)[0].rpartition("@")[2]
+            text = re.split(r"[?;]\w+=", _LOGIN.sub("://", text))[0].rpartition("@")[2]
         return re.findall(r"\w[\w.-]*", text.rpartition("://")[2])
 
 

@@ -269,6 +269,15 @@ def test_secrets_stay_out_of_the_job(copy):
     assert "variable 'WINDOWED_SOURCE_SCHEMA_REGISTRY_PASSWORD" in copy("job.py", 1, verb="show")
 
 
+@pytest.mark.parametrize(
+    "url", ["me:{};a=b@{}", "me:{}?a=b@{}", "{1}?password=a@{0}", "me@{1}?password=a@{0}"]
+)
+def test_no_part_of_a_password_names_the_log(copy, url):
+    url = url.format(uuid.uuid4().hex, "localhost:1/shop")
+    text = copy(f"landing postgresql://{url} --table t --print")
+    assert 'log=".windowed/localhost-1-shop-t/log"' in text
+
+
 def test_an_error_says_which_variables_its_commands_need(copy, postgresql_url):
     line = f"landing {postgresql_url} --table orders"
     copy(line)
