@@ -31,7 +31,7 @@ from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.access.spark import session_zone
 from windowlog.access.spark_casts import collected
-from windowlog.contracts import SinkContext, StateContext
+from windowlog.contracts import Sink, SinkContext, StateContext, has_fitting_preflight
 from windowlog.errors import KitError
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from windowed.engine.decisions import TwoPhases
     from windowed.engine.loop import Loop
     from windowed.state import Made, State
-    from windowlog.contracts import Frame, Output, Sink
+    from windowlog.contracts import Frame, Output
 
     Make = Callable[[Window, Mapping[str, Any], State | None], Made]
 
@@ -127,7 +127,10 @@ def try_sink(findings: Findings, sink: Sink, window: Window, rows: Output | None
     for folder in sink.folders():
         findings.need_folder(folder)
     try:
-        sink.preflight(findings, window, rows)
+        if has_fitting_preflight(sink):
+            sink.preflight(findings, window, rows)
+        else:
+            Sink.preflight(sink, findings, window, rows)
     finally:
         sink.idle()
     if rows is None:

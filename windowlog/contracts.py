@@ -75,11 +75,7 @@ class _Interface(ABC):  # noqa: B024 (see `required`)
 
 
 # The hooks that stand in for other methods, with those methods.
-_SHORTCUTS = {
-    "read_batches": ("read", "read_aside"),
-    "stage_batches": ("stage",),
-    "preflight": ("prepare", "stage"),
-}
+_SHORTCUTS = {"read_batches": ("read", "read_aside"), "stage_batches": ("stage",)}
 
 
 def _bypasses(cls: type, hook: str, methods: Sequence[str]) -> bool:
@@ -103,6 +99,12 @@ def takes_input_rows(sink: Sink) -> bool:
     """
     own = sink.__wrapped__ if isinstance(sink, _Adapter) else sink
     return sink.takes_arrow and not _bypasses(type(own), "takes_arrow", ("stage",))
+
+
+def has_fitting_preflight(sink: Sink) -> bool:
+    """Tell whether `preflight` can judge the rows, which a subclass's `stage` may change."""
+    own = sink.__wrapped__ if isinstance(sink, _Adapter) else sink
+    return not _bypasses(type(own), "preflight", ("prepare", "stage"))
 
 
 class _Adapter:

@@ -137,6 +137,18 @@ def test_a_subclass_that_changes_the_rows_is_not_judged_by_its_parent(snapshot):
     assert agreed(pipeline(numbers(None), Filtering("sqlite:///a.db", table="t")), snapshot).ok
 
 
+def test_an_older_sink_keeps_its_own_method_named_preflight():
+    class Base(ListSink):
+        def preflight(self):
+            return "own"
+
+    class Derived(Base):
+        def stage(self, window, frame):
+            super().stage(window, frame)
+
+    assert Derived().preflight() == "own"
+
+
 def iceberg():
     from lake_sink.iceberg_catalog import open_catalog
 
