@@ -38,7 +38,7 @@ _Include = Annotated[
     typer.Option(metavar="SINK", help="Also write to this sink, which came after the windows."),
 ]
 _AllowGaps = Annotated[
-    bool, typer.Option("--allow-gaps", help="Accept that a compacted topic may have lost records.")
+    bool, typer.Option("--allow-gaps", help="Delete any rows of compacted or skipped records.")
 ]
 _Abandon = Annotated[
     bool, typer.Option("--abandon", help="Give up an unfinished redo, and change no rows.")

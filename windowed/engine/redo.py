@@ -247,7 +247,11 @@ class Redoer:
                     self._check_gaps(window, name)
 
     def _check_gaps(self, window: Window, name: str) -> None:
-        if why := self._parts.inputs[name].may_lack_records(window.plans[name], window.skips):
+        why = self._parts.inputs[name].may_lack_records(window.plans[name], window.skips)
+        skipped = [skip.part for skip in window.skips if skip.input == name]
+        if skipped and len(window.sinks) > 1:
+            why = why or f"{skipped[0]} was skipped, perhaps after one sink had stored its rows"
+        if why:
             reason = f"input {name} may have lost records of window {window.id}, because {why}"
             remedy = "Their rows would be deleted for good. To accept that, add --allow-gaps."
             raise self._refused(reason, remedy)

@@ -377,9 +377,19 @@ def test_a_skipped_part_stays_skipped(shop):
     )["plans"]["rows"]["parts"]
     shop.command(f"skip 2 rows --part {part['id']} --reason bad --apply")
     shop.run(1)
-    shop.interrupt("1..3")
-    assert "stays skipped" in shop.command("redo 1..3 --apply")
+    shop.interrupt("1..3 --allow-gaps")
+    assert "stays skipped" in shop.command("redo 1..3 --allow-gaps --apply")
     shop.has(2, None, 2)
+
+
+def test_the_only_copy_of_a_skipped_part_is_not_deleted(shop):
+    with before(FileSink, "hold", crash), pytest.raises(Crash):
+        shop.run(1)
+    (shop.folder / "in/1.parquet").unlink()
+    shop.command("skip 1 rows --part 1.parquet@0 --reason gone --apply")
+    shop.run(1)
+    assert "--allow-gaps" in shop.refuses("1..2")
+    assert shop.table() == expected(1, 1)
 
 
 def test_recorded_outputs_are_replaced_so_that_a_restored_sink_agrees(shop):
