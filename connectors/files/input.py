@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -83,6 +84,8 @@ logger = logging.getLogger(__name__)
 
 # Plans are kept until they are folded, and a fold costs two syncs, or 0.5 s with 100,000 files.
 FOLD_EVERY = 100
+# FileSink gives these names to the files of a roll-up and of a redo.
+_REWRITTEN = re.compile(r"(?:^|/)part-\d{8,}-(?:to-\d{8,}-|\d+-\d+\.v\d)")
 _MAY_NEED_WIDER_TYPES = (BadFileRecord, ColumnsMismatch, TooManyRejects)
 
 
@@ -450,6 +453,7 @@ class FileInput(Input):
         if after is None and not planner.matches.tree.files:
             self._warn_no_match()
         if pieces:
+            self._warn_of_rewritten(pieces)
             files = len({piece.file for piece in pieces})
             logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
         plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
@@ -462,6 +466,16 @@ class FileInput(Input):
             return self._noting_no_records(self._read_ahead(plan, pieces, self._schemas), pieces)
         self._without_records = {printable(piece.path) for piece in pieces}
         return plan
+
+    def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
+        for piece in pieces if self._index.entries else ():
+            if piece.start == 0 and _REWRITTEN.search(path := printable(piece.path)):
+                text = (
+                    f"{path} comes from a FileSink's roll-up or redo, and is read as a new file. If"
+                    " the files that it replaces were read, their records are repeated. Upsert by"
+                    " key, or add a second sink to the pipeline that writes this folder instead."
+                )
+                self._notices.give(FileInDoubt, path, text)
 
     def _read_ahead(self, plan: Plan, pieces: Sequence[FileRange], schemas: Schemas) -> Plan:
         """Find a new plan's faults before it is logged, and widen its schema if that helps."""

@@ -136,6 +136,10 @@ def _value(text: str) -> Any:
 
 
 def _check_tables(start: Endpoint, end: Endpoint, table: Many, from_table: Many) -> None:
+    is_same = (start.place, start.tables) == (end.place, end.tables)
+    if is_same and start.tables and "query" not in start.options:
+        allowed = "It is the source itself. Name another topic, or use --from-table with --table"
+        raise BadArgument(argument="TARGET", value=end.tables[0], allowed=allowed)
     if from_table and start.kind != "database":
         allowed = "The source is not a database. Remove this option"
         raise BadArgument(argument="--from-table", value=from_table[0], allowed=allowed)

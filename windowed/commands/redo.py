@@ -24,10 +24,14 @@ from windowed.commands._common import (
 )
 from windowed.components import close_quietly
 from windowed.engine.redo import Change, Redoer, Surveyed, check_supported
-from windowed.pipeline import folder_note
+from windowed.pipeline import Pipeline, folder_note
 from windowed.progress import count_text
+from windowlog.access.spark import session_zone
+from windowlog.errors import tell
 
 if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
     from windowed.components import Parts
 
 _Windows = Annotated[
@@ -76,7 +80,7 @@ def redo(
                 proposal = _abandonment(parts, wanted, words)
             else:
                 check_supported(parts, wanted)
-                session = session_for(found, spark)
+                session = _session(found, spark)
                 redoer = Redoer(
                     parts, session, str(uuid4()), found._maker(), wanted, allow_gaps=allow_gaps
                 )
@@ -84,6 +88,16 @@ def redo(
             carry_out(proposal, words, apply=apply)
         finally:
             close_quietly(parts)
+
+
+def _session(pipeline: Pipeline, choice: bool | None) -> SparkSession | None:
+    """A job's main block does not run here, so its settings could be missing unnoticed."""
+    if (session := session_for(pipeline, choice)) is not None:
+        tell(
+            f"Spark computes the windows in the time zone {session_zone(session)}. If your job has"
+            " settings of its own, its file must create the session at the top level."
+        )
+    return session
 
 
 def _range(text: str, words: list[str]) -> range:

@@ -161,6 +161,7 @@ def test_the_advice_of_errors_can_be_followed(copy):
         (f". {SHOP} --table t", "landing/a.csv and notes.pdf"),
         (f"missing {SHOP} --table t", "missing"),
         (f"missing.csv {SHOP} --table t", "No file was found"),
+        (f"{SHOP} {SHOP} --table t --cursor id", "the source itself"),
         (f"{SHOP} out --table t", "--cursor"),
         (f"kafka://localhost:1/t {SHOP}", "--schema"),
         (f"kafka://localhost:1 {SHOP}", "HOST:PORT/TOPIC"),
@@ -199,6 +200,16 @@ def test_a_bucket_as_target_log_and_source(copy, on_s3):
     assert "can only be the target" in copy(f"{on_s3}/orders {SHOP} --table orders", 1)
     copy(f"{on_s3}/ord*/*.parquet {SHOP} --table orders")
     assert rows() == FIRST
+
+
+def test_files_that_a_roll_up_has_joined_are_not_read_again_silently(copy):
+    copy("landing out")
+    put("landing/b.csv", "id,item\n3,pad\n")
+    copy("landing out")
+    copy(line := f"out {SHOP} --table orders -s quiet_s=0")
+    copy(".windowed/out/job.py --apply", verb="rollup")
+    with pytest.warns(UserWarning, match="roll-up or redo"):
+        copy(line)
 
 
 def test_a_table_by_its_cursor(copy):
