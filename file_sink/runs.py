@@ -1,0 +1,603 @@
+"""What an open FileSink does in the run of a pipeline, of a batch job, or of a redo."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, TypeVar
+from uuid import uuid4
+
+from file_sink import layout, rollup_files
+from file_sink.columns import Conforming, FolderColumns, find_columns
+from file_sink.errors import (
+    FolderTaken,
+    FolderUnsuitable,
+    FrameUnsuitable,
+    ManifestDamaged,
+    RollUpRefused,
+)
+from file_sink.layout import Places
+from file_sink.manifests import Manifest, Manifests, Staged
+from file_sink.publishing import (
+    Committing,
+    Proposed,
+    Publishing,
+    foreign_rows,
+    joined_files,
+    refuse_file,
+    refuse_mixed,
+    refuse_published,
+    warn_of_hidden_files,
+)
+from file_sink.rollup import Rolling
+from file_sink.settings import row_counter, schema_findings
+from file_sink.staging import Staging
+from file_sink.tree import ExchangingTree, walk
+from windowlog.contracts import SinkContext
+from windowlog.errors import (
+    CommitUnknown,
+    Fenced,
+    NotHeld,
+    PreviousFailure,
+    RecordTorn,
+)
+from windowlog.findings import Findings
+from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetState
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from file_sink.settings import Settings
+    from file_sink.tree import Tree
+    from windowlog.contracts import Frame
+    from windowlog.values import Json
+    from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
+
+
+# I3: the ledger moves only from n-1 to n, with the same log and digest, in the record that names
+# the rows. I7: nothing more is done after a commit with an unknown outcome. I8: manifests below the
+# low-water mark are ignored (manifests.py).
+
+_Answer = TypeVar("_Answer")
+
+_NO_ROLL_UP = (
+    "To get fewer files without a roll-up, set target_file_bytes= or make windows larger (a"
+    " longer trigger, or higher limits on the input)."
+)
+
+
+class SinkRun:
+    """The state and work of a FileSink between `open` and `close`."""
+
+    def __init__(
+        self,
+        tree: Tree,
+        places: Places,
+        settings: Settings,
+        identity: SinkIdentity,
+        context: SinkContext,
+    ) -> None:
+        self._tree = tree
+        self._places = places
+        self._settings = settings
+        self._identity = identity
+        self._context = context
+        refuse_file(tree, places, context.sink)
+        self._manifests = Manifests(tree.records(places.staging), self._fenced)
+        self._staging = Staging(tree, places, settings, context.sink, context.run_id)
+        publishing = Publishing(tree, places, settings.layout, context, self._is_past)
+        # None where a folder cannot be exchanged with another one.
+        self._rolling: Rolling | None = None
+        if isinstance(tree, ExchangingTree):
+            self._rolling = Rolling(tree, places, settings, context, self._is_past)
+        self._committing = Committing(
+            context.sink,
+            self._manifests,
+            lambda: self._read(self._manifests.moves),
+            publishing,
+            self._staging,
+            self._rolling,
+        )
+        self._conforming = Conforming(settings, context.sink, places.path)
+        # The folder's columns, from this run's first window on.
+        self._columns: FolderColumns | None = None
+        self._seen_columns: Json = None
+        self._staged: tuple[int, Staged, FolderColumns] | None = None
+        self._prepared: pyarrow.Schema | None = None
+        self._failure: str | None = None
+        self.row_count: int | None = None
+
+    def held(self) -> Held | None:
+        """Return the ledger entry. Raises FolderTaken if the folder is another pipeline's."""
+        newest = self._newest()
+        return None if newest is None else newest.ledgers.get(self._context.sink)
+
+    def target(self) -> TargetState:
+        """Implement `Sink.target`."""
+        newest, context = self._newest(), self._context
+        ledgers = newest.ledgers if newest is not None else {}
+        others = {
+            name: held.window_id
+            for name, held in sorted(ledgers.items())
+            if name != context.sink and held.log_id == context.log_id
+        }
+        exists = self._tree.kind(self._places.path) == "folder"
+        is_new = exists and newest is None and context.batch_run is None
+        rows = foreign_rows(self._tree, self._places, self._settings) if is_new else None
+        return TargetState(exists, tuple(others), tuple(others.values()), rows=rows)
+
+    def adopt(self, before: Held | None, after: Held) -> None:
+        """Compare the ledger with `before`, then create a manifest without rows."""
+        self._usable()
+        newest = self._newest()
+        held = None if newest is None else newest.ledgers.get(self._context.sink)
+        if before != held:
+            raise self._fenced(f"{self._at(held)}, not {_position(before)}")
+        self._check_adoption(newest, held, after)
+        same = newest is not None and newest.held.identity.mode == after.identity.mode
+        self._columns = None
+        self._move(newest, after, Staged(), newest.columns if newest and same else {})
+
+    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+        layout, sink = self._settings.layout, self._context.sink
+        if held is None or held.identity != after.identity:
+            refuse_mixed(self._tree, self._places, self._settings, sink)
+        try:
+            refuse_published(self._tree, self._places, layout, sink, after.window_id)
+        except FolderTaken as refused:
+            if self._newest() != newest:
+                evidence = "it changed the sink's ledger while this driver was checking the folder"
+                raise self._fenced(evidence) from refused
+            raise
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """Check the schema, create the folders, and check that renames between them are atomic."""
+        self._usable()
+        if schema == self._prepared:
+            return
+        self._check_schema(schema)
+        for folder in (self._places.path, self._places.staging, self._places.staged()):
+            self._tree.make(folder)
+        if not self._tree.one_system(self._places.path, self._places.staged()):
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason=f"{self._places.staging} is on another file system or mount, so files"
+                " cannot be renamed from there",
+                remedy="Use a folder below the mount point, not the mount point itself. In a"
+                " container, mount the parent folder.",
+            )
+        if self._prepared is None:
+            warn_of_hidden_files(self._tree, self._places, self._settings, self._context.sink)
+        if self._settings.rollup is not None and self._rolling is not None:
+            held = self.held()
+            self._rolling.probe(held.window_id if held is not None else 0)
+        self._prepared = schema
+
+    def _check_schema(self, schema: pyarrow.Schema) -> None:
+        findings = schema_findings(self._settings, schema)
+        if findings:
+            raise FrameUnsuitable(
+                sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
+            )
+        refuse_file(self._tree, self._places, self._context.sink)
+        refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Implement `Sink.preflight`."""
+        about, sink = (self._tree, self._places), self._context.sink
+        if self.held() is None and self._context.inputs:
+            with findings.trying():
+                refuse_published(*about, self._settings.layout, sink, window.id - 1)
+        findings.add("unchecked", "The format's writer and the renames need a write to try.")
+        if rows is None:
+            return
+        self._check_schema(rows.schema)
+        warn_of_hidden_files(*about, self._settings, sink)
+        path, recorded = self._places.path, self._recorded_columns()
+        columns = find_columns(self._tree, path, self._settings, recorded, rows.schema)
+        self._conforming.compare(rows.schema, columns.foreign)
+        with self._conforming.converted(rows, rows.schema, columns.schema):
+            pass
+
+    def stage(self, window: Window, frame: Frame) -> None:
+        """Write the window's files, replacing anything staged earlier."""
+        self._usable()
+        self.abandon()
+        try:
+            self._staged = window.id, *self._write(window, frame)
+        except Exception as error:
+            # A driver that holds this window by now may have swept our files.
+            held = None
+            with suppress(Exception):
+                held = self.held()
+            is_held = held and held.window_id >= window.id and held.digest != window.previous
+            if held and is_held and not self._context.redo:
+                raise self._fenced(f"it holds window {held.window_id} already") from error
+            raise
+
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        """Return the staged files, and the folder's columns once these are published."""
+        import pyarrow
+
+        schema = frame.schema if isinstance(frame, pyarrow.Table) else self._prepared
+        assert schema is not None, "prepare() comes first"
+        if self._columns is None:
+            path, recorded = self._places.path, self._recorded_columns()
+            self._columns = find_columns(self._tree, path, self._settings, recorded, schema)
+            self._conforming.compare(schema, self._columns.foreign)
+        before = self._columns
+        with self._conforming.converted(frame, schema, before.schema) as (rows, after):
+            staged = self._staging.stage(rows, window, before.options)
+        return staged, FolderColumns(after, before.options) if staged.rows else before
+
+    def _recorded_columns(self) -> Json:
+        newest = self._newest()
+        self._seen_columns = {} if newest is None else newest.columns
+        return self._seen_columns
+
+    def _check_staged(self, window: Window, newest: Manifest | None) -> None:
+        """Call it after reading `newest`: whoever sweeps later also takes our manifest number."""
+        assert self._staged is not None, "stage() comes first"
+        _, staged, columns = self._staged
+        if not self._staging.is_there(staged):
+            raise self._not_held(window, "its staged files were deleted by another process")
+        is_shared = newest is not None and (newest.redo or self._context.redo)
+        if newest and is_shared and newest.columns not in (self._seen_columns, columns.to_json()):
+            self._columns = None
+            raise self._not_held(window, "another process has changed the folder's columns")
+
+    def redo_number(self) -> int:
+        """Implement `Sink.redo_number`."""
+        newest = self._newest()
+        return 0 if newest is None else newest.redo
+
+    def hold(self, window: Window, *, redo: bool = False) -> None:
+        """Create the next manifest if log, previous window, digest and identity all match."""
+        self._usable()
+        assert self._staged is not None, "stage() comes first"
+        window_id, staged, columns = self._staged
+        assert window_id == window.id, "one window in flight"
+        newest = self._newest()
+        held = None if newest is None else newest.ledgers.get(self._context.sink)
+        before = window.id if redo else window.id - 1
+        expected = (window.log_id, before, window.previous, self._identity)
+        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
+            raise self._fenced(f"{self._at(held)}, not window {before}")
+        self._check_staged(window, newest)
+        after = Held(
+            window.log_id,
+            window.id,
+            window.digest,
+            self._context.run_id,
+            self._identity,
+            window.positions,
+            len(window.skips),
+        )
+        try:
+            self._move(newest, after, staged, columns.to_json(), replaces=redo)
+        except Fenced:
+            raise
+        except Exception as error:  # noqa: BLE001 (_resolve decides the outcome)
+            self._resolve(window, before, error)
+        except BaseException:
+            # Interrupted. Only a new start can find out whether the manifest exists (I7).
+            self._failure, self._staged = f"window {window.id}: the commit was interrupted", None
+            raise
+        self._staged, self._columns, self.row_count = None, columns, staged.rows
+        self._seen_columns = columns.to_json()
+
+    def abandon(self) -> None:
+        """Remove what was staged, if anything was."""
+        if self._staged is not None:
+            self._staging.drop(self._staged[1])
+            self._staged = None
+
+    def committed(self, window_id: int) -> None:
+        """Publish every move up to this window, in order; then join files, if it is time."""
+        self._usable()
+        self._committing.committed(window_id)
+
+    def propose_roll_up(self) -> Proposed:
+        """Implement `FileSink.roll_up`."""
+        self._usable()
+        reason = rollup_files.cannot_join(self._settings)
+        if self._rolling is None:
+            reason = "its file system cannot exchange two folders atomically"
+        if reason is not None:
+            raise RollUpRefused(
+                sink=self._context.sink, path=self._places.path, reason=reason, remedy=_NO_ROLL_UP
+            )
+        return self._committing.propose()
+
+    def close(self) -> None:
+        """Delete what is staged but not held, and stop any roll-up."""
+        self.abandon()
+        if self._rolling is not None:
+            self._rolling.close()
+        self._manifests.close()
+
+    def _newest(self) -> Manifest | None:
+        newest = self._read(self._manifests.newest)
+        if newest is not None and newest.pipeline != self._context.pipeline:
+            raise self._taken(
+                f"it is the folder of sink {newest.sink} of pipeline {newest.pipeline!r}",
+                "Give each pipeline folders of its own.",
+            )
+        return newest
+
+    def _read(self, question: Callable[[], _Answer]) -> _Answer:
+        try:
+            return question()
+        except RecordTorn as torn:
+            raise ManifestDamaged(
+                sink=self._context.sink, where=self._places.staging, reason=torn
+            ) from torn
+
+    def _is_past(self, number: int) -> bool:
+        """Return whether any driver has published this manifest."""
+        return self._manifests.mark() >= number
+
+    def _move(
+        self,
+        newest: Manifest | None,
+        after: Held,
+        staged: Staged,
+        columns: Json,
+        *,
+        replaces: bool = False,
+    ) -> None:
+        ledgers = dict(newest.ledgers) if newest is not None else {}
+        ledgers[self._context.sink] = after
+        moved = Manifest(
+            0,
+            self._context.pipeline,
+            self._context.sink,
+            ledgers,
+            staged,
+            columns=columns,
+            replaces=replaces,
+        )
+        self._manifests.move_past_roll_ups(newest, moved)
+
+    def _resolve(self, window: Window, before: int, error: Exception) -> None:
+        """Find out whether a failed commit took effect, and return only if it did.
+
+        After a failed fsync the storage refuses to answer, as it could report lost data (I7).
+        """
+        try:
+            held = self.held()
+        except Exception as unreadable:  # noqa: BLE001 (any error leaves it unknown)
+            self._failure, self._staged = f"window {window.id}: {unreadable}", None
+            raise CommitUnknown(
+                sink=self._context.sink, window_id=window.id, reason=unreadable
+            ) from error
+        known = held and (held.log_id, held.window_id, held.digest, held.run_id)
+        if known == (window.log_id, window.id, window.digest, self._context.run_id):
+            logger.warning(
+                "Sink %s holds window %d, although writing its manifest reported an error: %s",
+                self._context.sink,
+                window.id,
+                error,
+            )
+            return
+        if known and held and (held.window_id, held.digest) == (before, window.previous):
+            raise self._not_held(window, error) from error
+        raise self._fenced(f"{self._at(held)}, not window {before}") from error
+
+    def _probe_exchange(self) -> None:
+        assert isinstance(self._tree, ExchangingTree), "cannot_redo() comes first"
+        empty = self._staging.as_replacement(Staged(), 0)
+        scratch = replace(self._places, is_redo=bool(self._context.redo)).staged(empty.folder)
+        reason = self._tree.cannot_exchange(self._places.window(0), scratch)
+        self._staging.drop(empty)
+        if reason is not None:
+            what = "a redo" if self._context.redo else "redo=True"
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason=f"{what} must exchange two folders atomically, which failed: {reason}",
+                remedy="Use a local file system of Linux, such as ext4 or XFS.",
+            )
+
+    def _usable(self) -> None:
+        if self._failure is not None:
+            raise PreviousFailure(what=f"Sink {self._context.sink}", reason=self._failure)
+
+    def _taken(self, reason: str, remedy: str) -> FolderTaken:
+        return FolderTaken(
+            sink=self._context.sink, path=self._places.path, reason=reason, remedy=remedy
+        )
+
+    def _at(self, held: Held | None) -> str:
+        return f"the ledger of sink {self._context.sink} is at {_position(held)}"
+
+    def _not_held(self, window: Window, reason: object) -> NotHeld:
+        return NotHeld(sink=self._context.sink, window_id=window.id, reason=reason)
+
+    def _fenced(self, evidence: str) -> Fenced:
+        return Fenced(pipeline=self._context.pipeline, evidence=evidence)
+
+
+def _position(held: Held | None) -> str:
+    if held is None:
+        return "no window"
+    identity = f"{held.identity.target}, {held.identity.mode}"
+    return f"window {held.window_id} of run {held.run_id} ({identity})"
+
+
+class BatchRun(SinkRun):
+    """One run of a batch job. Its manifests and staged files are its own, so runs do not race.
+
+    The job's manifests hand out window ids, and record the columns that all runs share. A redo
+    repeats the window's id, so staged folders are numbered by the manifest that would hold them.
+    """
+
+    def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
+        super().__init__(tree, places, *others)
+        self._job = Manifests(tree.records(Places(places.path).staging), self._fenced)
+        self._staging.number = 0
+
+    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+        """The folder was checked when the id was handed out. Later windows may exist by now."""
+
+    def _job_manifest(self) -> Manifest:
+        while True:
+            with suppress(Fenced):  # Another run has just replaced the newest one.
+                newest = self._read(self._job.newest)
+                break
+        if newest is None:
+            raise self._fenced(f"{self._job.describe()} was deleted")
+        return newest
+
+    def _recorded_columns(self) -> Json:
+        self._seen_columns = self._job_manifest().columns
+        return self._seen_columns
+
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        newest = self._newest()
+        assert newest is not None, "adopt() comes first"
+        self._staging.number = newest.number + 1
+        if newest.held.window_id < window.id:
+            return super()._write(window, frame)
+        # Once its files are replaced, an earlier manifest could no longer be published.
+        self.committed(window.id)
+        self._probe_exchange()
+        staged, columns = super()._write(window, frame)
+        return self._staging.as_replacement(staged, window.id), columns
+
+    def hold(self, window: Window, *, redo: bool = False) -> None:
+        """Record new columns for the other runs, then commit."""
+        assert self._staged is not None, "stage() comes first"
+        _, staged, columns = self._staged
+        ours = columns.to_json()
+        if staged.rows and ours != self._seen_columns:
+            while (newest := self._job_manifest()).columns != ours:
+                if newest.columns != self._seen_columns:
+                    raise self._not_held(window, "another run has changed the folder's columns")
+                with suppress(Fenced):
+                    self._job.move(newest, replace(newest, columns=ours))
+        super().hold(window, redo=redo)
+
+    def close(self) -> None:
+        """Close the job's manifests too."""
+        super().close()
+        self._job.close()
+
+
+# A running driver may take the next manifest's number, or purge one while it is being read.
+_RACES_MAX = 100
+_UNPUBLISHED = "it holds a window that is not published yet"
+
+
+def despite_driver(step: Callable[[], _Answer]) -> _Answer:
+    """Repeat a step that lost a race with the running pipeline."""
+    for _ in range(_RACES_MAX):
+        with suppress(Fenced):
+            return step()
+    return step()
+
+
+class RedoRun(SinkRun):
+    """A redo of past windows. It shares the manifests with the pipeline, which may be running.
+
+    Its staged folders lie apart and have the redo's number. After the exchange they contain the
+    old files, which the next redo deletes.
+    """
+
+    def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
+        super().__init__(tree, places, *others)
+        self._apart, context = replace(places, is_redo=True), self._context
+        self._staging = Staging(tree, self._apart, self._settings, context.sink, context.run_id)
+        self._staging.number = context.redo
+        # Listing every folder is slow. Doing it for each attempt loses all races to a busy driver.
+        self._joined: list[layout.PublishedFile] | None = None
+        self._own_manifest: int | None = None
+        self._checked_files: Sequence[tuple[str, int]] = ()
+
+    def _newest(self) -> Manifest | None:
+        return despite_driver(super()._newest)
+
+    def stored_rows(self, window_id: int) -> StoredRows:
+        """Implement `Sink.stored_rows`."""
+        if despite_driver(self._committing.is_stalled):
+            return StoredRows(None, (), _UNPUBLISHED, "Run the pipeline first.")
+        if obstacle := self._obstacle(window_id):
+            return StoredRows(None, (), *obstacle)
+        folder, total = self._places.window(window_id), 0
+        header = self._settings.format == "csv" and self._settings.is_enabled("header")
+        recorded = self._recorded_columns()
+        schema = FolderColumns.from_json(recorded).schema if recorded else None
+        columns = () if schema is None else (*schema.names, *self._settings.partition_by)
+        for name, _ in walk(self._tree, folder):
+            if (count := row_counter(self._settings, name)) is None:
+                return StoredRows(None, columns)
+            with self._tree.open(layout.join_path(folder, name)) as stream:
+                total += count(stream) - header
+        return StoredRows(total, columns)
+
+    def _obstacle(self, window_id: int) -> tuple[str, str] | None:
+        if self._joined is None:  # Windows come in ascending order.
+            self._joined = joined_files(self._tree, self._places, layout.WINDOWS, window_id)
+        if joined := next((f for f in self._joined if f.first <= window_id <= f.last), None):
+            reason = f"a roll-up has joined it with other windows in {joined.path}"
+            return reason, f"Choose windows after {joined.last}."
+        folder = self._places.window(window_id).rpartition("/")[2]
+        for path, _ in walk(self._tree, self._places.path, folder):
+            if layout.published_file(layout.WINDOWS, path) is None:
+                return f"the sink did not write the file {path}", "Move that file away."
+        return None
+
+    def prepare(self, schema: pyarrow.Schema) -> None:
+        """Also check that the file system can exchange folders."""
+        super().prepare(schema)
+        for folder in (self._apart.staging, self._apart.staged()):
+            self._tree.make(folder)
+        self._probe_exchange()
+
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        self._columns = None
+        staged, columns = super()._write(window, frame)
+        # The names show whether the exchange has been made, so each attempt needs its own.
+        return self._staging.as_replacement(staged, window.id, f"-{uuid4().hex[:8]}"), columns
+
+    def replace_rows(self, window: Window) -> None:
+        """Create the next manifest, and exchange the window's folder."""
+        if evidence := despite_driver(lambda: self._commit(window)):
+            raise self._fenced(evidence)
+        despite_driver(self._committing.settle)
+        self._staging.sweep(self._context.redo, ())
+
+    def _commit(self, window: Window) -> str | None:
+        """Return why this redo is fenced, if it is. Raises Fenced only for a lost race."""
+        assert self._staged is not None, "stage() comes first"
+        context, (_, staged, columns) = self._context, self._staged
+        # With all manifests carried out, the folder cannot change without another manifest.
+        if (newest := self._committing.wait_until_published()) is None:
+            raise self._not_held(window, _UNPUBLISHED)
+        if newest.redo > context.redo:
+            return f"its redo {newest.redo} has reached sink {context.sink}"
+        if not window.is_in(held := newest.ledgers.get(context.sink), self._identity):
+            return self._at(held)
+        # A roll-up of this window takes files from its folder, and their names never come back.
+        files = walk(self._tree, self._places.window(window.id))
+        if newest.number != self._own_manifest and not (files and files == self._checked_files):
+            self._joined = None
+        self._checked_files = files
+        if obstacle := self._obstacle(window.id):
+            raise self._taken(f"window {window.id} cannot be replaced: {obstacle[0]}", obstacle[1])
+        self._check_staged(window, newest)
+        moved = Manifest(0, context.pipeline, context.sink, newest.ledgers, staged, replaces=True)
+        moved = replace(moved, columns=columns.to_json(), past_window=window.id, redo=context.redo)
+        # After any other error the manifest may exist, so its files must stay.
+        kept, self._staged, self.row_count = self._staged, None, staged.rows
+        try:
+            self._own_manifest = self._manifests.move(newest, moved).number
+        except Fenced:
+            self._staged = kept
+            raise
+        return None
