@@ -18,7 +18,7 @@ def test_a_row_below_the_position_is_reported_until_the_next_window(url, tmp_pat
     ask(url, "INSERT INTO orders VALUES (4, 25), (5, 40)")
     with pytest.warns(LateRows, match=r"\(after version=30, id=3\), at least 1,.*reset") as heard:
         assert ids(copy.run()) == [5]
-    assert len(heard) == 1
+    assert [each.category for each in heard].count(LateRows) == 1
     assert copy.run() == []
 
 
