@@ -1,15 +1,12 @@
-"""Tells the format of a folder's files from their names, for `windowed copy`."""
+"""Tells from the names of its files what a folder holds."""
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping
-from contextlib import closing
-from typing import Any
 
-from connectors.files.filesystems.base import ALL_FILES, compile_pattern
+from connectors.files.filesystems.base import ALL_FILES, FileSystem, compile_pattern
 from connectors.files.planning.rotation import name_of, unrotated
-from connectors.files.settings import filesystem_at
+from connectors.files.settings import without_desktop_files
 
 _SUFFIXES = {
     "csv": (".csv", ".tsv", ".psv"),
@@ -20,24 +17,20 @@ _SUFFIXES = {
     "lines": (".log", ".txt"),
 }
 _FORMATS = {suffix: name for name, suffixes in _SUFFIXES.items() for suffix in suffixes}
-_DESKTOP_FILES = ("thumbs.db", "desktop.ini", "~$")
 _DELTA_FILES = (f"_delta_log/{0:020}.json", "_delta_log/_last_checkpoint")
 
 
-def formats_in(path: str, options: Mapping[str, Any], name: str) -> dict[str | None, str]:
-    """Return a file of each format that a FileInput with these options sees. None is unknown."""
-    pattern = compile_pattern(options.get("pattern", ALL_FILES))
-    with closing(filesystem_at(path, *map(options.get, ("storage", "storage_options")))) as folder:
-        paths = [seen.path for seen in folder.walk(pattern, name).files.values()]
-    names = ((name_of(path.lower()), path) for path in sorted(paths, reverse=True))
-    return {_format(name): path for name, path in names if not name.startswith(_DESKTOP_FILES)}
+def formats_in(folder: FileSystem, glob: str | None, name: str) -> dict[str | None, str]:
+    """Return a file of each format that this pattern selects. None is an unknown format."""
+    pattern = without_desktop_files(compile_pattern(ALL_FILES if glob is None else glob))
+    paths = [seen.path for seen in folder.walk(pattern, name).files.values()]
+    return {_format(path): path for path in sorted(paths, reverse=True)}
 
 
-def _format(name: str) -> str | None:
-    return _FORMATS.get(posixpath.splitext(unrotated(name))[1])
+def _format(path: str) -> str | None:
+    return _FORMATS.get(posixpath.splitext(unrotated(name_of(path.lower())))[1])
 
 
-def is_delta_table(path: str, options: Mapping[str, Any], name: str) -> bool:
+def is_delta_table(folder: FileSystem, name: str) -> bool:
     """Tell whether the folder is a Delta table, whose files also hold rows that were deleted."""
-    with closing(filesystem_at(path, *map(options.get, ("storage", "storage_options")))) as folder:
-        return any(folder.status(each, name) for each in _DELTA_FILES)
+    return any(folder.status(each, name) for each in _DELTA_FILES)

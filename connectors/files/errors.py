@@ -12,7 +12,7 @@ KitError
 ├── NotText          FI9  a file is binary, or is compressed and damaged
 └── NotRemoved       FI20 a committed file cannot be deleted or moved
 
-NothingMatches, FileInDoubt, FileIncomplete, FileKept and InvalidText are warnings.
+The classes without a code are warnings.
 """
 
 from __future__ import annotations
@@ -112,6 +112,10 @@ class NotRemoved(KitError):
 
 class FileKept(UserWarning):
     """`on_committed` leaves a file in the folder. The message says why."""
+
+
+class WriterUnknown(UserWarning):
+    """`on_committed` cannot tell a complete file from a stalled upload."""
 
 
 class FileInDoubt(UserWarning):

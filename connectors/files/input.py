@@ -12,6 +12,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from connectors.files.detection import is_delta_table
 from connectors.files.errors import (
     FileInDoubt,
     FileRewritten,
@@ -116,8 +117,8 @@ class FileInput(Input):
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
             a file that is read whole. Default: 64 MiB.
         max_files_per_window: The most files that a window reads. Default: 1000.
-        quiet_s: Seconds without a write before an unterminated last line is read. It does not apply
-            in a bucket. Default: 2.
+        quiet_s: Seconds without a write before an unterminated last line is read, or
+            `on_committed` removes a file. It does not apply in a bucket. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
         reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
             chooses by the size of the window and the kind of session.
@@ -468,6 +469,14 @@ class FileInput(Input):
         return plan
 
     def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
+        folder, is_first = self._settings.folder, not self._index.files
+        if is_first and self._format.name == "parquet" and is_delta_table(folder, self._name):
+            text = (
+                f"{folder.location} is a Delta table. Its files also hold deleted rows, and updates"
+                " and compaction repeat rows. Read it with Spark's readStream, and write with"
+                " exactly_once."
+            )
+            self._notices.give(FileInDoubt, "_delta_log", text)
         for piece in pieces if self._index.entries else ():
             if piece.start == 0 and _REWRITTEN.search(path := printable(piece.path)):
                 text = (

@@ -83,8 +83,12 @@ class Settings:
         if self.folder.has_objects:  # an object is complete as soon as it is listed
             object.__setattr__(self, "quiet_s", 0.0)
         if isinstance(self.format, TypedFormat):
-            narrowed = re.compile(_NO_DESKTOP_FILE + self.pattern.pattern, self.pattern.flags)
-            object.__setattr__(self, "pattern", narrowed)
+            object.__setattr__(self, "pattern", without_desktop_files(self.pattern))
+
+
+def without_desktop_files(pattern: re.Pattern[str]) -> re.Pattern[str]:
+    """Narrow a pattern so that it selects no file such as `Thumbs.db`."""
+    return re.compile(_NO_DESKTOP_FILE + pattern.pattern, pattern.flags)
 
 
 def utc_now() -> datetime:

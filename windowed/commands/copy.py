@@ -195,16 +195,17 @@ def _logged_format(place: str, name: str) -> str | None:
 
 def _with_format(source: Call, name: str, logged: str | None) -> Call:
     from connectors.files.detection import formats_in, is_delta_table
+    from connectors.files.settings import filesystem_at
 
     (folder,), options = source.arguments, source.options
-    if not logged and is_delta_table(folder, options, name):
-        raise ends.lake_as_source(folder)
-    # FileInput warns of this only in its first run.
-    expects_files = logged and "pattern" in options and "on_committed" not in options
-    if expects_files and not formats_in(folder, options, name):
-        tell(f"Warning: no file matches {options['pattern']!r}. If one should, correct the source.")
-    known = options.get("format", logged)
-    found = {known: ""} if known else formats_in(folder, options, name)
+    glob, known = options.get("pattern"), options.get("format", logged)
+    with closing(filesystem_at(folder, *map(options.get, ("storage", "storage_options")))) as place:
+        if not logged and is_delta_table(place, name):
+            raise ends.lake_as_source(folder)
+        # FileInput warns of this only in its first run, but a command is typed anew each time.
+        if logged and glob and "on_committed" not in options and not formats_in(place, glob, name):
+            tell(f"Warning: no file matches {glob!r}. If one should, correct the source.")
+        found = {known: ""} if known else formats_in(place, glob, name)
     if len(found) == 1 and None not in found:
         return replace(source, options={"format": next(iter(found)), **options})
     files = " and ".join(sorted(found.values()))

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import filecmp
 import glob
 import itertools
 import os
 import posixpath
 import shutil
+import signal
 import stat
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,6 +21,7 @@ from typing import Any
 from connectors.files.filesystems.base import ALL_FILES, FileSystem, OpenFile, compile_pattern
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.filesystems.local import status_at
+from connectors.files.filesystems.watching import is_local
 from windowlog.access.hdfs_path import hdfs_path, inside, is_hdfs
 from windowlog.access.urls import refuse_url, shown_place
 from windowlog.access.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
@@ -41,8 +45,12 @@ class Remover(ABC):
         """Tell whether the file is in the folder only through a symbolic link."""
         return False
 
+    def has_writer(self, file: OpenFile) -> bool | None:
+        """Tell whether anyone has the file open for writing. Return None if that is not known."""
+        return file.is_written()
+
     def open_for_writing(self) -> set[str]:
-        """Return the relative paths that have a writer of which `OpenFile` does not know."""
+        """Return the relative paths whose writer can be seen where `has_writer` has no answer."""
         return set()
 
 
@@ -129,6 +137,25 @@ class LocalRemover(Remover):
         """The input's folder itself may be a link."""
         direct = os.path.join(os.path.realpath(self._folder), file.path)
         return os.path.realpath(direct) != direct
+
+    def has_writer(self, file: OpenFile) -> bool | None:
+        """Try a read lease, which Linux refuses if there is a writer, even in another container.
+
+        Only the file's owner and processes with CAP_LEASE may ask.
+        """
+        if sys.platform == "linux":
+            with suppress(OSError), open(file.address, "rb") as probe:
+                if not is_local(os.fsencode(file.address)):
+                    return None
+                # A writer that arrives now would end this process with SIGIO. SIGURG is ignored.
+                fcntl.fcntl(probe, fcntl.F_SETSIG, signal.SIGURG)
+                try:
+                    fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+                except BlockingIOError:
+                    return True
+                fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+                return False
+        return None
 
     def open_for_writing(self) -> set[str]:
         """Ask Linux, which shows the descriptors of this user's processes on this machine."""

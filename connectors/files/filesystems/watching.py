@@ -57,7 +57,8 @@ def _call(function: str, *arguments: object) -> int:
     return result
 
 
-def _is_local(folder: bytes) -> bool:
+def is_local(folder: bytes) -> bool:
+    """Tell whether Linux sees every write to this path, which it does not on a network mount."""
     found = (ctypes.c_ulong * 32)()  # room for a struct statfs, which begins with the type
     _call("statfs", folder, found)
     return found[0] in _LOCAL_TYPES
@@ -97,7 +98,7 @@ class Watcher:
             path = os.path.join(os.fsencode(self._root), folder)
             try:
                 folders[events.add(path)] = folder
-                complete = complete and _is_local(path)
+                complete = complete and is_local(path)
             except (FileNotFoundError, NotADirectoryError):
                 complete = False  # deleted since the listing
         events.expect(folders)

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 
-from connectors.files.errors import FileKept, Notices, NotRemoved, logger
+from connectors.files.errors import FileKept, Notices, NotRemoved, WriterUnknown, logger
 from connectors.files.filesystems.base import FileId, OpenFile
 from connectors.files.filesystems.locator import Locator
 from connectors.files.filesystems.removers import Remover
@@ -35,6 +35,8 @@ from windowlog.values import Json
 
 # A file that is never finished must not keep the log from being purged.
 UNFINISHED_WINDOWS_MAX = 10_000
+# A shorter `quiet_s` does not outlast an ordinary stall of an upload.
+_STALL_S = 60
 _NO_RECORD = "it gave no record: its lines were left out"
 
 
@@ -163,7 +165,17 @@ class Cleanup:
         if not self._tails.quiet(piece.file, 0, size, mtime_ns):
             self.waiting.append(printable(file.path))
             return False
-        return not file.is_written() and file.path not in written()
+        if (has_writer := self._remover.has_writer(file)) is not None:
+            return not has_writer
+        if 0 < self._tails.quiet_s < _STALL_S:
+            text = (
+                f"this process cannot see whether {printable(file.path)} is still being written. If"
+                f" an upload stalls for {self._tails.quiet_s:g} s, on_committed removes it and its"
+                " rest is never read. Pass quiet_s=0 if files are renamed into place when they are"
+                " complete, or else a time that outlasts any stall, such as quiet_s=600."
+            )
+            self._notices.give(WriterUnknown, "", text)
+        return file.path not in written()
 
     def _remove(self, file: OpenFile, progress: _Progress, index: Index, locator: Locator) -> None:
         if locator.status(file.path) != file.status:

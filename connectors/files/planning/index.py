@@ -337,6 +337,8 @@ class Index:
         gap: Describes where plans are missing. The index is unusable if this is set.
         moved: Maps new ids to stored ones, for moves that no plan or saved index has yet.
         empty: Maps paths that were listed empty to the time after which their rotations are new.
+        excluded_ns: The newest time of a rotation that lay outside the pattern when reading began.
+            It is 0 until then, and only decides about warnings.
     """
 
     entries: Entries = field(default_factory=Entries)
@@ -346,6 +348,7 @@ class Index:
     archive: Archive = field(default_factory=Archive)
     moved: dict[FileId, FileId] = field(default_factory=dict)
     empty: dict[str, int] = field(default_factory=dict)
+    excluded_ns: int = 0
     _copies: dict[FileId, dict[FileId, Entry]] = field(default_factory=dict)
     _not_archived: set[FileId] = field(default_factory=set)
     _known: tuple[Tree, dict[FileId, FileId]] | None = field(default=None, compare=False)
@@ -449,6 +452,7 @@ class Index:
             self.entries.clear()
             self.moved.clear()
             self.empty.clear()
+            self.excluded_ns = 0
             self.archive = Archive()
             self.gap = None
         for file_id in reset["drop"]:
@@ -526,6 +530,7 @@ class Index:
             "bytes": self.bytes,
             "entries": entries_to_json(self.entries.active.items()),
             "empty": self.empty,
+            "excluded_ns": self.excluded_ns,
         }
         text = json.dumps(body, separators=(",", ":")).encode("ascii")
         return zlib.compress(text, 1) + packed + self.archive.encode()
@@ -544,8 +549,8 @@ class Index:
                     raise zlib.error("truncated stream")
                 entries = Entries(_entries_from_json(body["entries"]), rest[:length])
                 archive = Archive.decode(rest[length:])
-                empty = body.get("empty", {})
-                return cls(entries, body["files"], body["bytes"], archive=archive, empty=empty)
+                optional = {key: body[key] for key in ("empty", "excluded_ns") if key in body}
+                return cls(entries, body["files"], body["bytes"], archive=archive, **optional)
         except (zlib.error, ValueError, KeyError, TypeError, OSError) as error:
             where = f"file index of input {name}"
             raise RecordTorn(name=where, expected="an index of files", found=error) from error

@@ -186,6 +186,7 @@ class _BatchMatcher:
         if self._unknown:
             self._find_copies(wanted)
             self._find_doubts(wanted)
+        self._tell_excluded(self._unknown - wanted, selects)
 
     def _match_objects(self, wanted: set[FileId]) -> None:
         """Match the unknown objects that have the key of one that was read."""
@@ -412,6 +413,23 @@ class _BatchMatcher:
         self._index.empty = {log: time for log, time in since.items() if log in in_use}
         return found
 
+    def _tell_excluded(self, unread: set[FileId], selects: Callable[[str], object]) -> None:
+        """Warn of the other rotations outside the pattern, unless they predate the first window."""
+        files = {i: self._listed[i] for i in unread if selects(unrotated(self._listed[i].path))}
+        index = self._index
+        if not index.excluded_ns and (index.entries or self._unknown - unread):
+            index.excluded_ns = max([1, *(seen.mtime_ns for seen in files.values())])
+        for file_id, seen in files.items():
+            # A compressed file has no content while it is incomplete.
+            found = self._content(file_id) if seen.mtime_ns > index.excluded_ns else None
+            if found and found.size:
+                text = (
+                    f"{printable(seen.path)} is not read, because pattern= selects only its earlier"
+                    f" name, {printable(unrotated(seen.path))}. To read it, add * to the end of the"
+                    " pattern. Otherwise move it out of the folder."
+                )
+                self._notices.give(FileInDoubt, seen.path, text)
+
     # Copies
 
     def _find_copies(self, wanted: set[FileId]) -> None:
@@ -492,11 +510,17 @@ class _BatchMatcher:
             undecided = any(self._must_wait_or_ask(old, new, content) for old in olds)
             if undecided or self._awaits_rename(new, begun):
                 continue
+            replaces = any(map(self._has_just_gone, olds))
             if new in self._prefixed:
                 self._tell_read(new, f"begins with all of {printable(self._prefixed[new])}")
             elif (twin := read.get((content.size, content.tail))) is not None:
-                loud = content.size >= DISTINCT_BYTES or twin == path
+                loud = content.size >= DISTINCT_BYTES or twin == path or replaces
                 self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
+            elif replaces:
+                self._tell_replaced(new)
+
+    def _has_just_gone(self, old: FileId) -> bool:
+        return not self._entries[old].missed and self._locator.find(old) is None
 
     def _awaits_rename(self, new: FileId, begun: dict[str, Entry]) -> bool:
         """Wait for a file such as `a.log.tmp` that extends `a.log` and may soon replace it."""
@@ -551,6 +575,15 @@ class _BatchMatcher:
             " pattern=."
         )
         self._notices.give(FileInDoubt, path, text, loud=loud)
+
+    def _tell_replaced(self, new: FileId) -> None:
+        path = printable(self._listed[new].path)
+        text = (
+            f"{path} has replaced a file that was read, and is read from its beginning. If it is an"
+            " edited version, its records are repeated unless the sink upserts by key. Give each"
+            " delivery its own name, and keep rotated logs in the folder."
+        )
+        self._notices.give(FileInDoubt, path, text)
 
     # Reading
 

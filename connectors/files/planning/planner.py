@@ -157,7 +157,7 @@ class Tails:
     """
 
     def __init__(self, quiet_s: float, *, take: bool, clock: Callable[[], datetime]) -> None:
-        self._quiet_s = quiet_s
+        self.quiet_s = quiet_s
         self._take = take
         self._clock = clock
         self._since: dict[FileId, tuple[_State, float]] = {}
@@ -186,15 +186,15 @@ class Tails:
         Observation is needed because an mtime in the future would keep the file from being quiet.
         """
         now_s = self._now_s()
-        if now_s - mtime_ns / 1e9 >= self._quiet_s:
+        if now_s - mtime_ns / 1e9 >= self.quiet_s:
             return True
         known = self._since.get(file_id)
         if known is None or known[0] != (start, size, mtime_ns):
-            return self._quiet_s <= 0
+            return self.quiet_s <= 0
         if now_s < known[1]:
             self._since[file_id] = known[0], now_s
             return False
-        return now_s - known[1] >= self._quiet_s
+        return now_s - known[1] >= self.quiet_s
 
     def keep(self, ids: Container[FileId]) -> None:
         """Forget all files but these."""

@@ -74,6 +74,7 @@ def test_a_new_file_that_gets_the_inode_of_a_deleted_one_is_read(any_world: Worl
     pytest.skip("absent: a file system that reuses inodes")
 
 
+@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_a_new_file_with_the_name_and_size_of_a_deleted_one_is_read(any_world: World) -> None:
     """With its inode and time, too."""
     old = any_world.write("a.txt", "old words\n")

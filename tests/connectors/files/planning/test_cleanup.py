@@ -10,7 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from connectors import FileInput
-from connectors.files.errors import FileKept, NotRemoved
+from connectors.files.errors import FileKept, NotRemoved, WriterUnknown
 from connectors.files.filesystems import local as local_filesystem
 from connectors.files.filesystems import removers
 from connectors.files.planning import cleanup
@@ -184,7 +184,28 @@ def test_a_file_stays_until_it_is_quiet(job):
     assert contents() == {}
 
 
-def test_a_file_stays_while_a_stalled_writer_has_it_open(job):
+@pytest.mark.parametrize(
+    ("is_local", "quiet_s", "count"), [(False, 2, 1), (False, 0, 0), (False, 600, 0), (True, 2, 0)]
+)
+def test_a_short_wait_for_unseen_writers_is_reported_once(
+    job, monkeypatch, recwarn, is_local, quiet_s, count
+):
+    monkeypatch.setattr(removers, "is_local", lambda _: is_local)
+    deliver("b.txt", "3\n")
+    for name in contents():
+        os.utime(f"in/{name}", (10**9, 10**9))
+    job.input["quiet_s"] = quiet_s
+    assert job.run() == ["1", "2", "3"]
+    assert contents() == {}
+    assert [each.category for each in recwarn].count(WriterUnknown) == count
+
+
+@pytest.mark.parametrize("place", ["another container", "a network mount"])
+def test_a_file_stays_while_a_stalled_writer_has_it_open(job, place, monkeypatch):
+    if place == "another container":
+        monkeypatch.setattr(removers.LocalRemover, "open_for_writing", lambda _: set())
+    else:
+        monkeypatch.setattr(removers, "is_local", lambda _: False)
     with open("in/a.txt", "a") as writer:
         job.run()
         writer.write("3\n")

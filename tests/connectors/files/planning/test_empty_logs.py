@@ -4,6 +4,8 @@ import gzip
 
 import pytest
 
+from connectors.files.errors import FileInDoubt
+
 
 @pytest.fixture
 def world(make_world):
@@ -33,7 +35,7 @@ def test_a_log_that_was_filled_and_rotated_between_runs_is_read_once(world, name
 
 
 def test_other_files_outside_the_pattern_stay_excluded(world):
-    for name in ("app.log.bak", "other.log.1"):
+    for name in ("app.log.bak", "other.txt.1"):
         world.write(name, "one\n")
     assert world.values() == []
 
@@ -43,3 +45,21 @@ def test_a_reset_to_the_end_skips_such_a_rotation(world):
     world.run.reset("end")
     world.restart()
     assert world.values() == []
+
+
+def test_a_log_that_was_rotated_before_any_run_saw_it_is_reported(world):
+    world.write("other.log.1", "one\n")
+    with pytest.warns(FileInDoubt, match=r"other\.log\.1 is not read.*add \*"):
+        assert world.values() == []
+    world.restart(pattern="*.log*")
+    assert world.values() == ["old", "one"]
+
+
+def test_a_job_that_has_only_ever_found_an_empty_log_is_told_of_its_rotation(make_world):
+    world = make_world(pattern="*.log")
+    world.write("app.log", "")
+    assert world.values() == []
+    world.run.stop().start()
+    world.write("app.log.1", "one\n")
+    with pytest.warns(FileInDoubt, match=r"app\.log\.1 is not read"):
+        assert world.values() == []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import shutil
+import subprocess
 
 import pytest
 
@@ -113,7 +114,18 @@ def test_a_rotated_log_whose_old_file_is_gone_is_read_from_its_beginning(
     any_world.write("log", _text(LONG))
     any_world.run.drain()
     _replace(any_world, "log", _text(new))
-    assert any_world.values() == new
+    with pytest.warns(FileInDoubt, match="log has replaced a file that was read"):
+        assert any_world.values() == new
+
+
+@pytest.mark.parametrize("lines", [LONG[:3], LONG])
+def test_a_file_that_sed_has_edited_is_not_repeated_silently(world, lines):
+    path = world.write("log", _text(lines))
+    world.run.drain()
+    world.run.stop().start()
+    subprocess.run(["sed", "-i", "s/line/entry/", path], check=True)
+    with pytest.warns(FileInDoubt, match="edited version, its records are repeated"):
+        assert len(world.values()) == len(lines)
 
 
 def test_a_new_log_that_begins_like_the_one_renamed_is_read_from_its_beginning(
@@ -165,6 +177,7 @@ def test_a_copy_of_a_file_with_an_unread_rest_is_gone_on_with(
     assert world.values() == []
 
 
+@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_an_unread_rest_can_be_given_up_when_another_file_has_its_path(
     make_world: MakeWorld,
 ) -> None:
@@ -180,6 +193,7 @@ def test_an_unread_rest_can_be_given_up_when_another_file_has_its_path(
     assert world.values() == ["new"]
 
 
+@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_of_several_old_files_of_a_path_any_counts(world: World) -> None:
     """A file was rotated away, and then an older one was put back."""
     world.write("a.txt", "one\n")
