@@ -7,6 +7,7 @@ import os
 import secrets
 import signal
 import sys
+import warnings
 import zlib
 from collections import Counter
 from collections.abc import Generator, Iterator
@@ -413,3 +414,18 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section(f"{sum(reasons.values())} skipped")
     for reason, count in sorted(reasons.items()):
         terminalreporter.write_line(f"{count:5}  {reason.removeprefix('Skipped: ')}")
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _recorded_warnings_leave_out_sockets():
+    """`pytest.warns` overrides setup.cfg, and would count an earlier test's Kafka sockets."""
+    usual = pytest.WarningsRecorder.__enter__
+
+    def enter(recorder):
+        usual(recorder)
+        warnings.filterwarnings("ignore", "unclosed <(socket|ssl)", ResourceWarning)
+        return recorder
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pytest.WarningsRecorder, "__enter__", enter)
+        yield
