@@ -29,9 +29,8 @@ from windowed.spark.frames import (
 )
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
-from windowlog.access.spark import session_zone
 from windowlog.access.spark_casts import collected
-from windowlog.contracts import Sink, SinkContext, StateContext, has_fitting_preflight
+from windowlog.contracts import Sink, StateContext, has_fitting_preflight
 from windowlog.errors import KitError
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
@@ -223,11 +222,10 @@ class PipelineCheck:
 
     def _open_sinks(self) -> None:
         parts, spark, reached = self._parts, self._loop.spark, {}
-        ids, zone = (parts.log.header.log_id, self._loop.run_id), session_zone(spark)
         for name, sink in parts.sinks.items():
             with self._about(f"sink {name}"):
-                context = SinkContext(parts.pipeline, name, *ids, observes=True, spark=spark)
-                sink.open(replace(context, inputs=parts.inputs, time_zone=zone))
+                alone = replace(parts, sinks={name: sink})
+                lifecycle.open_sinks(alone, self._loop.run_id, spark, observes=True)
                 sink.held()
                 sink.target()
                 sink.idle()
@@ -249,10 +247,15 @@ class PipelineCheck:
 
     def _read_facts(self) -> Facts:
         parts = self._parts
-        try:
+        with self._using_sinks():
             return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+    @contextmanager
+    def _using_sinks(self) -> Iterator[None]:
+        try:
+            yield
         finally:
-            for sink in parts.sinks.values():
+            for sink in self._parts.sinks.values():
                 sink.idle()  # A running job needs its database file back.
 
     def _decide(self) -> Facts | None:
@@ -263,8 +266,8 @@ class PipelineCheck:
         decision = decide(facts)
         if not decision.refused:
             lifecycle.warn_of_existing_rows(parts, facts)
-            if (redo := parts.log.redos.newest()[1]) is not None:
-                self._findings.add("warning", lifecycle.unfinished_text(parts, redo))
+            with self._using_sinks():
+                lifecycle.warn_of_redos(parts)
             self._loop.open_state(facts)
             return facts
         if len(parts.sinks) < len(self._all.sinks):

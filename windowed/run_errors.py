@@ -111,7 +111,7 @@ class RedoInterrupted(KitError):
 
 
 class RedoUnfinished(UserWarning):
-    """A redo of past windows is still running or was interrupted."""
+    """A redo of past windows is still running, was interrupted, or is missing in a sink."""
 
 
 class NotDeterministic(UserWarning):

@@ -97,14 +97,23 @@ def takes_input_rows(sink: Sink) -> bool:
 
     An inherited `takes_arrow` is not enough, since the subclass's `stage` may need a DataFrame.
     """
-    own = sink.__wrapped__ if isinstance(sink, _Adapter) else sink
-    return sink.takes_arrow and not _bypasses(type(own), "takes_arrow", ("stage",))
+    return sink.takes_arrow and not _bypasses(_own_class(sink), "takes_arrow", ("stage",))
 
 
 def has_fitting_preflight(sink: Sink) -> bool:
     """Tell whether `preflight` can judge the rows, which a subclass's `stage` may change."""
-    own = sink.__wrapped__ if isinstance(sink, _Adapter) else sink
-    return not _bypasses(type(own), "preflight", ("prepare", "stage"))
+    return not _bypasses(_own_class(sink), "preflight", ("prepare", "stage"))
+
+
+def bypassed_hold(sink: Sink) -> str | None:
+    """Say so if a redo would leave out what a subclass does in its `hold`."""
+    if _bypasses(_own_class(sink), "replace_rows", ("hold",)):
+        return f"{_own_class(sink).__name__} overrides hold() and must override replace_rows() too"
+    return None
+
+
+def _own_class(sink: Sink) -> type:
+    return type(sink.__wrapped__ if isinstance(sink, _Adapter) else sink)
 
 
 class _Adapter:

@@ -17,6 +17,7 @@ from windowlog.contracts import Storage
 from windowlog.errors import LogUnusable, RecordTorn
 from windowlog.values import Json, Skip
 from windowlog.window import Draft, Window, from_json, to_json
+from windowlog.wiring import SinkIdentity
 
 REDO_KIND = "redo"
 _END = 1
@@ -34,6 +35,10 @@ class Redo:
     def span(self) -> str:
         """The windows as the command takes them, such as `3..7`."""
         return f"{self.windows[0].id}..{self.windows[-1].id}"
+
+    def reaches(self, window: Window, sink: str, identity: SinkIdentity) -> bool:
+        """Tell whether it replaces this window in this sink."""
+        return window.sinks.get(sink) == identity or sink in self.included
 
     def encode(self, run_id: str) -> bytes:
         """Return the bytes of its record."""
@@ -58,15 +63,26 @@ class Redos:
         number = max(found, default=0)
         if not number or _END in found[number]:
             return number, None
-        name = records.record_name(number)
+        return number, self._redo(number)
+
+    def finished(self, numbers: range) -> list[Redo]:
+        """Return those of these redos that were neither interrupted nor abandoned."""
+        found = self._listed() if numbers else {}
+        ended = [number for number in numbers if _END in found.get(number, ())]
+        return [self._redo(n) for n in ended if self._body(n, _END)["outcome"] == "finished"]
+
+    def _redo(self, number: int) -> Redo:
+        body = self._body(number)
+        return Redo(number, tuple(map(_from_json, body["windows"])), tuple(body["included"]))
+
+    def _body(self, number: int, attempt: int = 0) -> Any:
+        name = records.record_name(number, attempt)
         data = self._records.read(name)
         try:
-            body = codec.decode(data, kind=REDO_KIND, record_id=number, name=name)
+            return codec.decode(data, kind=REDO_KIND, record_id=number, name=name)
         except RecordTorn as torn:
             remedy = "Restore that record from a backup, or move it away and repeat the redo."
             raise LogUnusable(where=self._records.describe(), reason=torn, remedy=remedy) from torn
-        windows = tuple(map(_from_json, body["windows"]))
-        return number, Redo(number, windows, tuple(body["included"]))
 
     def begin(self, redo: Redo, run_id: str) -> bool:
         """Log a redo durably. Return False if another process has taken its number."""

@@ -36,6 +36,7 @@ from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
 from windowlog.contracts import InputContext
 from windowlog.errors import Fenced, KitError, RecordingLost
+from windowlog.redaction import in_message
 from windowlog.values import Plan
 from windowlog.window import Draft
 from windowlog.wiring import Adoption
@@ -159,11 +160,17 @@ def locate(locator: str) -> Pipeline:
     Raises:
         NotLocated: There is no such pipeline. The kit's own errors pass through unchanged.
     """
-    return locate_with_module(locator)[0]
+    return _find(locator)[0]
 
 
 def locate_with_module(locator: str) -> tuple[Pipeline, ModuleType]:
-    """Return the pipeline as `locate` does, and the module that has it."""
+    """Return the pipeline, whose messages now name it by this locator, and its module."""
+    pipeline, module = _find(locator)
+    pipeline._locator = pipeline._locator or str(in_message(locator))
+    return pipeline, module
+
+
+def _find(locator: str) -> tuple[Pipeline, ModuleType]:
     place, colon, words = locator.partition(":")
     if not colon and place.endswith(".py"):
         with only_looked_at():
@@ -328,9 +335,9 @@ class Opened:
 
 
 @contextmanager
-def exclusive_parts(locator: str) -> Iterator[Parts]:
+def exclusive_parts(locator: str, loaded: Pipeline | None = None) -> Iterator[Parts]:
     """Load a pipeline, reserve its parts for this command, and close them at the end."""
-    pipeline = locate(locator)
+    pipeline = loaded or locate(locator)
     is_copy = pipeline.transform is None
     parts = replace(pipeline.parts, locator=locator, locator_note=folder_note(), is_copy=is_copy)
     with parts.exclusively():

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from windowed.commands._common import Locator, SparkChoice, locate, session_for
-from windowlog.redaction import in_message
+from windowed.commands._common import Locator, SparkChoice, locate_with_module, session_for
 
 
 def check(pipeline: Locator, spark: SparkChoice = None) -> None:
@@ -13,8 +12,7 @@ def check(pipeline: Locator, spark: SparkChoice = None) -> None:
 
     All findings are printed at once. The exit status is 1 if any is an error, and otherwise 0.
     """
-    found = locate(pipeline)
-    found._locator = found._locator or str(in_message(pipeline))
+    found, _ = locate_with_module(pipeline)
     findings = found.check(session_for(found, spark))
     typer.echo(findings)
     if not findings.ok:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 from uuid import uuid4
@@ -18,13 +17,13 @@ from windowed.commands._common import (
     SparkChoice,
     carry_out,
     command_words,
+    exclusive_parts,
     locate,
     refuse,
     session_for,
 )
-from windowed.components import close_quietly
 from windowed.engine.redo import Change, Redoer, Surveyed, check_supported
-from windowed.pipeline import Pipeline, folder_note
+from windowed.pipeline import Pipeline
 from windowed.progress import count_text
 from windowlog.access.spark import session_zone
 from windowlog.errors import tell
@@ -69,25 +68,18 @@ def redo(
         "redo", pipeline, windows, include=include, allow_gaps=allow_gaps, **choices
     )
     wanted, found = _range(windows, words), locate(pipeline)
-    parts = replace(found.parts, locator=pipeline, locator_note=folder_note())
-    parts = replace(parts, is_copy=found.transform is None)
-    if unknown := sorted(set(include or ()) - parts.sinks.keys()):
-        known = ", ".join(parts.sinks)
+    if unknown := sorted(set(include or ()) - found.sinks.keys()):
+        known = ", ".join(found.sinks)
         raise refuse(words, f"there is no sink {unknown[0]}", f"Pass one of: {known}.")
-    with parts.exclusively(), parts.retry.applied():
-        try:
-            if abandon:
-                proposal = _abandonment(parts, wanted, words)
-            else:
-                check_supported(parts, wanted)
-                session = _session(found, spark)
-                redoer = Redoer(
-                    parts, session, str(uuid4()), found._maker(), wanted, allow_gaps=allow_gaps
-                )
-                proposal = _proposal(parts, redoer, include or [])
-            carry_out(proposal, words, apply=apply)
-        finally:
-            close_quietly(parts)
+    with exclusive_parts(pipeline, found) as parts, parts.retry.applied():
+        if abandon:
+            proposal = _abandonment(parts, wanted, words)
+        else:
+            check_supported(parts, wanted)
+            session, run_id = _session(found, spark), str(uuid4())
+            redoer = Redoer(parts, session, run_id, found._maker(), wanted, allow_gaps=allow_gaps)
+            proposal = _proposal(parts, redoer, include or [])
+        carry_out(proposal, words, apply=apply)
 
 
 def _session(pipeline: Pipeline, choice: bool | None) -> SparkSession | None:

@@ -27,7 +27,6 @@ def run(
     starts a Spark session, that one is used. The first Ctrl-C or SIGTERM lets the window finish.
     """
     found, module = locate_with_module(pipeline)
-    found._locator = found._locator or str(in_message(pipeline))
     given = {name: vars(module)[name] for name in ("listeners", "trigger") if name in vars(module)}
     session = session_for(found, spark)
     try:

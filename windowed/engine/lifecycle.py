@@ -12,7 +12,7 @@ from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
-from windowed.run_errors import TargetNotEmpty
+from windowed.run_errors import RedoUnfinished, TargetNotEmpty
 from windowlog.access.spark import session_zone
 from windowlog.contracts import InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, warn
@@ -87,6 +87,37 @@ def unfinished_text(parts: Parts, redo: Redo) -> str:
         f" Unless it is still running, finish it with `{command}`, or add --abandon to give it up."
         " Until then, runs keep the plans and the input data from these windows on."
     )
+
+
+def warn_of_redos(parts: Parts) -> Redo | None:
+    """Warn of redos that are unfinished or that a sink has lost. Return the unfinished one."""
+    # The log is read first: what it calls finished has reached the sinks by then.
+    number, unfinished = parts.log.redos.newest()
+    if unfinished is not None:
+        warn_of_redo(parts, unfinished_text(parts, unfinished))
+        number -= 1
+    for name, sink in parts.sinks.items():
+        if not number or sink.cannot_replace():
+            continue
+        lost = parts.log.redos.finished(range(sink.redo_number() + 1, number + 1))
+        ids = [w.id for one in lost for w in one.windows if one.reaches(w, name, sink.identity())]
+        if ids:
+            # One command covers them all, since any later redo ends this warning.
+            span = f"{min(ids)}..{max(ids)}"
+            include = ("--include", name) if any(name in one.included for one in lost) else ()
+            command = command_line(parts.located(), "redo", span, *include, "--apply")
+            text = (
+                f"sink {name} has no record of the redo of windows {span}. If it was restored from"
+                f" an earlier backup, they may have their old rows again. Repeat `{command}`."
+            )
+            warn_of_redo(parts, text)
+    return unfinished
+
+
+def warn_of_redo(parts: Parts, text: str) -> None:
+    """Log the text, and issue it as a warning."""
+    logger.warning("%s: %s", parts.pipeline, text)
+    warn(RedoUnfinished(f"Pipeline {parts.pipeline!r}: {text}"))
 
 
 def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:

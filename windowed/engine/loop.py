@@ -41,7 +41,7 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
-from windowed.run_errors import ReadDifferently, RedoUnfinished
+from windowed.run_errors import ReadDifferently
 from windowed.spark.frames import (
     Stager,
     computed_once,
@@ -220,7 +220,7 @@ class Loop:
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             lifecycle.warn_of_existing_rows(self.parts, facts)
             self.parts.begin()
-            self._look_for_redo()
+            self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
@@ -241,9 +241,7 @@ class Loop:
     def _look_for_redo(self) -> None:
         _, redo = self.parts.log.redos.newest()
         if redo is not None and redo != self._unfinished_redo:
-            text = lifecycle.unfinished_text(self.parts, redo)
-            self._log(logging.WARNING, "the redo of windows %s is unfinished", redo.span)
-            warn(RedoUnfinished(f"Pipeline {self.parts.pipeline!r}: {text}"))
+            lifecycle.warn_of_redo(self.parts, lifecycle.unfinished_text(self.parts, redo))
         self._unfinished_redo = redo
 
     def _kept_after(self) -> int:

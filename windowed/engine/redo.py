@@ -37,6 +37,7 @@ from windowed.spark.frames import (
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.access.urls import redacted
+from windowlog.contracts import bypassed_hold
 from windowlog.errors import (
     Fenced,
     KitError,
@@ -94,7 +95,7 @@ def check_supported(parts: Parts, wanted: range) -> None:
     reasons = [
         f"sink {name} cannot replace a past window, because {why}"
         for name, sink in parts.sinks.items()
-        if (why := sink.cannot_replace()) is not None
+        if (why := sink.cannot_replace() or bypassed_hold(sink)) is not None
     ]
     if reasons:
         remedy = (
@@ -195,7 +196,7 @@ class Redoer:
                 if rows.obstacle:
                     reason = f"sink {name} cannot replace window {window.id}, because"
                     raise self._refused(f"{reason} {rows.obstacle}", rows.remedy)
-            if window.sinks.get(name) == sink.identity() or name in self._redo.included:
+            if self._redo.reaches(window, name, sink.identity()):
                 found |= own
             elif any(rows.count != 0 for rows in own.values()):
                 reason = (

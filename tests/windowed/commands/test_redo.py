@@ -403,7 +403,8 @@ def test_recorded_outputs_are_replaced_so_that_a_restored_sink_agrees(shop):
     shop.command("redo 2 --apply", random)
     assert shop.table() == shop.files() != expected(1, 1)
     shop.db.path.write_bytes(backup)
-    shop.run(1)
+    with pytest.warns(RedoUnfinished, match="no record of the redo"):
+        shop.run(1)
     assert shop.table() == shop.files()
 
 
@@ -429,3 +430,47 @@ def test_on_spark_with_partitions_and_loads_by_executors(shop, spark, monkeypatc
     text = shop.command("redo 1 --apply", lambda rows: rows.selectExpr("id", "2 * id AS v"))
     assert text.count("delete 2 rows and write 2") == 2
     shop.has(2, 1)
+
+
+@pytest.mark.parametrize("sink", ["db", "files"])
+def test_a_sink_that_a_restore_has_taken_redos_from_is_reported(shop, sink, tmp_path_factory):
+    shop.run(4)
+    shop.command("redo 1 --apply")
+    backup = tmp_path_factory.mktemp("backup")
+    shutil.copytree(shop.folder, backup, dirs_exist_ok=True)
+    shop.command("redo 2 --apply")
+    shop.command("redo 3 --apply")
+    shop.interrupt("4", (JdbcSink, "replace_rows"))
+    shop.command("redo 4 --abandon --apply")
+    if sink == "db":
+        shutil.copy(backup / shop.db.path.name, shop.db.path)
+    else:
+        for folder in list(shop.folder.glob("out*")):
+            shutil.rmtree(folder)
+            shutil.copytree(backup / folder.name, folder)
+    assert f"sink {sink} has no record of the redo" in shop.command("check")
+    with pytest.warns(RedoUnfinished, match=rf"sink {sink} has no record.* 2\.\.3 --apply"):
+        shop.run(1)
+    shop.command("redo 2..3 --apply")
+    shop.run(1)
+    shop.has(2, 2, 2, 1, 1, 1)
+
+
+def test_a_sink_that_a_redo_left_out_is_not_reported(shop):
+    shop.names = ["files"]
+    shop.run(1)
+    shop.command("redo 1 --apply")
+    shop.names = ["db", "files"]
+    shop.command("adopt db --from now --apply")
+    shop.run(1)
+    assert shop.table() == expected(None, 1)
+
+
+def test_a_subclass_whose_hold_would_be_bypassed_is_refused(shop):
+    class Audited(FileSink):
+        def hold(self, window):
+            super().hold(window)
+
+    shop.run(1)
+    shop.options["sinks"] = {"files": Audited(shop.folder / "out")}
+    assert "Audited overrides hold()" in shop.refuses("1")
