@@ -502,6 +502,7 @@ class _BatchMatcher:
         twins = [*self._index.entries.packed_with_tails(tails), *self._entries.values()]
         read = {(e.offset, e.tail): e.path for e in twins}
         begun = {seen.path: e for i, seen in self._listed.items() if (e := self._entries.get(i))}
+        last = self._last_read_at({self._listed[i].path for i in self._unknown & wanted})
         for new in self._unknown & wanted:
             path, content = self._listed[new].path, self._content(new)
             if content is None or not content.size:
@@ -510,7 +511,7 @@ class _BatchMatcher:
             undecided = any(self._must_wait_or_ask(old, new, content) for old in olds)
             if undecided or self._awaits_rename(new, begun):
                 continue
-            replaces = any(map(self._has_just_gone, olds))
+            replaces = path in last and self._was_replaced(last[path])
             if new in self._prefixed:
                 self._tell_read(new, f"begins with all of {printable(self._prefixed[new])}")
             elif (twin := read.get((content.size, content.tail))) is not None:
@@ -519,8 +520,17 @@ class _BatchMatcher:
             elif replaces:
                 self._tell_replaced(new)
 
-    def _has_just_gone(self, old: FileId) -> bool:
-        return not self._entries[old].missed and self._locator.find(old) is None
+    def _last_read_at(self, paths: set[str]) -> dict[str, FileId]:
+        """Rotated files keep their first path until the index is saved, so take the newest."""
+        found = [(i, e) for i, e in self._entries.items() if e.path in paths]
+        found.sort(key=lambda each: each[1].mtime_ns)
+        return {e.path: i for i, e in found if e.offset and not e.copy}
+
+    def _was_replaced(self, old: FileId) -> bool:
+        """Tell whether the file is gone, or has become an editor's backup."""
+        if old in self._listed:
+            return self._listed[old].path.endswith(("~", ".bak", ".orig"))
+        return not self._was_removed(old) and self._locator.find(old) is None
 
     def _awaits_rename(self, new: FileId, begun: dict[str, Entry]) -> bool:
         """Wait for a file such as `a.log.tmp` that extends `a.log` and may soon replace it."""
@@ -583,7 +593,8 @@ class _BatchMatcher:
             " edited version, its records are repeated unless the sink upserts by key. Give each"
             " delivery its own name, and keep rotated logs in the folder."
         )
-        self._notices.give(FileInDoubt, path, text)
+        # With the path as its key, this would silence a later warning of skipped bytes.
+        self._notices.give(FileInDoubt, f"{path}/replaced", text)
 
     # Reading
 

@@ -304,3 +304,23 @@ def test_files_that_a_new_mount_numbers_anew_are_each_read_once(
         os.utime(world.write(name, text), (1000, 1000))
     world.run.start()
     assert world.values() == ["new"]
+
+
+@pytest.mark.parametrize("pattern", ["*.txt", "*"])
+@pytest.mark.parametrize("suffix", ["~", ".bak"])
+def test_an_edit_that_leaves_a_backup_is_not_repeated_silently(make_world, pattern, suffix):
+    world = make_world(pattern=pattern)
+    path = world.write("a.txt", _text(LONG))
+    world.run.drain()
+    world.run.stop().start()
+    subprocess.run(["sed", f"-i{suffix}", "1i first", path], check=True)
+    with pytest.warns(FileInDoubt, match="edited version"):
+        assert world.values() == ["first", *LONG]
+
+
+def test_a_log_with_one_backup_rotates_without_a_warning(world):
+    for number in range(4):
+        path = world.write("a.log", f"line {number}\n")
+        world.set_time("a.log", 10 - number)
+        assert world.values() == [f"line {number}"]
+        path.replace(world.folder / "a.log.1")
