@@ -387,12 +387,23 @@ class Publishing:
             self._check_staged(manifest, mine)
             self._tree.rename(mine, target)
         except RecordExists:
+            self._keep_permissions(target, mine)
             self._tree.exchange(mine, target)
         except RowsLost:
             if self._tree.kind(mine) is not None:
                 raise
             return False
         return True
+
+    def _keep_permissions(self, target: str, mine: str) -> None:
+        """The rows are committed, so another user's folder must not hold them up."""
+        assert isinstance(self._tree, ExchangingTree), "the redo was staged here"
+        try:
+            self._tree.like(target, mine)
+        except RecordNotFound:
+            raise
+        except KitError as error:
+            logger.warning("The new %s has the default permissions: %s", target, error)
 
     def _has_files(self, manifest: Manifest, folder: str) -> bool:
         found = {name for name, _ in walk(self._tree, folder)}

@@ -474,3 +474,12 @@ def test_a_subclass_whose_hold_would_be_bypassed_is_refused(shop):
     shop.run(1)
     shop.options["sinks"] = {"files": Audited(shop.folder / "out")}
     assert "Audited overrides hold()" in shop.refuses("1")
+
+
+def test_a_window_folder_keeps_its_permissions(shop):
+    shop.run(1)
+    [folder] = shop.folder.glob("out/window_id=*")
+    folder.chmod(0o700)
+    shop.command("redo 1 --apply")
+    shop.has(2)
+    assert folder.stat().st_mode & 0o777 == 0o700
