@@ -21,6 +21,7 @@ from hypothesis import strategies as st
 
 from tests.connectors.changes.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.connectors.kafka.broker import Broker, until
+from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.kafka.sinks import Target
 from tests.connectors.table.gear import ask
 from tests.windowed.worlds import command
@@ -266,6 +267,18 @@ def test_rows_go_through_topics_into_a_server(copy, broker, kafka, postgresql_ur
     assert rows(url=postgresql_url) == [*FIRST, (3, "pad")]
     copy(f"{two} {postgresql_url} --table raw --format text")
     assert rows("raw", postgresql_url, "value, key")[-1] == (last.value.decode(), "k")
+
+
+def test_an_avro_topic_is_copied_with_the_schema_of_its_registry(copy, broker):
+    topic, schema = broker.create(), record(id="int", item="string")
+    with LoopbackRegistry() as registry, Confluent(registry.url) as client:
+        line = f"kafka://{broker.bootstrap}/{topic} {SHOP} --table orders"
+        line += f" -s schema_registry={registry.url}"
+        for number, item in FIRST:
+            broker.send(topic, client.encode(topic, schema, {"id": number, "item": item}))
+            assert f"window {number}" in copy(line)
+        assert "nothing new" in copy(line)
+    assert rows() == FIRST
 
 
 def test_secrets_stay_out_of_the_job(copy):

@@ -282,3 +282,16 @@ def test_arguments_that_do_not_apply_are_refused(given):
 def test_a_dict_names_the_frames():
     topics = {"eu": "eu.public.t", "us": "us.public.t"}
     assert KafkaInput("127.0.0.1:1", topics, value="debezium").named_frames == ("eu", "us")
+
+
+@formats
+def test_the_copy_command_mirrors_a_topic(shop, topics, is_avro, monkeypatch):
+    monkeypatch.chdir(topics.folder)
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    topics.is_avro, records = is_avro, shop.records["orders"]
+    more = ["-s", f"schema_registry={topics.registry.url}"] if is_avro else []
+    for part in (records[:3], records[3:], []):
+        topics.send("orders", part)
+        source = f"kafka://{topics.broker.bootstrap}/{topics.names['orders']}"
+        assert command("copy", source, topics.target, "--changes", "--table", "orders", *more) == 0
+    topics.check(shop.url, "orders")
