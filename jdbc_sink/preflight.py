@@ -91,5 +91,5 @@ def _check_definition(findings: Findings, writer: Writer, connection: Connection
         if planned or target.database.has_search_path:
             need_rights(findings, connection, name, ["ALTER"] * bool(planned), defaulted)
         rest = "other unique indexes, " if target.mode.key else ""
-        text = f"Any {rest}CHECK constraints, foreign keys and triggers of table {name}"
-        findings.add("unchecked", f"{text} need a write to try.")
+        text = f"Any {rest}CHECK constraints, foreign keys, triggers, policies and column rights"
+        findings.add("unchecked", f"{text} of table {name} need a write to try.")

@@ -179,3 +179,20 @@ def test_a_value_that_a_run_would_round_is_a_warning(tmp_path, n, exact, warns):
     findings = check(pyarrow.table({"id": [1], "n": [n]}), "p", sinks=sinks)
     assert findings.ok
     assert texts(findings, "warning").count(f"{n} is rounded") == warns, findings
+
+
+@pytest.mark.parametrize("event", ["INSERT", "UPDATE"])
+def test_a_trigger_of_mariadb_may_fill_a_null(tmp_path, mariadb_url, event):
+    ask(mariadb_url, TABLE, f"CREATE TRIGGER f BEFORE {event} ON t FOR EACH ROW SET NEW.name = 'x'")
+    findings = agreed(pipeline(tmp_path, mariadb_url, NO_NAME), lambda: dump(mariadb_url))
+    assert findings.ok == (event == "INSERT")
+
+
+def test_a_read_only_mariadb_is_reported(tmp_path, mariadb_url):
+    job = pipeline(tmp_path, mariadb_url, GOOD)
+    assert "read-only" not in texts(job.check(), "warning")
+    ask(mariadb_url, "SET GLOBAL read_only = 1")
+    try:
+        assert texts(job.check(), "warning").count("read-only") == 1
+    finally:
+        ask(mariadb_url, "SET GLOBAL read_only = 0")

@@ -63,6 +63,9 @@ def need_rights(
     elif dialect in ("mysql", "mariadb"):
         for text in _of_mysql(connection, target, [each for each in rights if each in _MYSQL]):
             findings.add("error", text)
+        if connection.scalar(sql.text("SELECT @@read_only")) not in (0, "OFF"):
+            text = "The server is read-only, so only administrators can write. Use the primary."
+            findings.add("warning", text)
         if "ALTER" in rights:
             findings.add("unchecked", f"The right to alter table {table} was not tried.")
     elif dialect not in ("sqlite", "duckdb"):

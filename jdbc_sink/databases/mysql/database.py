@@ -238,6 +238,13 @@ class MySql(Database):
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns of an existing table by lower-case name."""
         found = {}
+        query = (
+            "SELECT 1 FROM information_schema.triggers"
+            " WHERE event_object_schema = %s AND event_object_table = %s"
+            " AND action_timing = 'BEFORE' AND event_manipulation = 'INSERT'"
+        )
+        place = self.schema_of(connection, table), table.name
+        may_fill = connection.exec_driver_sql(query, place).first() is not None
         for row in _show(connection, "FULL COLUMNS", table):
             name, declared, collation, nullable, _, default, extra = row[:7]
             generated = bool(re.search("(VIRTUAL|STORED) GENERATED", extra))
@@ -250,7 +257,7 @@ class MySql(Database):
                 generated,
                 collation,
                 "auto_increment" in extra,
-                refuses_null=nullable != "YES",
+                refuses_null=nullable != "YES" and not may_fill,
             )
         return found
 
