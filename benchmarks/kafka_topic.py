@@ -52,7 +52,11 @@ def kafka_session(name: str) -> SparkSession:
     given = os.environ.get("PYSPARK_SUBMIT_ARGS", "pyspark-shell")
     if "--jars" not in given:
         os.environ["PYSPARK_SUBMIT_ARGS"] = f"--jars {jars_of_spark_kafka()} {given}"
-    return local_session(name)
+    try:
+        return local_session(name)
+    finally:
+        # In a later benchmark's programs, --jars would override their own spark.jars.
+        os.environ["PYSPARK_SUBMIT_ARGS"] = given
 
 
 def empty(bootstrap: str) -> Topic:
