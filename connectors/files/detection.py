@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import posixpath
+from contextlib import suppress
 
 from connectors.files.filesystems.base import ALL_FILES, FileSystem, compile_pattern
 from connectors.files.planning.rotation import name_of, unrotated
 from connectors.files.settings import without_desktop_files
+from windowlog.errors import KitError
 
 _SUFFIXES = {
     "csv": (".csv", ".tsv", ".psv"),
@@ -33,4 +35,7 @@ def _format(path: str) -> str | None:
 
 def is_delta_table(folder: FileSystem, name: str) -> bool:
     """Tell whether the folder is a Delta table, whose files also hold rows that were deleted."""
-    return any(folder.status(each, name) for each in _DELTA_FILES)
+    # S3 answers "forbidden" for a missing key if the right to list is limited to a prefix.
+    with suppress(KitError):
+        return any(folder.status(each, name) for each in _DELTA_FILES)
+    return False

@@ -469,8 +469,9 @@ class FileInput(Input):
         return plan
 
     def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
-        folder, is_first = self._settings.folder, not self._index.files
-        if is_first and self._format.name == "parquet" and is_delta_table(folder, self._name):
+        folder = self._settings.folder
+        may_be_delta = self._format.name == "parquet" and "part-" in pieces[0].path
+        if may_be_delta and not self._index.files and is_delta_table(folder, self._name):
             text = (
                 f"{folder.location} is a Delta table. Its files also hold deleted rows, and updates"
                 " and compaction repeat rows. Read it with Spark's readStream, and write with"

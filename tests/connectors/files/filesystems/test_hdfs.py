@@ -237,7 +237,8 @@ def test_a_copy_put_again_is_continued(world: HdfsWorld) -> None:
     world.write("b.txt", "eins\n")
     assert sorted(world.values()) == ["eins", "one"]
     world.write("b.txt", "zwei\n")
-    assert world.values() == ["zwei"]
+    with pytest.warns(FileInDoubt, match=r"b\.txt has replaced"):
+        assert world.values() == ["zwei"]
     world.write("a.txt", "one\ntwo\n")
     with pytest.warns(FileInDoubt, match=r"a\.txt"):
         assert world.values() == ["two"]

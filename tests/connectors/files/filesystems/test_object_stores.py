@@ -277,6 +277,7 @@ def test_an_object_that_was_deleted_long_ago_is_remembered(bucket):
         assert run.drain() == []
 
 
+@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_other_content_of_the_same_size_and_second_is_a_new_file(bucket):
     run = bucket.start()
     for word in ("one", "two", "six"):
