@@ -117,6 +117,7 @@ def _parse(
     fields.numbers(bytes_max=1)
     since, deltas = fields.numbers(bytes_max=_LONG_BYTES), fields.numbers()
     _require(not _any(_call("greater", fields.at, ends)))
+    _require(not _any(_call("less", deltas, _ZERO)))
 
     owners = _owners([batch.records_count for batch in batches])
     bases = _call("take", integers(batch.base_offset for batch in batches), owners)

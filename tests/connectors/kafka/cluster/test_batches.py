@@ -145,6 +145,7 @@ NEXT = b"\x0e\0\0\x02\x01\x02x\0"
 ODD = {
     "a length that is too long": (b"\x10\0\0\0\x01\x02x\0\0", NEXT),
     "attributes that nobody has yet": (b"\x0e\x80\0\0\x01\x02x\0", NEXT),
+    "an offset before the batch": (b"\x0e\0\0\x01\x01\x02x\0", NEXT),
     "offsets that go back": (NEXT, PLAIN),
     "a key of a length that there is not": (b"\x0e\0\0\0\x03\x02x\0", NEXT),
     "a value of a length that there is not": (b"\x0c\0\0\0\x01\x03\0", NEXT),
