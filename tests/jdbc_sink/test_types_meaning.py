@@ -31,6 +31,7 @@ from tests.jdbc_sink.typed import (
 )
 from tests.jdbc_sink.typed_parts import CASES
 from tests.jdbc_sink.windows import DATABASES, Bench, ask, everywhere
+from tests.machine import absent
 
 MONEY = pyarrow.decimal128(10, 2)
 LIST = pyarrow.list_(INT32)
@@ -150,6 +151,9 @@ def test_texts_compare_as_in_spark_whatever_the_tables_collation(
     collation = {"postgresql": '"und-x-icu"', "mariadb": "utf8mb4_general_ci"}.get(
         database, "NOCASE"
     )
+    has_icu = "SELECT 1 FROM pg_collation WHERE collprovider = 'i'"
+    if database == "postgresql" and not ask(tmp_path / "x.db", database, has_icu):
+        absent("This PostgreSQL was built without ICU.")
     columns = f"word VARCHAR(50) PRIMARY KEY, text TEXT COLLATE {collation}, n BIGINT"
     ask(tmp_path / "x.db", database, f"CREATE TABLE words ({columns})")
     bench = Bench(tmp_path / "x.db", database, mode=mode)

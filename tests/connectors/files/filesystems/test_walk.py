@@ -138,6 +138,7 @@ def test_odd_names_are_read_and_can_be_named(
     assert window.id == 1
 
 
+@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_folders_may_come_and_go(world: World) -> None:
     """Between windows, and during a walk."""
     world.write("x/a.txt", "one\n")

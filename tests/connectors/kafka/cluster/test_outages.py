@@ -233,6 +233,8 @@ def test_a_partition_without_a_leader_is_waited_for(own: KafkaService, mine: Bro
                 run.plan()
             pool.submit(second.broker.start)
             assert values(run.drain()) == [b"one"]
+    # Until its session expires, the next test's client could be sent to the second broker.
+    until(lambda: mine.admin.describe_topics(["alone"])[0]["partitions"][0]["leader_id"] < 0)
 
 
 def test_a_request_to_a_leader_that_just_left_is_retried() -> None:
