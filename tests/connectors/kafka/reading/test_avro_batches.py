@@ -268,7 +268,8 @@ def test_a_batch_gives_the_rows_rejects_and_notes_of_its_single_records(registry
     if rng.random() < 0.2:
         avro = record("Envelope", op="string", after=avro if type(avro) is list else ["null", avro])
         options |= {"unwrap": ("after",)}
-    topic = Topic(registry, rng.choice([column, column, avro]), **options)
+    reader = {"type": avro} if isinstance(avro, str) else avro  # A string would be taken for DDL.
+    topic = Topic(registry, rng.choice([column, column, reader]), **options)
     writers = [avro] * 2 + [rng.choice([avro, some_record(rng, names, 1)[0]])]
     prefixes = list(map(topic.prefix, writers))
     records, headers = [], []
