@@ -54,7 +54,9 @@ public class Engine implements DebeziumEngine.ChangeConsumer<RecordChangeEvent<S
     ) throws InterruptedException {
         for (var event : events) {
             consumer.accept(event.record());
-            committer.markProcessed(event);
+            // Debezium would lose the insert of a changed key if it restarted from its delete.
+            if (event.record().headers().lastWithName("__debezium.newkey") == null
+                && event.record().value() != null) committer.markProcessed(event);
         }
         committer.markBatchFinished();
     }

@@ -56,6 +56,11 @@ _SHIFTED = (
     " SET id = id + 1 does. That deletes the first row in the sink. Have Debezium take a snapshot"
     " of the table"
 )
+_HALF = (
+    "deletes a row whose key has changed, but the row with the new key did not follow. Debezium can"
+    " lose it when it restarts between the two. If the sink lacks the key in that record's header"
+    " __debezium.newkey, have Debezium take a snapshot of that row"
+)
 # Every position stores the changed keys of the last transaction, so it keeps only the latest.
 _MOVED_KEYS_MAX = 100
 _SNAPSHOT = (
@@ -87,6 +92,7 @@ class TableChanges:
         self._names: list[str] = state.get("names", [])
         self._in_snapshot: bool = state.get("in_snapshot", False)
         self.newest_us, self._truncated_us = state.get("times_us", (0, 0))
+        self._earlier_us = self.newest_us
         self._columns: Struct | None = None
         self.connector: str = state.get("connector", "")
         self.is_first = False
@@ -162,6 +168,21 @@ class TableChanges:
             # Oracle always allows it, so there an equal row may be another one too.
             if differs or event.connector == ORACLE:
                 self.doubts.add(_SHIFTED)
+
+    def lost_halves(self) -> list[str]:
+        """Describe PostgreSQL's changed keys of which the whole window has only the delete.
+
+        Both halves have one LSN, and a restarted Debezium continues after the last that it saved.
+        """
+        halves = [(one.place.lsn, one) for one in self.changes if one.moves and one.place]
+        arrived = {lsn for lsn, one in halves if one.operation == "insert"}
+        return [
+            f"the record at partition {one.partition}, offset {one.offset} {_HALF}"
+            for lsn, one in halves
+            if one.operation == "delete" and lsn not in arrived
+            # The insert of a late delete may be in an earlier window.
+            if not (self.is_partitioned and one.seen_us <= self._earlier_us)
+        ]
 
     def _commit_time_us(self, event: Event) -> int:
         """Give each transaction a time of its own, also if the source has only whole seconds."""

@@ -249,7 +249,8 @@ class ChangeWindows:
         return table
 
     def _report(self, name: str, table: TableChanges, *, has_transform: bool) -> None:
-        found: dict[str, type[Warning]] = dict.fromkeys(sorted(table.doubts), ChangesInDoubt)
+        doubts = [*sorted(table.doubts), *table.lost_halves()]
+        found: dict[str, type[Warning]] = dict.fromkeys(doubts, ChangesInDoubt)
         changes = table.changes if has_transform else []
         for column in sorted({column for one in changes for column in one.unchanged or ()}):
             text = (

@@ -99,6 +99,17 @@ def test_a_changed_key_without_its_old_row_stops_the_run(shop, topics):
         topics.run()
 
 
+@pytest.mark.parametrize("partitions", [1, 3])
+@pytest.mark.parametrize("size", [1, 100])
+def test_a_changed_key_whose_insert_debezium_has_lost_is_reported(shop, topics, partitions, size):
+    topics.partitions, records = partitions, shop.records["orders"]
+    hour_ago_ms = int(time.time() - 3600) * 1000
+    assert "__debezium.oldkey" in records[17]["headers"]
+    topics.send("orders", [records[13], records[15], *records[18:]], timestamp_ms=hour_ago_ms)
+    with pytest.warns(ChangesInDoubt, match="the row with the new key did not follow"):
+        topics.run(max_records_per_window=size)
+
+
 def test_the_late_delete_of_a_changed_key_is_applied(shop, topics):
     topics.partitions, records = 3, shop.records["orders"]
     for part in ([records[13], records[17]], records[15:17]):
