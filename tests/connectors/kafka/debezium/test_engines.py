@@ -1,4 +1,4 @@
-"""Further runs of Debezium: one that is killed under load, and one on MariaDB."""
+"""Further runs of Debezium: one that is killed under load, and one on MariaDB or MySQL."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
@@ -52,10 +52,13 @@ def test_kills_of_debezium_repeat_no_change(shop, topics, partitions):
 def test_a_mirror_of_mariadb(mariadb, topics, is_avro):
     topics.is_avro, topics.partitions = is_avro, 2
     settings = {"log_bin": "binlog", "binlog_format": "ROW", "server_id": 1}
+    kind = "MariaDb" if "MariaDB" in ask(mariadb.url, "SELECT version()")[0][0] else "MySql"
     properties = {
-        "connector.class": "io.debezium.connector.mariadb.MariaDbConnector",
+        "connector.class": f"io.debezium.connector.{kind.lower()}.{kind}Connector",
+        "errors.max.retries": 0,
         "database.server.id": 2,
-        "database.ssl.mode": "disable",
+        "database.ssl.mode": "disable" if kind == "MariaDb" else "disabled",
+        "driver.allowPublicKeyRetrieval": "true",
         "schema.history.internal": "io.debezium.relational.history.MemorySchemaHistory",
         "include.schema.changes": "false",
     }
@@ -68,7 +71,7 @@ def test_a_mirror_of_mariadb(mariadb, topics, is_avro):
             " e blob, f enum('a', 'b'), g int unsigned, h bigint unsigned)",
             f"INSERT INTO t VALUES (1, {values}, 1), (2, {values}, 1), (3, {values}, ~0)",
         )
-        modules = [("io.debezium", "debezium-connector-mariadb", VERSION), AVRO]
+        modules = [("io.debezium", f"debezium-connector-{kind.lower()}", VERSION), AVRO]
         with Debezium(url, topics.folder / "engine", properties, modules).recording() as engine:
             engine.wait(has_snapshot)
             ask(url, "UPDATE t SET id = 4 WHERE id = 1", "DELETE FROM t WHERE id = 2")
