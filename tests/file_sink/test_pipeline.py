@@ -74,7 +74,8 @@ def test_bookkeeping_does_not_grow(quick_folder: Path, layout: str, count: int) 
     bench = Bench(quick_folder / "out", format="text", layout=layout)
     for number in range(count):
         bench.stage(words(("lost", number)).select(["word"]))
-        if number % 100 == 0:
+        # Each new driver of the layout `files` lists the whole folder once.
+        if number % max(100, count // 20) == 0:
             bench.die()
         window = bench.story.log.read(bench.story.log.newest)
         bench.sink.prepare(words().select(["word"]).schema)
