@@ -724,7 +724,8 @@ class FileInput(Input):
 
     def recognised(self) -> tuple[int, int]:
         """Return how many indexed files are present, themselves or as copies, and their total."""
-        gone = self._index.gone(self._match(self._walk()).tree)
+        matcher = self._matcher(self._walk(), Notices(self._name, muted=True))
+        gone = self._index.gone(matcher.match(None, self._settings.pattern.fullmatch).tree)
         return len(self._index.entries) - len(gone), len(self._index.entries)
 
     def close(self) -> None:
