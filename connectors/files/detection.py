@@ -5,10 +5,11 @@ from __future__ import annotations
 import posixpath
 from contextlib import suppress
 
+from connectors.files.errors import Unreadable
 from connectors.files.filesystems.base import ALL_FILES, FileSystem, compile_pattern
 from connectors.files.planning.rotation import name_of, unrotated
 from connectors.files.settings import without_desktop_files
-from windowlog.errors import KitError
+from windowlog.errors import ObjectStoreRefused
 
 _SUFFIXES = {
     "csv": (".csv", ".tsv", ".psv"),
@@ -36,6 +37,6 @@ def _format(path: str) -> str | None:
 def is_delta_table(folder: FileSystem, name: str) -> bool:
     """Tell whether the folder is a Delta table, whose files also hold rows that were deleted."""
     # S3 answers "forbidden" for a missing key if the right to list is limited to a prefix.
-    with suppress(KitError):
+    with suppress(ObjectStoreRefused, Unreadable):
         return any(folder.status(each, name) for each in _DELTA_FILES)
     return False

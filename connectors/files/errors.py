@@ -139,25 +139,30 @@ class NothingMatches(UserWarning):
 
 
 class Notices:
-    """Gives each kind of warning once for a path in a run. `name` is the input's."""
+    """Reports each finding once for a path in a run. `name` is the input's."""
 
     def __init__(self, name: str, *, muted: bool = False) -> None:
         self.name = name
         self._muted = muted
-        self._given: set[tuple[type[Warning], str]] = set()
-        self._warned: Counter[type[Warning]] = Counter()
+        self._given: set[tuple[type[Warning], str, str]] = set()
+        self._warned: Counter[tuple[type[Warning], str]] = Counter()
 
-    def give(self, kind: type[Warning], path: str, text: str, *, loud: bool = True) -> None:
-        """Log the text, and also issue it as a Python warning if `loud`."""
-        if self._muted or (kind, path) in self._given:
+    def give(
+        self, kind: type[Warning], path: str, text: str, *, finding: str = "", loud: bool = True
+    ) -> None:
+        """Log the text, and also issue it as a Python warning if `loud`.
+
+        Each `finding` of a kind has its own limit, so that harmless ones cannot hide a loss.
+        """
+        if self._muted or (kind, finding, path) in self._given:
             return
         logger.warning("Input %s: %s", self.name, text)
-        if loud and self._warned[kind] < _WARNINGS_MAX:
+        if loud and self._warned[kind, finding] < _WARNINGS_MAX:
             warn(kind(f"Input {self.name}: {text}"))
-            self._warned[kind] += 1
+            self._warned[kind, finding] += 1
         if len(self._given) >= _REMEMBERED_MAX:
             self._given.clear()
-        self._given.add((kind, path))
+        self._given.add((kind, finding, path))
 
 
 def reset_to(name: str, position: str) -> str:

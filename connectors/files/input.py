@@ -236,7 +236,7 @@ class FileInput(Input):
         self._last_match: tuple[int, Tree, Matches] | None = None
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
-        self._warned_no_match = False
+        self._warned_no_match = self._looked_for_delta = False
         self._format = self._settings.format
         self._schemas: Schemas | None = None
         self._zone: DefaultZone | None = None
@@ -384,6 +384,11 @@ class FileInput(Input):
         self._last_match = self._applied, tree, matches
         return matches
 
+    def _match_quietly(self, tree: Tree) -> Matches:
+        """Match for a repair command. The warnings would say what a run does with a file."""
+        matcher = self._matcher(tree, Notices(self._name, muted=True))
+        return matcher.match(None, self._settings.pattern.fullmatch)
+
     def _is_quiet(self, file: OpenFile) -> bool:
         state = file.status.id, 0, file.status.size, file.status.mtime_ns
         self._arrivals.unready(*state)
@@ -454,6 +459,7 @@ class FileInput(Input):
         if after is None and not planner.matches.tree.files:
             self._warn_no_match()
         if pieces:
+            self._warn_of_delta_table(pieces[0].path)
             self._warn_of_rewritten(pieces)
             files = len({piece.file for piece in pieces})
             logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
@@ -468,16 +474,19 @@ class FileInput(Input):
         self._without_records = {printable(piece.path) for piece in pieces}
         return plan
 
-    def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
-        folder = self._settings.folder
-        may_be_delta = self._format.name == "parquet" and "part-" in pieces[0].path
-        if may_be_delta and not self._index.files and is_delta_table(folder, self._name):
+    def _warn_of_delta_table(self, path: str) -> None:
+        if self._looked_for_delta or self._format.name != "parquet" or "part-" not in path:
+            return
+        if is_delta_table(folder := self._settings.folder, self._name):
             text = (
                 f"{folder.location} is a Delta table. Its files also hold deleted rows, and updates"
                 " and compaction repeat rows. Read it with Spark's readStream, and write with"
                 " exactly_once."
             )
-            self._notices.give(FileInDoubt, "_delta_log", text)
+            self._notices.give(FileInDoubt, folder.location, text, finding="Delta table")
+        self._looked_for_delta = True
+
+    def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
         for piece in pieces if self._index.entries else ():
             if piece.start == 0 and _REWRITTEN.search(path := printable(piece.path)):
                 text = (
@@ -690,10 +699,7 @@ class FileInput(Input):
         This reads the affected files to count their records.
         """
         listed, settings = self._walk(), self._settings
-        # Warnings say what a run does with a file, which the reset is about to change.
-        muted = Notices(self._name, muted=True)
-        matcher = self._matcher(listed, muted)
-        matches = matcher.match(None, settings.pattern.fullmatch)
+        matches = self._match_quietly(listed)
         # A reset can also name a file that counts as a copy.
         tree = replace(listed, files=listed.files | dict(matches.tree.files.items()))
         seek = Seeker(
@@ -724,8 +730,7 @@ class FileInput(Input):
 
     def recognised(self) -> tuple[int, int]:
         """Return how many indexed files are present, themselves or as copies, and their total."""
-        matcher = self._matcher(self._walk(), Notices(self._name, muted=True))
-        gone = self._index.gone(matcher.match(None, self._settings.pattern.fullmatch).tree)
+        gone = self._index.gone(self._match_quietly(self._walk()).tree)
         return len(self._index.entries) - len(gone), len(self._index.entries)
 
     def close(self) -> None:

@@ -102,6 +102,11 @@ class Matches:
         self.contents: dict[tuple[FileId, Seen], Content] = previous.contents if previous else {}
         self.match_more()
 
+    def tell_reused(self, path: str) -> None:
+        """Warn of new content in a known inode. Without birth times, it may be an edit in place."""
+        if not self._matcher.removes:
+            _tell_replaced(self._matcher.notices, path)
+
     def match_more(self, *, everything: bool = False) -> None:
         """Match the next batch of new files, together with those that are not finished yet."""
         tree = self.working_set.next_batch(everything=everything)
@@ -428,7 +433,7 @@ class _BatchMatcher:
                     f" name, {printable(unrotated(seen.path))}. To read it, add * to the end of the"
                     " pattern. Otherwise move it out of the folder."
                 )
-                self._notices.give(FileInDoubt, seen.path, text)
+                self._notices.give(FileInDoubt, seen.path, text, finding="excluded")
 
     # Copies
 
@@ -518,7 +523,7 @@ class _BatchMatcher:
                 loud = content.size >= DISTINCT_BYTES or twin == path or replaces
                 self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
             elif replaces:
-                self._tell_replaced(new)
+                _tell_replaced(self._notices, path)
 
     def _last_read_at(self, paths: set[str]) -> dict[str, FileId]:
         """Rotated files keep their first path until the index is saved, so take the newest."""
@@ -575,7 +580,7 @@ class _BatchMatcher:
             f" first {size} bytes are not read again. If it is a new file, run:"
             f" {reset_to(self._notices.name, f'{path}@beginning')}"
         )
-        self._notices.give(FileInDoubt, path, text)
+        self._notices.give(FileInDoubt, path, text, finding="skipped")
 
     def _tell_read(self, new: FileId, finding: str, *, loud: bool = True) -> None:
         path = printable(self._listed[new].path)
@@ -584,17 +589,7 @@ class _BatchMatcher:
             " its records are repeated: keep copies out of the folder, or exclude them with"
             " pattern=."
         )
-        self._notices.give(FileInDoubt, path, text, loud=loud)
-
-    def _tell_replaced(self, new: FileId) -> None:
-        path = printable(self._listed[new].path)
-        text = (
-            f"{path} has replaced a file that was read, and is read from its beginning. If it is an"
-            " edited version, its records are repeated unless the sink upserts by key. Give each"
-            " delivery its own name, and keep rotated logs in the folder."
-        )
-        # With the path as its key, this would silence a later warning of skipped bytes.
-        self._notices.give(FileInDoubt, f"{path}/replaced", text)
+        self._notices.give(FileInDoubt, path, text, finding="repeated", loud=loud)
 
     # Reading
 
@@ -678,3 +673,12 @@ def _kept_time(entry: Entry, new: FileId, seen: Seen) -> bool:
     """
     kept = entry.mtime_ns == seen.mtime_ns < new.born_ns and seen.mtime_ns % _NS != 0
     return kept and (entry.offset >= DISTINCT_BYTES or name_of(entry.path) == name_of(seen.path))
+
+
+def _tell_replaced(notices: Notices, path: str) -> None:
+    text = (
+        f"{printable(path)} has replaced a file that was read, and is read from its beginning. If"
+        " it is an edited version, its records are repeated unless the sink upserts by key. Give"
+        " each delivery its own name, and keep rotated logs in the folder."
+    )
+    notices.give(FileInDoubt, path, text, finding="replaced")

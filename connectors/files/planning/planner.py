@@ -500,6 +500,7 @@ class Planner:
             another = found.length == entry.head.length and found != entry.head
         # The inode of a file that was read to its end may be used again. An unread rest is missed.
         if another and entry.offset >= entry.size:
+            self.matches.tell_reused(file.path)
             return replace(candidate, entry=None, was=None)
         values = {
             "input": self.name,

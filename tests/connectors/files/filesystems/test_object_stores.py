@@ -277,12 +277,17 @@ def test_an_object_that_was_deleted_long_ago_is_remembered(bucket):
         assert run.drain() == []
 
 
-@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_other_content_of_the_same_size_and_second_is_a_new_file(bucket):
     run = bucket.start()
-    for word in ("one", "two", "six"):
+
+    def deliver(word):
         bucket.put("latest", word)
-        assert values(run.drain()) == [word]
+        return values(run.drain())
+
+    assert deliver("one") == ["one"]
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        assert deliver("two") == ["two"]
+    assert deliver("six") == ["six"]
 
 
 def test_an_overwrite_that_only_begins_alike_stops_the_run(bucket):

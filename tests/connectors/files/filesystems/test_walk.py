@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from connectors.files.errors import FileInDoubt
 from connectors import FileInput
 from connectors.files.errors import FolderMissing, Unreadable
 from connectors.files.filesystems import base as filesystems
@@ -138,7 +139,6 @@ def test_odd_names_are_read_and_can_be_named(
     assert window.id == 1
 
 
-@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_folders_may_come_and_go(world: World) -> None:
     """Between windows, and during a walk."""
     world.write("x/a.txt", "one\n")
@@ -147,7 +147,8 @@ def test_folders_may_come_and_go(world: World) -> None:
     (world.folder / "x").rmdir()
     assert world.values() == []
     world.write("x/a.txt", "two\n")
-    assert world.values() == ["two"]
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        assert world.values() == ["two"]
 
 
 def test_a_folder_that_vanishes_during_the_walk_is_not_there(

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from connectors.files.errors import FileInDoubt
 from connectors.files.errors import FileRewritten, FileTruncated, UnreadVanished
 from connectors.files.filesystems import local as local_filesystem
 from connectors.files.planning import planner
@@ -74,7 +75,6 @@ def test_a_new_file_that_gets_the_inode_of_a_deleted_one_is_read(any_world: Worl
     pytest.skip("absent: a file system that reuses inodes")
 
 
-@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_a_new_file_with_the_name_and_size_of_a_deleted_one_is_read(any_world: World) -> None:
     """With its inode and time, too."""
     old = any_world.write("a.txt", "old words\n")
@@ -82,7 +82,8 @@ def test_a_new_file_with_the_name_and_size_of_a_deleted_one_is_read(any_world: W
     any_world.run.drain()
     old.unlink()
     os.utime(any_world.write("a.txt", "new words\n"), (time, time + 1))
-    assert any_world.values() == ["new words"]
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        assert any_world.values() == ["new words"]
 
 
 def test_a_rotated_file_goes_on_under_its_new_name(any_world: World) -> None:
@@ -192,7 +193,8 @@ def test_a_file_rewritten_in_place_after_it_was_held_is_refused(any_world: World
         with pytest.raises(FileRewritten, match="byte 4"):
             any_world.run.plan()
     else:  # other first bytes are another file there
-        assert any_world.values() == ["TWO"]
+        with pytest.warns(FileInDoubt, match="edited version"):
+            assert any_world.values() == ["TWO"]
 
 
 def test_a_rewritten_file_that_grows_is_refused(world: World) -> None:

@@ -187,3 +187,7 @@ def test_the_files_of_a_delta_table_are_read_with_a_warning(make_world):
         deltalake.write_deltalake(world.folder, pyarrow.table({"value": [value]}), mode="overwrite")
     with pytest.warns(FileInDoubt, match="is a Delta table"):
         assert sorted(world.values()) == ["deleted", "kept"]
+    world.restart()
+    deltalake.write_deltalake(world.folder, pyarrow.table({"value": ["later"]}), mode="append")
+    with pytest.warns(FileInDoubt, match="is a Delta table"):
+        assert world.values() == ["later"]

@@ -177,7 +177,6 @@ def test_a_copy_of_a_file_with_an_unread_rest_is_gone_on_with(
     assert world.values() == []
 
 
-@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_an_unread_rest_can_be_given_up_when_another_file_has_its_path(
     make_world: MakeWorld,
 ) -> None:
@@ -186,20 +185,21 @@ def test_an_unread_rest_can_be_given_up_when_another_file_has_its_path(
     world.write("a.txt", "one\ntwo\n")
     world.run.window()
     _replace(world, "a.txt", "new\n")
-    with pytest.raises(UnreadVanished, match=r"a\.txt@end"):
+    with pytest.warns(FileInDoubt), pytest.raises(UnreadVanished, match=r"a\.txt@end"):
         world.run.plan()
     assert world.run.reset("a.txt@end").passed_over is None
     world.restart()
-    assert world.values() == ["new"]
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        assert world.values() == ["new"]
 
 
-@pytest.mark.filterwarnings("ignore:.* has replaced a file that was read")
 def test_of_several_old_files_of_a_path_any_counts(world: World) -> None:
     """A file was rotated away, and then an older one was put back."""
     world.write("a.txt", "one\n")
     world.run.drain()
     _replace(world, "a.txt", "other\n")
-    assert world.values() == ["other"]
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        assert world.values() == ["other"]
     _replace(world, "a.txt", "one\ntwo\n")
     with pytest.warns(FileInDoubt):
         assert world.values() == ["two"]
@@ -324,3 +324,17 @@ def test_a_log_with_one_backup_rotates_without_a_warning(world):
         world.set_time("a.log", 10 - number)
         assert world.values() == [f"line {number}"]
         path.replace(world.folder / "a.log.1")
+
+
+def test_many_new_deliveries_do_not_hide_a_warning_of_skipped_bytes(world):
+    names = [f"shop{letter}.txt" for letter in "abcdefghijkl"]
+    for name in ("a.txt", *names):
+        world.write(name, f"{name}\n")
+    world.run.drain()
+    for name in names:
+        _replace(world, name, f"new {name}\n")
+    with pytest.warns(FileInDoubt, match="has replaced a file"):
+        world.run.drain()
+    _replace(world, "a.txt", "a.txt\nmore\n")
+    with pytest.warns(FileInDoubt, match="first 6 bytes are not read again"):
+        assert world.values() == ["more"]
