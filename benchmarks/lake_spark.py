@@ -133,6 +133,7 @@ def _pyspark(version: str) -> list[str]:
         return []
     folder = cache_folder() / f"pyspark-{version}"
     if not folder.is_dir():
+        folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=".pyspark-", dir=folder.parent) as scratch:
             target = Path(scratch, "packages")
             pip = [sys.executable, "-m", "pip", "install", "--no-deps", "--no-compile"]
