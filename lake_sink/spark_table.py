@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import re
 import uuid
 from abc import abstractmethod
@@ -195,11 +196,16 @@ class SparkTable(Table):
         """Return a copy of the session, with its settings, that only this sink uses."""
         if self._own_session is None:
             spark = self._spark
-            self._own_session = (
-                spark.cloneSession()
-                if is_connect(spark)
-                else type(spark)(spark.sparkContext, spark._jsparkSession.cloneSession())
-            )
+            if is_connect(spark):
+                session = spark.cloneSession()
+                # At exit, an open client would try for minutes to reach a server that has stopped.
+                atexit.register(session.client.close)
+                # The session's finalizer calls this, and it joins PySpark's threads. That deadlocks
+                # if the garbage collector runs it in the middle of another request (SPARK-55362).
+                session.client.close = lambda: None
+            else:
+                session = type(spark)(spark.sparkContext, spark._jsparkSession.cloneSession())
+            self._own_session = session
         return self._own_session
 
     # ------------------------------------------------------------------------
@@ -248,10 +254,7 @@ class SparkTable(Table):
         if is_connect(session):
             with suppress(Exception):  # the server ends idle sessions itself
                 session.client.release_session()
-            session.client.close()
-            # The session's finalizer would close it again, which joins PySpark's threads. That
-            # deadlocks if the garbage collector runs it in the middle of another request.
-            session.client.close = lambda: None
+            type(session.client).close(session.client)
 
 
 def qualified(spark: Any, parts: Sequence[str]) -> str:

@@ -25,6 +25,8 @@ if __name__ == "__main__":
     os.environ.pop("SPARK_HOME", None)
     runs = [(os.environ.get("LAKE_SPARK", "classic"), sys.argv[1:])]
     if not sys.argv[1:]:
-        runs.append(("connect", ["-k", f"delta and ({ON_CONNECT})"]))
+        # After a deadlock, all later tests would hang too. This method prints the stacks and exits.
+        limit = ["--timeout=400", "--timeout-method=thread"]
+        runs.append(("connect", [*limit, "-k", f"delta and ({ON_CONNECT})"]))
     results = [passes(*run) for run in runs]
     sys.exit(0 if all(results) else 1)

@@ -242,7 +242,10 @@ def test_the_clean_up_of_a_sinks_own_session_is_not_left_to_the_collector(delta,
     from pyspark.sql.connect.client import SparkConnectClient
 
     delta.create(WORDS).write({"word": ["a"], "n": [1]}, **SUMS)
+    left_open = begun(delta.sink(**SUMS))
+    hold(left_open.sink, left_open.window(), ("a", 2))
     closed = []
     monkeypatch.setattr(SparkConnectClient, "close", closed.append)
+    del left_open
     gc.collect()
-    assert (closed, delta.rows()) == ([], [("a", 1)])
+    assert (closed, delta.rows()) == ([], [("a", 3)])
