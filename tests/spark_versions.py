@@ -114,6 +114,9 @@ def environment(version):
     if not install(python, ["--upgrade", f"pyspark=={version}.*"]):
         return None
     borrowed.write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
+    command = python.with_name("windowed")
+    command.write_text('#!/bin/sh\nexec "$(dirname "$0")/python" -P -m windowed "$@"\n')
+    command.chmod(0o755)
     return python
 
 
