@@ -245,7 +245,7 @@ def test_the_clean_up_of_a_sinks_own_session_is_not_left_to_the_collector(delta,
     left_open = begun(delta.sink(**SUMS))
     hold(left_open.sink, left_open.window(), ("a", 2))
     closed = []
-    monkeypatch.setattr(SparkConnectClient, "close", closed.append)
+    monkeypatch.setattr(SparkConnectClient, "close", lambda client: closed.append(str(client)))
     del left_open
     gc.collect()
     assert (closed, delta.rows()) == ([], [("a", 3)])
