@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from connectors.files.errors import FileInDoubt
 from connectors import FileInput
-from connectors.files.errors import FolderMissing, Unreadable
+from connectors.files.errors import FileInDoubt, FolderMissing, Unreadable
 from connectors.files.filesystems import base as filesystems
 from connectors.files.filesystems import local as local_filesystem
 from connectors.files.filesystems.base import compile_pattern

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from connectors.files.errors import FileInDoubt
-from connectors.files.errors import FileRewritten, FileTruncated, UnreadVanished
+from connectors.files.errors import FileInDoubt, FileRewritten, FileTruncated, UnreadVanished
 from connectors.files.filesystems import local as local_filesystem
 from connectors.files.planning import planner
 from tests.connectors.files.conftest import MakeWorld
