@@ -642,7 +642,11 @@ class _Lost:
 
     def __str__(self) -> str:
         left = f"earliest {self.now.earliest}, latest {self.now.latest}"
-        return f"{self.place} next offset {self.wanted}, {left}, {records_text(self.count)}"
+        return f"{self.place} next offset {self.wanted}, {left}, {self.amount(self.count)}"
+
+    def amount(self, count: int) -> str:
+        """A truncated partition may have grown again, which hides a part of its loss."""
+        return records_text(count) if self.removed else f"{count} or more offsets"
 
 
 def _lost_of_topic(topic: str, old: TopicPosition, new: TopicSnapshot) -> list[_Lost]:
@@ -661,12 +665,12 @@ def _lost(found: Sequence[_Lost], name: str) -> KitError:
     others = same[1:]
     more = ""
     if others:
-        total = records_text(sum(one.count for one in same))
+        total = first.amount(sum(one.count for one in same))
         details = "; ".join(map(str, others))
         more = f" Also affected: {details}. In total: {total}."
     values = {"input": name, "topic": first.topic, "partition": first.partition}
     values |= {"wanted": first.wanted, "earliest": first.now.earliest, "latest": first.now.latest}
-    values |= {"lost": records_text(first.count), "more": more}
+    values |= {"lost": first.amount(first.count), "more": more}
 
     def reset(word: Callable[[_Lost], object]) -> str:
         return _reset(name, ",".join(f"{one.place}@{word(one)}" for one in same))
@@ -683,7 +687,7 @@ def _lost(found: Sequence[_Lost], name: str) -> KitError:
         return OffsetsLost(**values, choices=choices)
     choices = [
         (
-            "Continue at the current end, and read the new records that reuse these offsets",
+            "Continue at the current end, and skip any records written since the loss",
             reset(lambda one: one.now.latest),
         ),
         (f"Read {them} again from the beginning", reset(lambda _: "beginning")),

@@ -303,7 +303,7 @@ def test_offsets_beyond_the_end_are_reported_as_truncation(broker: Broker) -> No
         plan = run.plan()
         position = deepcopy(plan.end)
         position["topics"][topic]["offsets"] = [5]
-        words = "to read is 5", "ends at 2 (earliest 0)", "at most 3 records"
+        words = "to read is 5", "ends at 2 (earliest 0)", "3 or more offsets", "and skip any"
         bounds = run.input.bounds()
         resets = caught(OffsetsTruncated, lambda: run.input.plan(position, bounds), *words)
         targets = [line.split()[-1] for line in resets]

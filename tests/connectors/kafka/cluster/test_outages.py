@@ -315,9 +315,9 @@ def test_a_partition_that_was_truncated_is_an_error(own: KafkaService, mine: Bro
     mine.send(topic, b"new", b"er")
     reported = (
         f"topic {topic}, partition 0",
-        "offset 5",
+        "to read is 5",
         "ends at 2 (earliest 0)",
-        "at most 3 records",
+        "3 or more offsets",
     )
     go_on, again = caught(OffsetsTruncated, world.run, *reported)
     assert (go_on.split()[-1], again.split()[-1]) == (f"{topic}:0@2", f"{topic}:0@beginning")
