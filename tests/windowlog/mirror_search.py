@@ -33,7 +33,8 @@ WEATHER = "weather"
 AWAY = (WEATHER, "away")
 WAS_AWAY = (WEATHER, "was away")
 NOTED = Record(b"")
-STATES_MAX = 2_000_000
+# The largest search meets 2.4 million.
+STATES_MAX = 4_000_000
 
 # A world's number, and the place of each driver.
 State: TypeAlias = tuple[int, tuple[int, ...]]
