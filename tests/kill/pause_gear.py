@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from tests.kill.check import Checker
 from tests.kill.moments import Trap
-from tests.kill.plain_gear import FENCED, begin, drain, stands_still, was_killed
+from tests.kill.plain_gear import FENCED, NO_LEDGER, begin, drain, stands_still, was_killed
 from tests.kill.tally import Tally
 from tests.kill.topic_variant import IN_A_TRANSACTION, OF_A_COMMIT
 
@@ -32,7 +32,11 @@ def _timed_out(world, child):
     while world.variant.cluster.clerk.ask("transaction", name=world.variant.ledger) == "Ongoing":
         time.sleep(0.1)
     os.kill(child, signal.SIGCONT)
-    assert not was_killed(child)
+    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    assert code in (0, NO_LEDGER), f"the driver ended with status {code}"
+    # A run retries its windows, but leaves the ledger's creation to the next run.
+    if code == NO_LEDGER:
+        drain(world)
 
 
 def _overtaken(world, child):

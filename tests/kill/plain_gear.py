@@ -32,7 +32,7 @@ from tests.kill.traps import install_all
 from tests.kill.world import World
 from windowed import Listener
 from windowlog.discovery import module_names
-from windowlog.errors import Fenced, MirrorAway
+from windowlog.errors import Fenced, MirrorAway, NotHeld
 from windowlog.window import Window
 
 for _name in module_names(jdbc_sink.databases.__path__):
@@ -45,6 +45,8 @@ OFTEN = 2
 RANDOM_SHARE = 0.2
 # The exit status of a driver that has given way to another.
 FENCED = 3
+# The exit status of a driver whose sink rolled back the creation of its ledger.
+NO_LEDGER = 4
 
 
 def one_round(world: World, checker: Checker, tally: Tally, at: str = "") -> None:
@@ -134,10 +136,12 @@ def _child(world: World, trap: Trap, writer: int) -> None:
     except Fenced as error:
         print(f"Fenced: {error.values['evidence']}", flush=True)
         status = FENCED
-    except BaseException:  # noqa: BLE001 (a forked child must never return)
+    except BaseException as error:  # noqa: BLE001 (a forked child must never return)
         import traceback
 
         traceback.print_exc()
+        if isinstance(error, NotHeld) and error.values["window_id"] == 0:
+            status = NO_LEDGER
     finally:
         os._exit(status)
 
