@@ -45,9 +45,11 @@ def test_pickles_refer_to_the_kit_by_name_again_even_after_an_error():
 
 
 def test_what_the_user_has_registered_stays_registered():
+    # The registry belongs to the process, where `windowed run` may have registered job files.
+    before = cloudpickle.list_registry_pickle_by_value()
     cloudpickle.register_pickle_by_value(windowlog)
     try:
         pickled(redacted)
-        assert cloudpickle.list_registry_pickle_by_value() == {"windowlog"}
+        assert cloudpickle.list_registry_pickle_by_value() == before | {"windowlog"}
     finally:
         cloudpickle.unregister_pickle_by_value(windowlog)
