@@ -8,6 +8,7 @@ import pytest
 from pyspark import cloudpickle
 
 import windowlog
+from windowed.pipeline import LOCATED
 from windowlog.access import urls
 from windowlog.access.shipping import pickled, shipped, shipping
 from windowlog.access.urls import redacted
@@ -45,11 +46,11 @@ def test_pickles_refer_to_the_kit_by_name_again_even_after_an_error():
 
 
 def test_what_the_user_has_registered_stays_registered():
-    # The registry belongs to the process, where `windowed run` may have registered job files.
-    before = cloudpickle.list_registry_pickle_by_value()
     cloudpickle.register_pickle_by_value(windowlog)
     try:
         pickled(redacted)
-        assert cloudpickle.list_registry_pickle_by_value() == before | {"windowlog"}
+        # The registry belongs to the process, where `windowed run` may have registered job files.
+        registered = cloudpickle.list_registry_pickle_by_value()
+        assert {name for name in registered if not name.startswith(LOCATED)} == {"windowlog"}
     finally:
         cloudpickle.unregister_pickle_by_value(windowlog)
