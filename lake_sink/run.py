@@ -32,7 +32,7 @@ from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableU
 from lake_sink.ledger import Entry
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_files, write_in_tasks
-from windowlog.access.spark_casts import collected
+from windowlog.access.spark_batches import collected
 from windowlog.changes import BadChanges
 from windowlog.contracts import SinkContext
 from windowlog.errors import (

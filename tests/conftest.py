@@ -161,6 +161,12 @@ def small_results(spark: SparkSession) -> Iterator[None]:
     settings.remove("spark.driver.maxResultSize")
 
 
+@pytest.fixture
+def tiny_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Send all but a few rows to disk, and have them worked on in many pieces."""
+    monkeypatch.setattr("windowlog.access.spill.MEMORY_BYTES", 4096)
+
+
 @pytest.fixture(params=["ansi", "not_ansi"])
 def either_ansi_mode(request: pytest.FixtureRequest, spark: SparkSession) -> Iterator[None]:
     """Run a test with ANSI mode on and off. Off, a cast gives NULL or wraps around at a limit."""

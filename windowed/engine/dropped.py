@@ -9,7 +9,7 @@ import pyarrow
 import pyarrow.compute as compute
 
 from windowed.run_errors import ChangesDropped
-from windowlog.access.spark_casts import collected
+from windowlog.access.spark_batches import collected
 from windowlog.changes import OPERATION, POSITION
 from windowlog.errors import warn
 

@@ -23,7 +23,9 @@ from typing import Any, TypeAlias, TypeVar
 import pyarrow
 
 from windowlog.access.spark import is_connect
+from windowlog.access.spark_casts import convertible
 from windowlog.access.spark_versions import is_classic, schema_of_batches, to_arrow, with_offsets
+from windowlog.access.spill import Spill
 
 logger = logging.getLogger(__name__)
 
@@ -48,6 +50,17 @@ def fits_heap(spark: Any, size_bytes: int) -> bool:
     except import_module("py4j.protocol").Py4JError:  # A managed service may forbid the call.
         return True
     return size_bytes <= heap_bytes * HEAP_SHARE
+
+
+def collected(frame: Any, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
+    """Return the rows of a DataFrame or table. Beyond the budget, they are mapped from a file."""
+    if isinstance(frame, pyarrow.Table):
+        return frame
+    frame = convertible(frame)
+    schema = to_arrow(frame.limit(0)).schema if schema is None else schema
+    return consume_batches(frame, schema, lambda some: Spill(map(pyarrow.table, some))).table(
+        schema
+    )
 
 
 def consume_batches(

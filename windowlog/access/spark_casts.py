@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, cast
 import pyarrow
 from pyarrow import types
 
-from windowlog.access.spark_versions import spark_type, to_arrow, to_nullable, try_cast
+from windowlog.access.spark_versions import spark_type, to_nullable, try_cast
 from windowlog.conversion import (
     are_related,
     inner_types,
@@ -128,11 +128,6 @@ def _cast(given: Column, source: pyarrow.DataType, target: pyarrow.DataType) -> 
         whole = try_cast(F.try_multiply(F.try_multiply(whole, power), power), kind)
         return F.when(F.rint(given) == given, whole).otherwise(try_cast(given.cast("string"), kind))
     return cast("Column", try_cast(given, kind))
-
-
-def collected(frame: DataFrame | pyarrow.Table) -> pyarrow.Table:
-    """Return the rows in the driver, also if a struct with a required field is NULL."""
-    return frame if isinstance(frame, pyarrow.Table) else to_arrow(convertible(frame))
 
 
 def convertible(frame: DataFrame) -> DataFrame:

@@ -14,6 +14,7 @@ from typing import IO
 
 import pyarrow
 
+# The kit's one budget for rows in memory. Read it at each use, because tests make it tiny.
 MEMORY_BYTES = 32 * 2**20
 
 
@@ -75,17 +76,21 @@ class Spill:
                 yield _decoded(self._file.read(length))
         yield from self._in_memory
 
-    def table(self) -> pyarrow.Table:
-        """Return at least one table, all of one schema, as one.
+    def tables(self) -> list[pyarrow.Table]:
+        """Return all tables without reading them.
 
         The file is mapped, so its pages are cache that the operating system can drop at any time.
         It lasts as long as the result or any part of it.
         """
         if self._file is None:
-            return pyarrow.concat_tables(self._in_memory)
+            return list(self._in_memory)
         data = pyarrow.py_buffer(mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ))
-        mapped = [_decoded(data.slice(*place)) for place in self._places]
-        return pyarrow.concat_tables([*mapped, *self._in_memory])
+        return [*(_decoded(data.slice(*place)) for place in self._places), *self._in_memory]
+
+    def table(self, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
+        """Return `tables`, which have one schema, as one. Pass `schema` if there may be none."""
+        tables = self.tables()
+        return pyarrow.concat_tables(tables) if tables or schema is None else schema.empty_table()
 
 
 def _decoded(stream: bytes | pyarrow.Buffer) -> pyarrow.Table:
