@@ -40,9 +40,9 @@ _CORE = {
     ],
     "jdbc_sink/databases/duckdb/test_values.py": ["test_spark_values_come_back_as_they_were"],
     "jdbc_sink/loads/test_driver.py": [
-        "test_pieces_arrive_while_a_task_runs_and_the_result_is_in_order",
+        "test_early_rows_are_undone_when_spark_loses_a_partition",
         "test_a_job_that_fails_after_some_rows_writes_none",
-        "test_rows_past_the_limit_go_to_disk",
+        "test_a_frame_may_exceed_sparks_limit_for_results",
     ],
     "jdbc_sink/loads/test_real_tasks.py": ["test_both_loads_store_the_same_values[postgresql]"],
     "jdbc_sink/loads/spool/test_save.py": ["test_tasks_write_what_the_driver_takes"],

@@ -4,7 +4,7 @@ The rows go into the transaction that `hold` later completes with the ledger's m
 them before. After any trouble it rolls back, and the window is written in the ordinary way, which
 also reports the error. For that, the sink keeps the rows from Spark, and an input is read again.
 
-The transaction must not wait long, for Spark or for a lock. Spark's job may read the same table,
+The transaction must not wait long, for rows or for a lock. Their source may read the same table,
 behind a migration that waits for this transaction, and the server cannot see that deadlock.
 """
 
@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Protocol
 import pyarrow
 import sqlalchemy as sql
 
+from windowlog.access.pieces import piece_bytes
+from windowlog.access.spill import Spill
 from windowlog.errors import KitError
 from windowlog.retry import Backoff
 
@@ -35,7 +37,7 @@ logger = logging.getLogger(__name__)
 IDLE_S = 5.0
 # How long it waits for a lock. The commit can wait longer, since Spark has finished by then.
 LOCK_WAIT_S = 1.0
-# How many of an input's batches are being written, or wait for that.
+# How many of the batches are being written, or wait for that.
 BATCHES_AHEAD = 2
 
 
@@ -54,7 +56,7 @@ class Appendable(Protocol):
 class EarlyAppend:
     """One attempt to write a window early. It does nothing unless `wanted`.
 
-    A thread does the writing, because Spark's scheduler stalls while its results are not read.
+    A thread does the writing, so that the next rows are decoded meanwhile.
     That thread alone uses the connection until `wait` or `cancel` returns.
     """
 
@@ -78,19 +80,37 @@ class EarlyAppend:
         """Check and write rows that nobody keeps. Return their number, or None after trouble."""
         self._checks, count = True, 0
         for batch in batches if self._wanted else ():
-            self._room.acquire()
-            self.add(database, pyarrow.Table.from_batches([batch]))
+            self._add(database, pyarrow.Table.from_batches([batch]))
             count += batch.num_rows
             if not self._wanted:
                 break
         self.wait()
         return count if self._wanted else None
 
-    def add(self, database: Database, rows: Rows) -> None:
-        """Queue the next rows. The first call begins the transaction."""
+    def keep_all(self, database: Database, batches: Iterable[pyarrow.RecordBatch]) -> Spill:
+        """Return the rows. Write them in pieces as they arrive, unless they are less than one."""
+        if self._database is not None:
+            self.cancel()  # Spark has lost a partition, and delivers all rows again.
+        kept = Spill()
+        piece: list[pyarrow.RecordBatch] = []
+        sent_bytes = 0
+        for batch in batches:
+            kept.add(pyarrow.Table.from_batches([batch]))
+            piece.append(batch)
+            if kept.size_bytes - sent_bytes >= piece_bytes() // 2:
+                self._add(database, pyarrow.Table.from_batches(piece))
+                piece = []
+                sent_bytes = kept.size_bytes
+        if piece and sent_bytes:
+            self._add(database, pyarrow.Table.from_batches(piece))
+        return kept
+
+    def _add(self, database: Database, rows: Rows) -> None:
+        """Queue the next rows once there is room. The first call begins the transaction."""
         if self._wanted and self._database is None:
             self._begin(database)
         if self._wanted:
+            self._room.acquire()
             self._pieces.put(rows)
 
     def _begin(self, database: Database) -> None:

@@ -109,10 +109,10 @@ def _pieces(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.Table]:
         waiting.append(batch)
         size_bytes += batch.nbytes
         if size_bytes >= PIECE_BYTES:
-            yield pyarrow.Table.from_batches(waiting)
+            yield pyarrow.Table.from_batches(waiting).combine_chunks()
             waiting, size_bytes = [], 0
     if waiting:
-        yield pyarrow.Table.from_batches(waiting)
+        yield pyarrow.Table.from_batches(waiting).combine_chunks()
 
 
 def _close(connection: Any) -> None:

@@ -30,6 +30,7 @@ from jdbc_sink.target.conversions import converted_schema
 from jdbc_sink.target.server_rows import ServerRows, unpacked
 from windowlog.access.servers import task_login
 from windowlog.access.spark import without_jvm_logs
+from windowlog.access.spark_versions import for_python_tasks
 from windowlog.access.urls import redacted
 from windowlog.errors import KitError, NotHeld
 
@@ -179,7 +180,9 @@ class StagingTables:
     def _run(self, frame: DataFrame, job: Job, window: Window) -> list[Any]:
         function = task_function(job)
         # mapInArrow takes a dot in a column's name for a path.
-        numbered = frame.toDF(*(f"c{number}" for number in range(len(job.schema))))
+        numbered = for_python_tasks(frame).toDF(
+            *(f"c{number}" for number in range(len(job.schema)))
+        )
         try:
             with without_jvm_logs():
                 receipts = numbered.mapInArrow(function, RECEIPT)

@@ -37,7 +37,6 @@ CLASSIC_ONLY = (
 # These need what PySpark has no public call for, and have a fallback for sessions without a JVM.
 WITH_FALLBACK = (
     Path("connectors/local_copy.py"),
-    Path("jdbc_sink/loads/arrivals.py"),
     Path("lake_sink/iceberg_spark.py"),
     Path("lake_sink/spark_table.py"),
     Path("windowed/spark/classic.py"),

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
-from windowed.spark.plans import empty_like
 from windowlog.access.spark import can_persist, is_connect
 from windowlog.access.spark_versions import (
+    empty_like,
     merges_cached_partitions_safely,
     to_arrow,
     warn_of_null_elements,

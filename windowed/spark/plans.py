@@ -30,20 +30,6 @@ def plans_of(frames: Iterable[Frame]) -> list[Any]:
     return [frame._jdf.queryExecution().analyzed() for frame in classic]
 
 
-def empty_like(frame: DataFrame) -> DataFrame:
-    """Return a frame with the same columns, but with no rows and nothing of this frame's plan.
-
-    An action on `frame.limit(0)` would use up the user's `Observation`, which reports only once.
-    """
-    spark = frame.sparkSession
-    if not is_classic(frame):
-        return spark.createDataFrame([], frame.schema)
-    # PySpark's own method would make a stream's private session the program's active one.
-    with suppress(Exception):
-        return type(frame)(spark._jsparkSession.createDataFrame([], frame._jdf.schema()), spark)
-    return frame.limit(0)
-
-
 def warn_if_not_deterministic(name: str, outputs: Sequence[Any], inputs: Sequence[Any]) -> None:
     """Warn once for each name if a plan is nondeterministic above the plans of the inputs."""
     functions: set[str] = set()

@@ -1,43 +1,46 @@
-"""Computes a frame once, and brings its rows to the driver one Arrow batch at a time.
+"""The one way for a frame's rows to reach the driver: computed once, in batches limited in bytes.
 
-`toArrow` makes each partition one task result. The JVM holds that several times over, and all
-results count against `spark.driver.maxResultSize`. `toLocalIterator` also holds a partition, and
-computes only one at a time. So here the tasks store their batches as blocks on their own disks, and
-the driver reads the blocks in order.
+`toArrow` makes each partition one task result, which the JVM holds several times over, and it cuts
+batches by their count of rows. `toLocalIterator` also holds a partition. So here the tasks store
+their rows as blocks on their own disks, and the driver's JVM turns them into Arrow as it reads.
 
-That needs internals of a classic session. Any other, such as Spark Connect, falls back to
-`toArrow`.
+That needs internals of a classic session. Any other, such as Spark Connect, uses `spark_ranges`.
 """
 
 from __future__ import annotations
 
 import logging
 import os
+import re
 import struct
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
-from functools import cache
+from functools import lru_cache, partial
 from importlib import import_module
 from typing import Any, TypeAlias, TypeVar
 
 import pyarrow
 
-from windowlog.access.spark import is_connect
+from windowlog.access.pieces import piece_bytes
+from windowlog.access.spark import can_persist, is_connect, session_setting
 from windowlog.access.spark_casts import convertible
-from windowlog.access.spark_versions import is_classic, schema_of_batches, to_arrow, with_offsets
+from windowlog.access.spark_ranges import in_ranges
+from windowlog.access.spark_versions import empty_like, is_classic, to_arrow, with_offsets
 from windowlog.access.spill import Spill
+from windowlog.errors import StorageFailed
 
 logger = logging.getLogger(__name__)
 
 _Batches: TypeAlias = Iterator[pyarrow.RecordBatch]
 _Result = TypeVar("_Result")
 
-# This is one batch by Spark's default, and `toArrow` brings it some milliseconds sooner.
-FEW_ROWS = 10_000
 # Spark copies rows for its tasks, and a window may have several frames.
 HEAP_SHARE = 1 / 8
-# After these, `toArrow` is used, which does not need an executor once its tasks have ended.
-_ATTEMPTS = 2
+# Spark gives a task as many.
+_ATTEMPTS = 4
+_LOST = re.compile(r"Checkpoint block \S+ not found")
+# A smaller block arrives sooner as the result of a call than through a socket of its own.
+_SOCKET_FROM_BYTES = 2**16
 _LENGTH = struct.Struct("!i")
 
 
@@ -52,15 +55,24 @@ def fits_heap(spark: Any, size_bytes: int) -> bool:
     return size_bytes <= heap_bytes * HEAP_SHARE
 
 
+def estimated_bytes(frame: Any) -> float:
+    """Return the optimizer's guess of the frame's size, which is huge if it has none."""
+    if not is_classic(frame):
+        return float("inf")
+    return float(str(frame._jdf.queryExecution().optimizedPlan().stats().sizeInBytes()))
+
+
 def collected(frame: Any, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
-    """Return the rows of a DataFrame or table. Beyond the budget, they are mapped from a file."""
+    """Return the rows of a DataFrame or table. Beyond the budget, they are mapped from a file.
+
+    Passing the `schema` that `toArrow` gives for the `convertible` frame saves a query plan.
+    """
     if isinstance(frame, pyarrow.Table):
         return frame
     frame = convertible(frame)
-    schema = to_arrow(frame.limit(0)).schema if schema is None else schema
-    return consume_batches(frame, schema, lambda some: Spill(map(pyarrow.table, some))).table(
-        schema
-    )
+    schema = to_arrow(empty_like(frame)).schema if schema is None else schema
+    kept = consume_batches(frame, schema, lambda batches: Spill(map(pyarrow.table, batches)))
+    return kept.table(schema)
 
 
 def consume_batches(
@@ -71,95 +83,165 @@ def consume_batches(
     `schema` is that of `toArrow`. If an executor is lost with its rows, the iterator raises, and
     `consume` is called again with a new computation. So it must start afresh each time.
     """
-    if isinstance(frame, pyarrow.Table):
-        return consume(iter(frame.to_batches()))
-    for _ in range(_ATTEMPTS if schema.names and _needs_blocks(frame) else 0):
+    if not (schema.names and hasattr(frame, "sparkSession")):
+        return consume(iter(to_arrow(frame).to_batches()))
+    for _ in range(_ATTEMPTS):
         try:
-            with closing(_from_blocks(frame)) as batches:
+            with closing(_batches(frame, schema)) as batches:
                 return consume(_labelled(batches, schema))
-        except _BlockLost as lost:
+        except _BlockLost:
             # A nondeterministic shuffle could give that one partition rows of the others.
-            logger.warning("Spark has lost partition %s, so all are computed again.", lost)
-    return consume(iter(to_arrow(frame).to_batches()))
+            logger.warning("Spark has lost a partition, so all are computed again.")
+    raise StorageFailed(
+        where="Spark's executors",
+        reason=f"they lost a window's rows {_ATTEMPTS} times before the driver had read them",
+        remedy="Find out from Spark's log why they end, and run again.",
+    )
 
 
 def _labelled(batches: _Batches, schema: pyarrow.Schema) -> _Batches:
     """Spark's own batches differ from the result of `toArrow` in time zones and metadata."""
-    for batch in map(with_offsets, batches):
+    for batch in map(with_offsets, filter(len, batches)):
         yield batch if batch.schema.equals(schema, check_metadata=True) else batch.cast(schema)
 
 
-def _needs_blocks(frame: Any) -> bool:
-    """Tell whether the frame may be large, and its session allows `_from_blocks`."""
-    # Without pinned threads, the calls of `_Action` would run in other threads of the JVM.
-    if not is_classic(frame) or os.environ.get("PYSPARK_PIN_THREAD", "true").lower() != "true":
-        return False
-    try:
-        # Unlike its estimates, this is a limit that the optimizer has proved.
-        most = frame._jdf.queryExecution().optimizedPlan().maxRows()
-        if most.isDefined() and most.get() <= FEW_ROWS:
-            return False
-        _block_manager(frame.sparkSession)
-    except import_module("py4j.protocol").Py4JError:  # A managed service may forbid these calls.
-        return False
-    return True
-
-
-def _block_manager(spark: Any) -> Any:
-    return _block_manager_getter(spark._jvm).invokeWithArguments([spark._jsc.sc().env()])
-
-
-@cache
-def _block_manager_getter(jvm: Any) -> Any:
-    """Py4J lists all methods of a class, and one of Spark 4.3's SparkEnv names a missing class."""
-    find, invoke = jvm.java.lang.Class.forName, jvm.java.lang.invoke
-    result = invoke.MethodType.methodType(find("org.apache.spark.storage.BlockManager"))
-    lookup = invoke.MethodHandles.publicLookup()
-    return lookup.findVirtual(find("org.apache.spark.SparkEnv"), "blockManager", result)
-
-
 class _BlockLost(Exception):
-    """The rows of this partition are no longer stored."""
+    """The rows of a partition are no longer stored."""
 
 
-def _from_blocks(frame: Any) -> Generator[pyarrow.RecordBatch, None, None]:
+def _batches(frame: Any, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
     spark = frame.sparkSession
-    manager = _block_manager(spark)
-    schema = schema_of_batches(frame)
+    try:
+        if is_classic(frame) and (jvm := _internals(spark._sc)):
+            yield from _from_blocks(frame, jvm)
+        elif can_persist(spark):
+            yield from in_ranges(frame, schema)
+        else:
+            yield from _streamed(frame)
+    except Exception as error:
+        if _LOST.search(text := str(error)):
+            raise _BlockLost from error
+        if "IOException: No space left on device" not in text:
+            raise
+        folder = os.environ.get("SPARK_LOCAL_DIRS") or session_setting(spark, "spark.local.dir")
+        raise StorageFailed(
+            where=f"Spark's temporary folder ({folder or 'by default /tmp'})",
+            reason="it has no space for a window's rows",
+            remedy="Free space there, or set SPARK_LOCAL_DIRS and TMPDIR to a larger folder.",
+        ) from error
+
+
+def _streamed(frame: Any) -> _Batches:
+    """A serverless platform stores no rows for its clients, and looks after its own memory."""
+    client = frame.sparkSession.client
+    plan = frame._plan
+    for part in client.to_table_as_iterator(plan.to_proto(client), plan.observations):
+        if isinstance(part, pyarrow.Table):
+            yield from part.to_batches()
+
+
+# ----------------------------------------------------------------------------
+# Blocks of a classic session
+
+
+@lru_cache(maxsize=1)
+def _internals(context: Any) -> _Internals | None:
+    # Without pinned threads, the calls of `_Action` would run in other threads of the JVM.
+    if os.environ.get("PYSPARK_PIN_THREAD", "true").lower() != "true":
+        return None
+    try:
+        return _Internals(context)
+    # A managed service may forbid these calls, or have other classes.
+    except (import_module("py4j.protocol").Py4JError, TypeError):
+        return None
+
+
+class _Internals:
+    """The objects and methods of one SparkContext, which are slow to look up."""
+
+    def __init__(self, context: Any) -> None:
+        def named(name: str) -> Any:
+            return getattr(context._jvm, f"org.apache.spark.{name}")
+
+        java = context._jvm.java.lang
+        find = java.Class.forName
+        # Py4J lists all methods of a class, and one of Spark 4.3's SparkEnv names a missing class.
+        result = java.invoke.MethodType.methodType(find("org.apache.spark.storage.BlockManager"))
+        lookup = java.invoke.MethodHandles.publicLookup()
+        getter = lookup.findVirtual(find("org.apache.spark.SparkEnv"), "blockManager", result)
+        self.manager = getter.invokeWithArguments([context._jsc.sc().env()])
+        self.block = named("storage.RDDBlockId")
+        self.on_disk = named("storage.StorageLevel").DISK_ONLY()
+        self.serve = named("api.python.PythonRDD").serveIterator
+        self.execute = named("sql.execution.SQLExecution").withNewExecutionId
+        self.action_name = context._jvm.scala.Some("toArrow")
+        # For elements with this tag, Spark always uses Kryo. Java's serializer is slower, and would
+        # take a row that the plan reuses for the same row again.
+        self.tag = context._jvm.scala.reflect.ClassTag.apply(find("java.lang.String"))
+        converters = getattr(named("sql.execution.arrow.ArrowConverters$"), "MODULE$")
+        self._convert = converters.toBatchWithSchemaIterator
+        # The flags ask for large types and for an error on repeated names. Only some have both.
+        nothing = context._jvm.scala.Option.empty().iterator(), named("sql.types.StructType")()
+        self._flags = [False]
+        try:
+            self.as_arrow(*nothing).hasNext()
+        except import_module("py4j.protocol").Py4JError:
+            self._flags.append(False)
+            self.as_arrow(*nothing).hasNext()
+
+    def as_arrow(self, rows: Any, columns: Any) -> Any:
+        """Return an iterator of Arrow streams, each with one batch."""
+        return self._convert(rows, columns, 0, 1 + piece_bytes() // 4, "UTC", *self._flags)
+
+
+def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
+    query = frame._jdf.queryExecution()
+    columns = frame._jdf.schema()
     stored: list[Any] = []
 
     def store() -> None:
-        stored.append(frame._jdf.toArrowBatchRdd())
-        stored.append(stored[0].persist(_class(spark, "storage.StorageLevel").DISK_ONLY()).count())
+        stored.append(query.executedPlan().execute().retag(jvm.tag))
+        stored.append(stored[0].persist(jvm.on_disk).count())
 
     try:
-        _Action(store).run(frame)
+        gateway = frame.sparkSession._sc._gateway
+        import_module("pyspark.java_gateway").ensure_callback_server_started(gateway)
+        _Action(store).run(partial(jvm.execute, query, jvm.action_name))
         rdd, missing = stored
-        block, number, kind = _class(spark, "storage.RDDBlockId"), rdd.id(), rdd.elementClassTag()
-        serve = _class(spark, "api.python.PythonRDD").serveIterator
-        for partition in range(rdd.getNumPartitions()):
-            if (found := manager.get(block(number, partition), kind)).isEmpty():
-                raise _BlockLost(partition)
-            with closing(_messages(serve, found.get().data())) as messages:
-                for data in messages:
-                    missing -= 1
-                    yield pyarrow.ipc.read_record_batch(pyarrow.py_buffer(data), schema)
+        number = rdd.id()
+        for partition in range(rdd.getNumPartitions() if missing else 0):
+            if (found := jvm.manager.get(jvm.block(number, partition), jvm.tag)).isEmpty():
+                raise _BlockLost
+            with closing(_streams(found.get(), columns, jvm)) as streams:
+                for data in streams:
+                    batch = pyarrow.ipc.open_stream(data).read_next_batch()
+                    missing -= len(batch)
+                    yield batch
         if missing:
-            raise ConnectionError(f"{missing:,} of the batches that Spark computed did not arrive.")
+            raise ConnectionError(f"{missing:,} of the rows that Spark computed did not arrive.")
     finally:
         with suppress(Exception):  # The JVM may be gone, and the first error says more.
             stored[0].unpersist(False)
 
 
-def _class(spark: Any, name: str) -> Any:
-    """Look up a class of Spark in one call, instead of one for each part of its name."""
-    return getattr(spark._jvm, f"org.apache.spark.{name}")
+def _streams(block: Any, columns: Any, jvm: _Internals) -> Generator[bytes, None, None]:
+    arrays = jvm.as_arrow(block.data(), columns)
+    try:
+        if block.bytes() >= _SOCKET_FROM_BYTES:
+            yield from _messages(jvm.serve, arrays)
+        else:
+            while arrays.hasNext():
+                yield arrays.next()
+    except BaseException:
+        # A block stays locked, and Arrow's buffers taken, until both have been read to their end.
+        with suppress(Exception):
+            block.data().size()
+            arrays.hasNext()
+        raise
 
 
 def _messages(serve: Any, arrays: Any) -> Generator[bytes, None, None]:
     """Yield the byte arrays of an iterator in the JVM, and raise its error if it stops early."""
-    if not arrays.hasNext():
-        return
     gateway = import_module("pyspark.java_gateway")
     address, secret, server = serve(arrays, "windowed-rows")
     try:
@@ -172,11 +254,8 @@ def _messages(serve: Any, arrays: Any) -> Generator[bytes, None, None]:
                     break
                 yield data
     except BaseException:
-        # A block stays locked, and cannot be deleted, until it has been read to its end.
         with suppress(Exception):
             server.getResult()
-        with suppress(Exception):
-            arrays.size()
         raise
     server.getResult()
 
@@ -196,14 +275,10 @@ class _Action:
         self._calls = [calls]
         self._errors: list[BaseException] = []
 
-    def run(self, frame: Any) -> None:
-        """Make the calls, and raise their own error if they fail."""
-        spark = frame.sparkSession
-        import_module("pyspark.java_gateway").ensure_callback_server_started(spark._sc._gateway)
-        execution = _class(spark, "sql.execution.SQLExecution")
-        name = getattr(spark._jvm, "scala.Some")("toArrow")
+    def run(self, execute: Callable[[_Action], None]) -> None:
+        """Have `execute` make the calls, and raise their own error if they fail."""
         try:
-            execution.withNewExecutionId(frame._jdf.queryExecution(), name, self)
+            execute(self)
         except Exception:
             if not self._errors:
                 raise

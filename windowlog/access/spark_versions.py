@@ -10,6 +10,7 @@ from __future__ import annotations
 import pickle
 import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
@@ -239,18 +240,18 @@ def stored_on_executors(frame: Any) -> Any:
     return frame.localCheckpoint(storageLevel=_pyspark().StorageLevel.DISK_ONLY)
 
 
-def schema_of_batches(frame: Any) -> pyarrow.Schema:
-    """Return the schema of the batches of `toArrowBatchRdd`. The time zone is only a label."""
-    if is_spark_3():
-        return _pyspark("sql.pandas.types").to_arrow_schema(frame.schema)
-    spark, columns = frame.sparkSession, frame._jdf.schema()
-    is_large = spark.conf.get("spark.sql.execution.arrow.useLargeVarTypes").lower() == "true"
-    describe = getattr(spark._jvm, "org.apache.spark.sql.util.ArrowUtils").toArrowSchema
-    try:
-        schema = describe(columns, "UTC", False, is_large)
-    except import_module("py4j.protocol").Py4JError:  # Spark 4.3 has no flag for repeated names.
-        schema = describe(columns, "UTC", is_large)
-    return pyarrow.ipc.read_schema(pyarrow.py_buffer(schema.serializeAsMessage()))
+def empty_like(frame: Any) -> Any:
+    """Return a frame with the same columns, but with no rows and nothing of this frame's plan.
+
+    An action on `frame.limit(0)` would use up the user's `Observation`, which reports only once.
+    """
+    spark = frame.sparkSession
+    if not is_classic(frame):
+        return spark.createDataFrame([], frame.schema)
+    # PySpark's own method would make a stream's private session the program's active one.
+    with suppress(Exception):
+        return type(frame)(spark._jsparkSession.createDataFrame([], frame._jdf.schema()), spark)
+    return frame.limit(0)
 
 
 # ----------------------------------------------------------------------------
@@ -281,7 +282,6 @@ def for_file_writer(frame: Any, options: Mapping[str, str]) -> Any:
     """Return the frame in a session that writes times as Spark 4.2 would with these options.
 
     Earlier writers ignore an option that is also a setting, such as Parquet's type of timestamps.
-    Other threads may use the frame's own session, so a copy of it gets the settings.
     """
     spark, kinds = frame.sparkSession, frame.schema.json()
     if not re.search('ype":"(date|timestamp)', kinds) or _numbers(spark.version) >= (4, 2):
@@ -292,15 +292,20 @@ def for_file_writer(frame: Any, options: Mapping[str, str]) -> Any:
             wanted[name] = "CORRECTED"
     wanted = {name: one for name, one in wanted.items() if session_setting(spark, name) != one}
     if wanted and is_classic(frame):
-        copy = spark._jsparkSession.cloneSession()
-        for name, value in wanted.items():
-            copy.conf().set(name, value)
-        return frame_of_plan(spark, frame._jdf.logicalPlan(), copy)
+        return _with_settings(frame, wanted)
     if wanted and 'ype":"timestamp"' in kinds:
         settings = " and ".join(f"{name}={value}" for name, value in wanted.items())
         text = f"Spark Connect {spark.version} may write timestamps that lose their microseconds"
         warn(UserWarning(f"{text}, or that other readers misread. Set {settings} in the session."))
     return frame
+
+
+def _with_settings(frame: Any, settings: Mapping[str, str]) -> Any:
+    """Other threads may use the frame's own session, so a copy of it gets the settings."""
+    copy = frame.sparkSession._jsparkSession.cloneSession()
+    for name, value in settings.items():
+        copy.conf().set(name, value)
+    return frame_of_plan(frame.sparkSession, frame._jdf.logicalPlan(), copy)
 
 
 # ----------------------------------------------------------------------------
@@ -327,6 +332,19 @@ def warn_of_null_elements(frame: Any) -> None:
 
 # ----------------------------------------------------------------------------
 # Python in tasks
+
+
+def for_python_tasks(frame: Any) -> Any:
+    """Return the frame in a session whose batches for Python fit a small heap, as Spark 4.1's do.
+
+    Spark 4.0 cuts them at 256 MB. Spark 3.5 cuts them only by count, and a row may have a megabyte.
+    """
+    if not is_classic(frame) or _numbers(_pyspark().__version__) >= (4, 1):
+        return frame
+    unit, limit = ("Records", "100") if is_spark_3() else ("Bytes", "64MB")
+    name = f"spark.sql.execution.arrow.max{unit}PerBatch"
+    is_set = session_setting(frame.sparkSession, name)
+    return frame if is_set else _with_settings(frame, {name: limit})
 
 
 def map_in_arrow(frame: Any, function: Callable[[_Batches], Any], columns: Any) -> Any:
@@ -394,7 +412,7 @@ def save_to_source(frame: Any, source: Any, options: Mapping[str, str]) -> None:
         return
     writer, names = source(options).writer(None, False), frame.columns
     # mapInArrow would take a name with a dot for a path.
-    numbered = frame.toDF(*(f"c{number}" for number in range(len(names))))
+    numbered = for_python_tasks(frame).toDF(*(f"c{number}" for number in range(len(names))))
     write = shipped(partial(_write_partition, writer, names))
     messages = map_in_arrow(numbered, write, "message binary").collect()
     writer.commit([SimpleNamespace(**pickle.loads(row.message)) for row in messages])

@@ -5,14 +5,18 @@ The file has no name, so the operating system frees it when the process ends, al
 
 from __future__ import annotations
 
+import logging
 import mmap
 import tempfile
 import weakref
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import cache
 from typing import IO
 
 import pyarrow
+
+from windowlog.errors import StorageFailed
 
 # The kit's one budget for rows in memory. Read it at each use, because tests make it tiny.
 MEMORY_BYTES = 32 * 2**20
@@ -43,13 +47,14 @@ class Spill:
         self._in_memory.append(rows)
 
     def add(self, rows: pyarrow.Table) -> None:
-        """Append a table. Raises OSError if the temporary folder is full."""
+        """Append a table. Raises StorageFailed if the temporary folder is full."""
         self.add_last(rows)
         if self._file is None and self.size_bytes > MEMORY_BYTES:
-            # Where no folder is writable, the rows stay in memory.
-            with suppress(OSError):
+            try:
                 self._file = tempfile.TemporaryFile(prefix="windowed-rows-")  # noqa: SIM115
                 weakref.finalize(self, _close, self._file)
+            except OSError as error:
+                _tell_of_memory(error.strerror)
         while self._file is not None and self._in_memory:
             self._write(self._file, self._in_memory.pop(0))
 
@@ -60,12 +65,11 @@ class Spill:
                 writer.write_table(rows)
             file.flush()
         except OSError as error:
-            error.add_note(
-                f"A window's rows, {self.size_bytes:,} bytes so far, could not be kept in"
-                f" {tempfile.gettempdir()}. Free space there, set TMPDIR to a larger folder, or"
-                " make the windows smaller."
-            )
-            raise
+            raise StorageFailed(
+                where=f"The temporary folder {tempfile.gettempdir()}",
+                reason=f"it cannot take {self.size_bytes:,} bytes of a window's rows ({error})",
+                remedy="Free space there, or set TMPDIR to a larger folder.",
+            ) from error
         self._places.append((start, file.tell() - start))
 
     def __iter__(self) -> Iterator[pyarrow.Table]:
@@ -91,6 +95,13 @@ class Spill:
         """Return `tables`, which have one schema, as one. Pass `schema` if there may be none."""
         tables = self.tables()
         return pyarrow.concat_tables(tables) if tables or schema is None else schema.empty_table()
+
+
+@cache
+def _tell_of_memory(reason: str) -> None:
+    """Some platforms have no disk, and their jobs must go on."""
+    message = "Large windows stay in memory, for lack of a temporary file: %s. Set TMPDIR."
+    logging.getLogger(__name__).warning(message, reason)
 
 
 def _decoded(stream: bytes | pyarrow.Buffer) -> pyarrow.Table:

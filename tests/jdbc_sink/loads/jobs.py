@@ -9,7 +9,6 @@ from pathlib import Path
 from pyspark import TaskContext
 
 from jdbc_sink.loads import staging_table_tasks
-from tests.jdbc_sink.loads.spool.large_window import peak_mb
 from tests.jdbc_sink.loads.world import Driver, staging_tables
 from tests.servers import ask
 from windowed import local_session
@@ -58,19 +57,6 @@ def retried(folder, *urls):
     with closing(driver.sink):
         driver.hold(spark.range(0, 100, 1, 2).selectExpr("repeat(string(id), 20000) AS word"))
     spark.stop()
-
-
-def large(folder, url, load):
-    """Write ten million rows, and print the driver's peak memory in MB."""
-    spark = session(folder, {"spark.driver.memory": "2g"})
-    columns = ["id n", "concat('word', id) word", "id / 3 third", "timestamp_seconds(id) moment"]
-    columns += ["id * 7 a", "int(id) b", "id % 2 = 0 c", "concat('customer', id % 999) d"]
-    # With a spool, rows of an input that reports no size go through the driver.
-    driver = Driver(url, spool=folder) if load == "disk" else Driver(url, load=load)
-    with closing(driver.sink):
-        driver.hold(spark.range(0, 10**7, 1, 20).selectExpr(*columns))
-    spark.stop()
-    sys.stdout.write(f"{peak_mb()}\n")
 
 
 if __name__ == "__main__":

@@ -1,12 +1,13 @@
 """Rows that real Spark delivers to the driver: appended early, and moved to disk past a limit."""
 
-import threading
+
+import tempfile
 
 import pytest
 
 from jdbc_sink import JdbcSink, upsert
-from jdbc_sink.errors import BadValue, SpoolFailed
-from jdbc_sink.loads import arrivals, early_append
+from jdbc_sink.errors import BadValue
+from jdbc_sink.loads import early_append
 from jdbc_sink.target.writer import Writer
 from tests.jdbc_sink import windows
 from tests.jdbc_sink.loads.world import Tasks, words
@@ -14,8 +15,9 @@ from tests.proxy import Proxy
 from tests.servers import ask
 from windowed import write_once
 from windowed.testing.sink_story import frame
+from windowlog.access import spark_batches, spill
 from windowlog.access.spark_versions import to_arrow
-from windowlog.errors import Fenced, NotHeld
+from windowlog.errors import Fenced, NotHeld, StorageFailed
 
 pytestmark = pytest.mark.spark
 ROWS = [(f"w{number}", number) for number in range(9)]
@@ -29,7 +31,7 @@ def nine(spark, word="concat('w', id)"):
 @pytest.fixture(autouse=True)
 def _small_pieces(monkeypatch):
     """Make a piece of two partitions, so that the third is a remainder."""
-    monkeypatch.setattr(arrivals, "PIECE_BYTES", 60)
+    monkeypatch.setattr(early_append, "piece_bytes", lambda: 120)
     monkeypatch.setattr(early_append, "IDLE_S", 600)
 
 
@@ -64,29 +66,19 @@ def test_a_sink_beside_others_writes_nothing_before_hold(spark, postgresql_url, 
     assert written == [9, 9, 6, 3]
 
 
-def test_pieces_arrive_while_a_task_runs_and_the_result_is_in_order(spark, tmp_path):
-    go = tmp_path / "go"
+def test_early_rows_are_undone_when_spark_loses_a_partition(spark, postgresql_url, start, written):
+    blocks, attempts = spark_batches._from_blocks, []
 
-    def first_task_waits(batches):
-        for batch in batches:
-            for _ in range(6000 if batch["n"][0].as_py() == 0 else 0):
-                if go.exists():
-                    break
-                threading.Event().wait(0.01)
-            assert batch["n"][0].as_py() or go.exists(), "no piece arrived"
-            yield batch
+    def losing_once(*arguments):
+        attempts.append(1)
+        yield from blocks(*arguments)
+        if len(attempts) == 1:
+            raise spark_batches._BlockLost
 
-    def forward(rows):
-        pieces.append(rows["n"].to_pylist())
-        go.touch()
-
-    pieces = []
-    # Small batches would stay in the JVM's output buffer until the job ends.
-    rows = nine(spark, "repeat('w', 50000)").mapInArrow(first_task_waits, "word string, n long")
-    expected = frame(*[("w" * 50000, number) for number in range(9)])
-    assert arrivals.Arrivals(frame().schema, None, forward).collect(rows) == expected
-    assert pieces[0] == [3, 4, 5]
-    assert sorted(pieces[1:]) == [[0, 1, 2], [6, 7, 8]]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(spark_batches, "_from_blocks", losing_once)
+        start(postgresql_url).hold(nine(spark))
+    assert (written[-1], words(postgresql_url)) == (9, ROWS)
 
 
 def test_a_job_that_fails_after_some_rows_writes_none(spark, postgresql_url, start):
@@ -166,25 +158,32 @@ def test_two_sinks_that_block_each_other_succeed_in_the_retry(spark, postgresql_
     assert words(postgresql_url) == ROWS
 
 
-def test_rows_past_the_limit_go_to_disk(spark, postgresql_url, start, tmp_path, monkeypatch):
-    monkeypatch.setattr(arrivals, "MEMORY_BYTES", 60)
-    ask(postgresql_url, "CREATE TABLE words (word TEXT, n INTEGER)")
-    driver = start(postgresql_url, spool=tmp_path)
-    window = driver.stage(nine(spark))
-    assert len(list(tmp_path.rglob("*.parquet"))) == 3
-    driver.sink.hold(window)
-    assert words(postgresql_url) == ROWS
-    assert not list(tmp_path.rglob("*.parquet"))
+def test_a_frame_may_exceed_sparks_limit_for_results(spark, postgresql_url, start, small_results):
+    start(postgresql_url).hold(nine(spark, "repeat(md5(string(id)), 3000)"))
+    assert [
+        (len(word), n) for word, n in sorted(words(postgresql_url), key=lambda row: row[1])
+    ] == [(96_000, n) for n in range(9)]
 
 
-def test_rows_on_disk_are_checked_and_need_a_folder(spark, start, tmp_path, monkeypatch):
-    monkeypatch.setattr(arrivals, "MEMORY_BYTES", 60)
+def test_a_full_folder_commits_nothing_and_tmpdir_mends_it(spark, start, tmp_path, monkeypatch):
+    def temporary_file(usual=tempfile.TemporaryFile, **options):
+        is_full = tempfile.gettempdir().endswith("full")
+        return open("/dev/full", "w+b") if is_full else usual(**options)
+
+    def use(name):
+        (tmp_path / name).mkdir()
+        monkeypatch.setenv("TMPDIR", str(tmp_path / name))
+        monkeypatch.setattr(tempfile, "tempdir", None)
+
+    monkeypatch.setattr(spill, "MEMORY_BYTES", 60)
+    monkeypatch.setattr(tempfile, "TemporaryFile", temporary_file)
     driver = start(f"duckdb:///{tmp_path}/x.db", mode=upsert(["word"]))
     window = driver.story.window()
-    (tmp_path / "x.db.spool").touch()
-    with pytest.raises(SpoolFailed):
+    use("full")
+    with pytest.raises(StorageFailed, match=f"{tmp_path}/full.*No space.*TMPDIR"):
         driver.stage(nine(spark), window)
-    (tmp_path / "x.db.spool").unlink()
+    assert driver.sink.held().window_id == window.id - 1
+    use("roomy")
     with pytest.raises(BadValue, match="column word holds NULL"):
         driver.stage(nine(spark, "nullif(concat('w', id), 'w0')"), window)
     driver.hold(nine(spark), window)

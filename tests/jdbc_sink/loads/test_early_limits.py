@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 import sqlalchemy
 
-from jdbc_sink.loads import arrivals, early_append
+from jdbc_sink.loads import choice, early_append
 from jdbc_sink.target.writer import Writer
 from tests.jdbc_sink.loads.world import Tasks, words
 from tests.servers import ask
@@ -20,18 +20,16 @@ ROWS = [("a", 1), ("b", 2), ("c", 3)]
 @pytest.fixture
 def deliver(monkeypatch):
     """Return a function that makes a frame whose job calls `between` before its last row."""
-    monkeypatch.setattr(arrivals, "PIECE_BYTES", 1)
-    monkeypatch.setattr(arrivals, "is_classic", lambda frame: True)
+    monkeypatch.setattr(early_append, "piece_bytes", lambda: 2)
 
     def delivering(between):
-        def receive(_, take):
+        def batches():
             for row in ROWS:
                 if row == ROWS[-1]:
                     between()
-                take(frame(row).to_batches()[0])
-            return [0, 1, 2]
+                yield from frame(row).to_batches()
 
-        monkeypatch.setattr(arrivals, "receive", receive)
+        monkeypatch.setattr(choice, "consume_batches", lambda _, __, keep: keep(batches()))
         return Tasks(frame(*ROWS))
 
     return delivering

@@ -65,15 +65,4 @@ def test_retried_tasks_without_the_kit_write_each_row_once(tmp_path, postgresql_
         assert words(url) == [("w", number) for number in range(100)]
         assert staging_tables(url) == []
         assert urlsplit(url).password not in events + log + done.stderr
-    assert "too large for the driver" in log
     assert ask(postgresql_url, "SELECT count(*) FROM wide") == [(100,)]
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("load", ["auto", "disk"])
-def test_ten_million_rows_need_less_than_512_mb(tmp_path, postgresql_url, load, record_property):
-    peak_mb = int(run("large", tmp_path, postgresql_url, load).stdout.split()[-1])
-    record_property("peak_mb", peak_mb)
-    assert peak_mb < 512
-    expected = [(10**7, 10**7 * (10**7 - 1) // 2)]
-    assert ask(postgresql_url, "SELECT count(*), sum(n) FROM words") == expected

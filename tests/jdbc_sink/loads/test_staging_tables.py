@@ -188,12 +188,10 @@ def test_without_a_right_only_auto_goes_on(postgresql_url, start, caplog, limit,
     ("plans", "ways"),
     [
         ([(1000, None), (2**30, None), (1000, None)], ["driver", "executors", "driver"]),
-        ([(1, None), (2**24, None)], ["driver", "executors"]),
         ([(None, 100), (None, 10_000), (None, 10**7)], ["driver", "driver", "executors"]),
-        ([(None, 10_000), (None, 10_000)], ["executors", "driver"]),
         ([(None, None), (None, None)], ["executors", "driver"]),
     ],
-    ids=["bytes", "multiplied", "records", "records of unknown size", "unknown"],
+    ids=["bytes", "records", "unknown"],
 )
 def test_auto_goes_by_the_plan_and_the_previous_window(postgresql_url, start, plans, ways):
     driver, rows = start(postgresql_url), three()
@@ -201,6 +199,14 @@ def test_auto_goes_by_the_plan_and_the_previous_window(postgresql_url, start, pl
         plan = Plan((), 1, size_bytes, records)
         driver.hold(rows, replace(driver.story.window(), plans={"lines": plan}))
     assert rows.ways == ways
+
+
+def test_auto_lets_tasks_write_after_a_window_that_was_large(postgresql_url, start, monkeypatch):
+    monkeypatch.setattr("jdbc_sink.loads.choice.EXECUTORS_FROM_BYTES", 20)
+    driver, rows = start(postgresql_url), three()
+    for _ in range(2):
+        driver.hold(rows, replace(driver.story.window(), plans={"lines": Plan((), 1, 1)}))
+    assert rows.ways == ["driver", "executors"]
 
 
 def test_a_task_whose_commit_is_unconfirmed_adds_no_rows(server_url, start):

@@ -11,7 +11,7 @@ from pyspark.sql import functions
 
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, upsert
-from jdbc_sink.loads import arrivals
+from jdbc_sink.loads import choice
 from tests import servers
 from tests.jdbc_sink.windows import ask
 from tests.windowed.jobs.queries import SparkQuery, offered
@@ -243,18 +243,17 @@ def test_a_plain_batch_costs_one_job_and_no_new_connection(query, postgresql_url
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("database", ["sqlite", "postgresql"])
-def test_a_batch_of_unknown_size_is_not_collected_unseen(query, database, request, monkeypatch):
-    collected, receive, done = [], arrivals.receive, threading.Event()
-    sink = query.sink()
-    if database == "postgresql":
-        sink = JdbcSink(request.getfixturevalue("postgresql_url"), table="t")
+def test_only_the_first_batch_of_unknown_size_is_staged(query, postgresql_url, monkeypatch):
+    collected, receive, done = [], choice.consume_batches, threading.Event()
+    sink = JdbcSink(postgresql_url, table="t")
     write = query.writer(sinks={"out": sink})
 
     def first_two(frame, batch_id):
         if batch_id < 2:
             monkeypatch.setattr(
-                arrivals, "receive", lambda *given: collected.append(batch_id) or receive(*given)
+                choice,
+                "consume_batches",
+                lambda *given: collected.append(batch_id) or receive(*given),
             )
             write(frame, batch_id)
         else:

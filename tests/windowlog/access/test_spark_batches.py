@@ -11,12 +11,11 @@ from pyspark.sql import functions as f
 from tests.machine import on_spark_4, task_error
 from windowed.spark.frames import arrow_schema
 from windowlog.access import spark_batches
-from windowlog.access.spark_batches import _block_manager, consume_batches
+from windowlog.access.spark_batches import _internals, consume_batches
 from windowlog.access.spark_versions import to_arrow
 
 pytestmark = pytest.mark.spark
 
-BATCH_ROWS = "spark.sql.execution.arrow.maxRecordsPerBatch"
 TYPES = [
     "cast(id AS string) AS text",
     "cast(id / 3 AS decimal(30, 9)) AS amount",
@@ -32,12 +31,16 @@ TYPES = [
 
 
 @pytest.fixture
-def session(spark, monkeypatch):
-    """A session of its own, in which even a few rows are several stored batches."""
-    monkeypatch.setattr(spark_batches, "FEW_ROWS", -1)
-    own = spark.newSession()
-    own.conf.set(BATCH_ROWS, "3")
-    return own
+def session(spark, tiny_budget):
+    """A session of its own, in which even a few rows are several batches."""
+    return spark.newSession()
+
+
+@pytest.fixture(params=["blocks", "ranges"])
+def either_way(request, monkeypatch):
+    """Run a test with Spark's internals, and without them as on Spark Connect."""
+    if request.param == "ranges":
+        monkeypatch.setattr(spark_batches, "_internals", lambda context: None)
 
 
 def fetched(frame, consume=list):
@@ -46,7 +49,7 @@ def fetched(frame, consume=list):
 
 
 @pytest.mark.parametrize("large_types", ["false", "true"])
-def test_types_values_and_order_are_those_of_to_arrow(session, large_types):
+def test_types_values_and_order_are_those_of_to_arrow(session, either_way, large_types):
     session.conf.set("spark.sql.session.timeZone", "Asia/Tokyo")
     session.conf.set("spark.sql.execution.arrow.useLargeVarTypes", large_types)
     # The second partition is empty.
@@ -54,7 +57,7 @@ def test_types_values_and_order_are_those_of_to_arrow(session, large_types):
     assert fetched(frame).equals(to_arrow(frame), check_metadata=True)
 
 
-def test_tasks_get_the_settings_of_the_session_and_report_to_an_observation(session):
+def test_tasks_get_the_settings_of_the_session_and_report_to_an_observation(session, either_way):
     session.conf.set("spark.sql.mapKeyDedupPolicy", "LAST_WIN")
     seen = Observation()
     frame = session.range(7).observe(seen, f.count("*").alias("rows")).orderBy(f.desc("id"))
@@ -69,27 +72,36 @@ def test_an_error_of_a_task_keeps_its_class(session):
         fetched(session.range(9).selectExpr("1 div (id - 8) AS n"))
 
 
+def test_batches_are_cut_by_bytes_when_wide_rows_follow_narrow_ones(
+    session, either_way, small_results, monkeypatch
+):
+    monkeypatch.setattr("windowlog.access.spill.MEMORY_BYTES", 150_000)
+    frame = session.range(1000, numPartitions=1)
+    rows = fetched(frame.selectExpr("id", "repeat('x', if(id < 960, 1, 10000)) AS `a.b`"))
+    assert rows.to_pydict() == {"id": list(range(1000)), "a.b": ["x"] * 960 + ["x" * 10000] * 40}
+    assert max(batch.nbytes for batch in rows.to_batches()) <= 150_000
+
+
 def newest_block(session, partition):
     number = max(session._jsc.getPersistentRDDs())
     return session._jvm.org.apache.spark.storage.RDDBlockId(number, partition)
 
 
-def test_after_a_lost_block_all_rows_are_consumed_again(session):
+def test_after_a_lost_block_all_rows_are_consumed_again(session, either_way):
     attempts = []
 
     def lose_one(batches):
         attempts.append([next(batches)])
         if len(attempts) == 1:
-            _block_manager(session).removeBlock(newest_block(session, 1), True)
+            _internals(session._sc).manager.removeBlock(newest_block(session, 1), True)
         return attempts[-1] + list(batches)
 
-    rows = fetched(session.range(12, numPartitions=2), lose_one)
+    rows = fetched(session.range(12, numPartitions=2).withColumn("x", f.lit("x" * 500)), lose_one)
     assert (rows["id"].to_pylist(), len(attempts)) == (list(range(12)), 2)
 
 
 def test_the_blocks_are_deleted_if_the_consumer_gives_up(session):
-    session.conf.set(BATCH_ROWS, "10000")
-    manager, blocks = _block_manager(session), []
+    manager, blocks = _internals(session._sc).manager, []
 
     def refuse(batches):
         next(batches)

@@ -36,9 +36,11 @@ def test_rows_past_the_limit_take_no_memory_and_have_no_name(tmp_path):
     assert table.equals(pyarrow.concat_tables(map(piece, range(20))), check_metadata=True)
 
 
-def test_without_a_writable_folder_the_rows_stay_in_memory(monkeypatch, tmp_path):
+def test_without_a_writable_folder_the_rows_stay_in_memory(monkeypatch, tmp_path, caplog):
+    spill._tell_of_memory.cache_clear()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     assert Spill(map(piece, range(5))).table()["n"].to_pylist() == list(range(5 * ROWS))
+    assert caplog.text.count("Set TMPDIR") == 1
 
 
 def test_a_full_disk_is_explained(monkeypatch, tmp_path):
@@ -47,7 +49,7 @@ def test_a_full_disk_is_explained(monkeypatch, tmp_path):
             raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(tempfile, "TemporaryFile", lambda **_: Full())
-    with pytest.raises(OSError, match=f"kept in {tmp_path}.*TMPDIR"):
+    with pytest.raises(OSError, match=f"folder {tmp_path}.*TMPDIR"):
         Spill(map(piece, range(5)))
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sqlite3
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,14 +14,12 @@ import pytest
 
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
 from jdbc_sink.errors import BadValue, SpoolFailed
-from jdbc_sink.loads.choice import EXECUTORS_FROM_BYTES, EXECUTORS_FROM_RECORDS, is_large
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.loads.spool.faults import Faults, failing
 from tests.jdbc_sink.loads.spool.tasks import SCHEMA, Frame, without_spark
 from tests.jdbc_sink.windows import soak
 from windowed.testing.sink_story import Story
 from windowlog.errors import Fenced, NotHeld
-from windowlog.values import Part, Plan
 from windowlog.window import Window
 
 ROWS = Frame([[("a", 1), ("b", 2)], [], [("c", 3)]])
@@ -244,21 +241,3 @@ def test_a_rivals_spool_stays_until_its_window_is_held(tmp_path: Path, kind: str
         rival.hold(window)
     rival.close()
     assert spooled.rows() == [("a", 1), ("b", 2), ("c", 3)]
-
-
-@pytest.mark.parametrize(
-    ("size_bytes", "records", "large"),
-    [
-        (None, None, False),
-        (EXECUTORS_FROM_BYTES - 1, EXECUTORS_FROM_RECORDS - 1, False),
-        (EXECUTORS_FROM_BYTES, None, True),
-        (None, EXECUTORS_FROM_RECORDS, True),
-    ],
-)
-def test_large_plans_go_through_executors(
-    tmp_path: Path, size_bytes: int | None, records: int | None, large: bool
-) -> None:
-    """By what is known of their size."""
-    window = Spooled(tmp_path, "duckdb", append()).story.window()
-    plan = Plan((Part("p", {}),), 1, size_bytes, records)
-    assert is_large(replace(window, plans={"rows": plan})) is large
