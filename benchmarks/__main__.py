@@ -19,7 +19,6 @@ from benchmarks.table import figures
 _SERVERS = (
     "postgresql_append",
     "postgresql_upsert",
-    "postgresql_memory",
     "postgresql_log",
     "table_input",
     "change_input",
@@ -34,6 +33,7 @@ NAMES = (
     "kafka_arrival",
     "overhead",
     "small_windows",
+    "large_windows",
     "log",
     "log_hdfs",
     "log_s3",

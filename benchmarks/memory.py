@@ -17,9 +17,13 @@ _BROKER = b"kafka.Kafka"
 @dataclass
 class Peaks:
     """Highest resident memory in MB while watched: of this Python, of the JVM, of all Python
-    workers together, and of all descendants together. 0 where there is no /proc."""
+    workers together, and of all descendants together. 0 where there is no /proc.
+
+    This Python's is also divided into its own and that of mapped files, which are only cache."""
 
     python_mb: float = 0.0
+    own_mb: float = 0.0
+    mapped_mb: float = 0.0
     jvm_mb: float = 0.0
     workers_mb: float = 0.0
     descendants_mb: float = 0.0
@@ -27,7 +31,10 @@ class Peaks:
 
     def take(self) -> None:
         """Take one sample."""
-        self.python_mb = max(self.python_mb, resident_mb(os.getpid()))
+        all_mb, mapped_mb = _resident_and_mapped_mb(os.getpid())
+        self.python_mb = max(self.python_mb, all_mb)
+        self.own_mb = max(self.own_mb, all_mb - mapped_mb)
+        self.mapped_mb = max(self.mapped_mb, mapped_mb)
         jvm = workers = 0.0
         running = descendants(os.getpid())
         for pid, name in running.items():
@@ -82,8 +89,12 @@ def descendants(root: int) -> dict[int, str]:
 
 def resident_mb(pid: int) -> float:
     """Return the resident memory of a process, or 0 if it has ended."""
+    return _resident_and_mapped_mb(pid)[0]
+
+
+def _resident_and_mapped_mb(pid: int) -> list[float]:
     try:
-        pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
+        counts = Path(f"/proc/{pid}/statm").read_text().split()[1:3]
     except OSError:
-        return 0.0
-    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
+        return [0.0, 0.0]
+    return [int(pages) * os.sysconf("SC_PAGE_SIZE") / 1e6 for pages in counts]

@@ -27,7 +27,6 @@ from benchmarks import (
     overhead,
     postgresql_append,
     postgresql_log,
-    postgresql_memory,
     postgresql_upsert,
     rabbit_input,
     recording,
@@ -253,7 +252,7 @@ def test_a_writer_that_repeats_a_row_and_loses_another_is_noticed(server_url):
 @pytest.mark.soak
 @pytest.mark.spark
 @pytest.mark.parametrize(
-    "module", [postgresql_append, postgresql_upsert, postgresql_memory, mariadb_append, batch_job]
+    "module", [postgresql_append, postgresql_upsert, mariadb_append, batch_job]
 )
 def test_large_windows_on_servers(module, spark, request, tmp_path, monkeypatch):
     """Each load and each rival writes every row once."""
