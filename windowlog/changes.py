@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow
 import pyarrow.compute as compute
 
+from windowlog.access.pieces import by_key, slices
+from windowlog.access.row_numbers import filtered, integers, numbered, taken, zeros
+from windowlog.access.spill import Spill
 from windowlog.errors import KeyInDoubt, warn
 
 OPERATION, POSITION, COMMITTED_AT = "_op", "_position", "_committed_at"
@@ -22,7 +25,9 @@ _TYPES = {
     COMMITTED_AT: pyarrow.timestamp("us", "UTC"),
     UNCHANGED: pyarrow.list_(pyarrow.string()),
 }
-_AT = "_windowed_at"
+_AT, _MARK = "_windowed_at", "_windowed_mark"
+# What a key costs as Python objects.
+KEY_BYTES = 200
 KEEP_COLUMNS = "Pass on the frames of a ChangeInput with their columns that begin with _."
 SEND_ALL = (
     "With ChangeInput, give the source table REPLICA IDENTITY FULL, so that its changes have all"
@@ -31,8 +36,9 @@ SEND_ALL = (
     " docs/debezium.md shows."
 )
 
-# Given keys and a column, it returns that column's stored values in the same order.
-Stored = Callable[[pyarrow.Table, pyarrow.Field], pyarrow.Array]
+# Given keys and a column, it returns that column's stored values in the same order. It is called
+# for each range of keys, and may return a mapped column.
+Stored = Callable[[pyarrow.Table, pyarrow.Field], pyarrow.Array | pyarrow.ChunkedArray]
 
 
 class BadChanges(ValueError):
@@ -83,8 +89,11 @@ def warn_of_key(rows: pyarrow.Table, key: Sequence[str], sink: str, table: str) 
     names = key_of(rows.schema)
     if not names or set(names) <= set(key):
         return
-    for name, values in zip(names, rows[KEY].flatten(), strict=True):
-        if not any(rows[column].equals(values) for column in key):
+    for at, name in enumerate(names):
+        if not any(
+            all(some[0].equals(some[1].flatten()[at]) for some in slices(rows.select([own, KEY])))
+            for own in key
+        ):
             text = (
                 f"Sink {sink}: the key of table {table} ({', '.join(key)}) does not"
                 f" include the source's {name}. If an update changes it, the old row stays. If it"
@@ -102,42 +111,32 @@ def net_schema(schema: pyarrow.Schema) -> pyarrow.Schema:
 def net_effect(changes: pyarrow.Table, key: Sequence[str], stored: Stored) -> Net:
     """Reduce changes in any order to an upsert with deletes. Raises BadChanges.
 
-    Rows that tie for the last of a key, or have NULL in it, are kept for the sink to refuse.
+    The rows keep their order. Those that tie for the last of a key, or have NULL in it, are kept
+    for the sink to refuse.
     """
-    _check(changes)
-    order = changes.select([*key, OPERATION, POSITION, UNCHANGED])
-    order = order.append_column(_AT, _row_numbers(len(order)))
-    truncations = order[POSITION].filter(compute.equal(order[OPERATION], "truncate"))
+    order = _order(changes, key)
+    truncations = filtered(order, lambda some: compute.equal(some[OPERATION], "truncate"))
+    is_last, marks = zeros(len(changes))
+    rows = changes.append_column(_AT, order[_AT])
     if empties := len(truncations) > 0:
-        order = order.filter(compute.greater(order[POSITION], compute.max(truncations)))
-    last = _last_of_each_key(order.select([*key, POSITION, _AT]), key)
-    rows = changes.append_column(DELETED, compute.equal(changes[OPERATION], "delete"))
-    rows = rows.select(net_schema(changes.schema).names)
-    if len(last) < len(rows):
-        rows = rows.filter(compute.is_in(_row_numbers(len(rows)), last))
-    lacking = compute.unique(compute.list_flatten(order[UNCHANGED])).to_pylist()
-    for name in (name for name in rows.column_names if name in lacking):
-        origins = _origins(order.sort_by(POSITION), key, name)
-        values = _values(
-            changes, key, name, [origins.get(at, at) for at in last.to_pylist()], stored
-        )
-        rows = rows.set_column(rows.column_names.index(name), name, values)
-    return Net(rows, empties)
+        last = compute.max(truncations[POSITION])
+        order = filtered(order, lambda some: compute.greater(some[POSITION], last))
+    kept = Spill(_last_of_each_key(order.select([*key, POSITION, _AT]), key))
+    if kept.row_count < len(rows):
+        for some in kept:
+            for at in integers(some[_AT]):
+                is_last[at] = 1
+        rows = _marked(rows, marks)
+    rows = _filled(rows, changes, order, key, stored)
+    rows = rows.append_column(DELETED, compute.equal(rows[OPERATION], "delete"))
+    return Net(rows.select(net_schema(changes.schema).names), empties)
 
 
 def completed(changes: pyarrow.Table, key: Sequence[str], stored: Stored) -> pyarrow.Table:
     """Give every change the unchanged values that it lacks. Raises BadChanges."""
-    _check(changes)
-    order = changes.select([*key, OPERATION, POSITION, UNCHANGED])
-    order = order.append_column(_AT, _row_numbers(len(order)))
-    lacking = compute.unique(compute.list_flatten(order[UNCHANGED])).to_pylist()
-    rows = changes
-    for name in (name for name in changes.column_names if name in lacking):
-        origins = _origins(order.sort_by(POSITION), key, name)
-        places = [origins.get(at, at) for at in range(len(rows))]
-        values = _values(changes, key, name, places, stored)
-        rows = rows.set_column(rows.column_names.index(name), name, values)
-    return rows
+    order = _order(changes, key)
+    rows = changes.append_column(_AT, order[_AT])
+    return _filled(rows, changes, order, key, stored).drop_columns(_AT)
 
 
 def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadChanges:
@@ -147,29 +146,36 @@ def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadCh
     return BadChanges(f"{lacks}, and the table has no row with {key}", SEND_ALL)
 
 
-def _check(changes: pyarrow.Table) -> None:
+def _order(changes: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
+    """Check the changes, and return them numbered and without their values."""
     if changes[POSITION].null_count:
         raise BadChanges(f"column {POSITION} has a NULL")
     for operation in compute.unique(changes[OPERATION]).to_pylist():
         if operation not in OPERATIONS:
             raise BadChanges(f"column {OPERATION} has {operation!r}, not one of {OPERATIONS}")
+    return numbered(changes.select([OPERATION, POSITION, UNCHANGED, *key]), _AT)
 
 
-def _row_numbers(count: int) -> pyarrow.Array:
-    return compute.cumulative_sum(pyarrow.repeat(1, count), start=-1)
+def _marked(rows: pyarrow.Table, marks: pyarrow.Array) -> pyarrow.Table:
+    both = rows.append_column(_MARK, marks)
+    return filtered(both, lambda some: compute.equal(some[_MARK], 1)).drop_columns(_MARK)
 
 
-def _last_of_each_key(order: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array:
-    """Return the numbers of the rows that no later row of the same key follows, ascending."""
+def _last_of_each_key(order: pyarrow.Table, key: Sequence[str]) -> Iterator[pyarrow.Table]:
+    """Yield the numbers of the rows that no later row of the same key follows."""
     if _rises(order[key[0]]):
-        return order[_AT].combine_chunks()
-    newest = order.group_by(list(key)).aggregate([(POSITION, "max")])
-    if len(newest) == len(order):
-        return order[_AT].combine_chunks()
-    # A NULL key joins nothing, so its rows stay.
-    joined = order.join(newest, list(key), join_type="left outer")
-    is_last = compute.fill_null(compute.equal(joined[POSITION], joined[f"{POSITION}_max"]), True)
-    return joined[_AT].filter(is_last).combine_chunks().sort()
+        yield from slices(order.select([_AT]))
+        return
+    for (piece,) in by_key(key, order, row_bytes=KEY_BYTES // 4):
+        newest = piece.group_by(list(key), use_threads=False).aggregate([(POSITION, "max")])
+        if len(newest) == len(piece):
+            yield piece.select([_AT])
+            continue
+        for some in slices(piece):
+            # A NULL key joins nothing, so its rows stay.
+            joined = some.join(newest, list(key), join_type="left outer")
+            is_last = compute.equal(joined[POSITION], joined[f"{POSITION}_max"]).fill_null(True)
+            yield joined.select([_AT]).filter(is_last)
 
 
 def _rises(values: pyarrow.ChunkedArray) -> bool:
@@ -179,34 +185,68 @@ def _rises(values: pyarrow.ChunkedArray) -> bool:
     return bool(compute.all(compute.less(values[:-1], values[1:])).as_py())
 
 
-def _origins(order: pyarrow.Table, key: Sequence[str], name: str) -> dict[int, int]:
-    """Find the value of each row that lacks it: in row n, or for ~n in the table, at n's key."""
-    origins: dict[int, int] = {}
-    by_key: dict[tuple[Any, ...], int] = {}
+def _filled(
+    rows: pyarrow.Table,
+    changes: pyarrow.Table,
+    order: pyarrow.Table,
+    key: Sequence[str],
+    stored: Stored,
+) -> pyarrow.Table:
+    """Give some numbered rows of `changes` the values that they lack."""
+    lacking = set()
+    for some in slices(rows.select([UNCHANGED])):
+        lacking.update(compute.unique(compute.list_flatten(some[0])).to_pylist())
+    for field in (field for field in changes.schema if field.name in lacking):
+        origins = _origins(order, key, field.name, len(changes))
+        # It first marks the rows whose keys are looked up, and then has the places of the answers.
+        asked, marks = zeros(len(changes))
+        for origin in (origins[at] for at in _numbers(rows) if origins[at] < 0):
+            asked[~origin] = 1
+        keys = _marked(numbered(changes.select(list(key)), _AT), marks)
+        answers = Spill()
+        for (some,) in by_key(key, keys, row_bytes=KEY_BYTES) if len(keys) else ():
+            for place, at in enumerate(_numbers(some), len(changes) + answers.row_count):
+                asked[at] = place
+            answers.add(pyarrow.table({field.name: stored(some.drop_columns(_AT), field)}))
+        places, numbers = zeros(len(rows))
+        for place, origin in enumerate(origins[at] for at in _numbers(rows)):
+            places[place] = asked[~origin] if origin < 0 else origin
+        own = pyarrow.table({field.name: changes[field.name]})
+        values = taken(pyarrow.concat_tables([own, *answers.tables()]), numbers)
+        rows = rows.set_column(rows.column_names.index(field.name), field.name, values[0])
+    return rows
+
+
+def _numbers(rows: pyarrow.Table) -> Iterator[int]:
+    return (at for some in slices(rows.select([_AT])) for at in integers(some[0]))
+
+
+def _origins(order: pyarrow.Table, key: Sequence[str], name: str, count: int) -> memoryview:
+    """Find the value of each row: in row n, or for ~n in the table, at n's key."""
+    origins, _ = zeros(count)
+    # First each row that needs it points to the one before it with the same key.
+    for (piece,) in by_key(key, order, row_bytes=KEY_BYTES):
+        latest: dict[tuple[Any, ...], int] = {}
+        for operation, lacking, at, *values in _in_order(piece, OPERATION, UNCHANGED, _AT, *key):
+            before = latest.pop(row_key := tuple(values), ~at)
+            origins[at] = before if operation == "delete" or name in (lacking or ()) else at
+            if operation != "delete":
+                latest[row_key] = at
     moved = None, 0
-    for batch in order.select([OPERATION, POSITION, UNCHANGED, _AT, *key]).to_batches(10_000):
-        for operation, position, lacking, at, *values in zip(
-            *batch.to_pydict().values(), strict=True
-        ):
-            origin = by_key.pop(row_key := tuple(values), ~at)
-            if operation == "delete":
-                moved = position + 1, origin
-            elif name in (lacking or ()):
-                # A changed key is a delete and, at the next position, an insert.
-                is_moved = operation == "insert" and moved[0] == position
-                by_key[row_key] = origins[at] = moved[1] if is_moved else origin
-            else:
-                by_key[row_key] = at
+    for operation, position, at in _in_order(order, OPERATION, POSITION, _AT):
+        before = origins[at]
+        origin = before if before < 0 else origins[before]
+        if operation == "delete":
+            moved = position + 1, origin
+            origins[at] = at
+        elif before != at:
+            # A changed key is a delete and, at the next position, an insert.
+            origins[at] = moved[1] if operation == "insert" and moved[0] == position else origin
     return origins
 
 
-def _values(
-    changes: pyarrow.Table, key: Sequence[str], name: str, origins: Sequence[int], stored: Stored
-) -> pyarrow.ChunkedArray:
-    asked = sorted({~origin for origin in origins if origin < 0})
-    field, chunks = changes.schema.field(name), changes[name].chunks
-    if asked:
-        chunks.append(stored(changes.select(list(key)).take(asked), field))
-    places = {~at: len(changes) + number for number, at in enumerate(asked)}
-    taken = pyarrow.array([places.get(origin, origin) for origin in origins], pyarrow.int64())
-    return pyarrow.chunked_array(chunks, field.type).take(taken)
+def _in_order(order: pyarrow.Table, *names: str) -> Iterator[tuple[Any, ...]]:
+    """Yield some values of each change, by position."""
+    for (piece,) in by_key([POSITION, _AT], order, row_bytes=KEY_BYTES):
+        columns = piece.sort_by(POSITION).select(names).columns
+        yield from zip(*(column.to_pylist() for column in columns), strict=True)

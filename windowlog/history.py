@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import partial
@@ -22,7 +22,10 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from windowlog import changes
-from windowlog.changes import COMMITTED_AT, DELETED, OPERATION, POSITION, BadChanges
+from windowlog.access.pieces import by_key, map_slices, slices
+from windowlog.access.row_numbers import filtered, integers, numbered, taken
+from windowlog.access.spill import Spill
+from windowlog.changes import COMMITTED_AT, DELETED, KEY_BYTES, OPERATION, POSITION, BadChanges
 from windowlog.conversion import is_bytes
 from windowlog.errors import HistoryInDoubt, warn
 from windowlog.modes import WriteMode
@@ -33,11 +36,14 @@ CONFIRMED_AT = "_confirmed_at"
 TIMES = (VALID_FROM, VALID_TO, CONFIRMED_AT)
 DIGEST, ORIGIN = "_digest", "_windowed_origin"
 _NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
-# Only so many rows have their values as Python objects at once.
-_ROWS_PER_BATCH = 10_000
+# What a row costs as Python objects in `edits`, and a value in `digests`.
+_ROW_BYTES, _VALUE_BYTES = 400, 100
+# As text, the items of a list take many times their bytes in Arrow.
+_DIGESTED_BYTES = 2 * 2**20
 
 # Given distinct keys, or None for all, it returns their stored versions. It may add those of other
-# keys, and leave out those whose valid_to is less than the second argument.
+# keys, and leave out those whose valid_to is less than the second argument. It is called for each
+# range of keys, always returns the same columns, and may return a mapped table.
 Stored = Callable[[pyarrow.Table | None, pyarrow.Scalar], pyarrow.Table]
 
 
@@ -140,30 +146,51 @@ def versions(
         if found.rows[name].null_count:
             column = mode.order_by if name == VALID_FROM else name
             raise BadChanges(f"column {column} has a NULL", "Fill it, or filter such rows.")
-    keys = None if len(found.truncations) else distinct_keys(found.rows, mode.key)
-    both = _joined(found.rows, stored(keys, found.since))
     compared = [name for name in schema.names if name not in (*mode.key, *TIMES, DELETED)]
-    marked, count = both.append_column(DIGEST, digests(both.select(compared))), len(found.rows)
-    changed = edits(found._replace(rows=marked[:count]), marked[count:], where)
-    return edited(both.select([name for name in both.column_names if name != POSITION]), changed)
+    said: set[str] = set()
+
+    def of_range(some: pyarrow.Table, keys: pyarrow.Table | None) -> pyarrow.Table:
+        both = _joined(some, stored(keys, found._replace(rows=some).since))
+        marked = both.append_column(DIGEST, digests(both.select(compared)))
+        new = found._replace(rows=marked[: len(some)])
+        changed = edits(new, marked[len(some) :], where, said=said)
+        return edited(both.select([n for n in both.column_names if n != POSITION]), changed)
+
+    if len(found.truncations):
+        return of_range(found.rows, None)
+    ranges = by_key(mode.key, found.rows, row_bytes=KEY_BYTES // 4)
+    return Spill(of_range(some, distinct_keys(some, mode.key)) for (some,) in ranges).table()
 
 
 def events(rows: pyarrow.Table, mode: WriteMode, current: changes.Stored) -> Events:
     """Give each row its time, and the values that it lacks. Raises BadChanges."""
     mode, schema = checked(mode, rows.schema), versions_schema(rows.schema, mode)
+    if _has_changes(rows.schema):
+        rows = changes.completed(rows, mode.key, current)
+    others, truncations = Spill(), Spill()
+    for some in slices(rows):
+        timed, empties = _timed(some, mode, schema)
+        others.add(timed.filter(compute.invert(empties)))
+        truncations.add(timed.filter(empties))
+    return Events(mode, others.table(), truncations.table())
+
+
+def _timed(
+    rows: pyarrow.Table, mode: WriteMode, schema: pyarrow.Schema
+) -> tuple[pyarrow.Table, Any]:
+    """Return the rows as events, and which of them are truncations."""
     kind = schema.field(VALID_FROM).type
     times = rows[mode.order_by].cast(kind)
     added = {VALID_TO: pyarrow.nulls(len(rows), kind), DELETED: pyarrow.repeat(False, len(rows))}
     empties = added[DELETED]
     if _has_changes(rows.schema):
-        rows = changes.completed(rows, mode.key, current)
         empties = compute.equal(rows[OPERATION], "truncate")
         added[DELETED] = compute.or_(empties, compute.equal(rows[OPERATION], "delete"))
         times = _times_of_changes(rows, times, added[DELETED], mode)
         schema = schema.append(rows.schema.field(POSITION))
     added |= {VALID_FROM: times, CONFIRMED_AT: times}
     rows = pyarrow.table([added[n] if n in added else rows[n] for n in schema.names], schema=schema)
-    return Events(mode, rows.filter(compute.invert(empties)), rows.filter(empties))
+    return rows, empties
 
 
 def _times_of_changes(rows: pyarrow.Table, times: Any, is_gone: Any, mode: WriteMode) -> Any:
@@ -180,19 +207,37 @@ def _times_of_changes(rows: pyarrow.Table, times: Any, is_gone: Any, mode: Write
     return times
 
 
-def edits(found: Events, stored: pyarrow.Table, where: str, tick: int = 1) -> pyarrow.Table:
+def edits(
+    found: Events, stored: pyarrow.Table, where: str, tick: int = 1, said: set[str] | None = None
+) -> pyarrow.Table:
     """Return the times and delete flag of each version that is new, changed or gone.
 
     Both tables need only the key, the times and DIGEST. ORIGIN is the row that has a version's
     values, counting the window's rows and then the stored ones. `tick` is the least difference of
-    two times that the table keeps.
+    two times that the table keeps. `said` collects the warnings, so that each is given once.
     """
-    rows, key, kind = found.rows, found.mode.key, found.rows[VALID_FROM].type
+    key = found.mode.key
+    said = set() if said is None else said
+    needed = (*key, VALID_FROM, DIGEST, DELETED, POSITION)
+    new = numbered(found.rows.select([n for n in needed if n in found.rows.column_names]), ORIGIN)
+    old = numbered(stored.select([*key, *TIMES, DIGEST]), ORIGIN, len(new))
+    doubts: dict[str, int] = {}
+    ranges = by_key(key, new, old, row_bytes=_ROW_BYTES)
+    result = Spill(_edits(found, *pair, tick, doubts) for pair in ranges).table()
+    for text in (text for text in doubts if text not in said):
+        said.add(text)
+        warn(HistoryInDoubt(f"{where}: the row with {_named(found, doubts[text])} {text}"))
+    return result
+
+
+def _edits(
+    found: Events, rows: pyarrow.Table, stored: pyarrow.Table, tick: int, doubts: dict[str, int]
+) -> pyarrow.Table:
+    key, kind = found.mode.key, rows[VALID_FROM].type
     new = _by_key(rows, key, _points(rows, kind))
-    old = _by_key(stored, key, _stored_versions(stored, kind, len(rows)))
+    old = _by_key(stored, key, _stored_versions(stored, kind))
     truncations = list(_points(found.truncations, kind))
     result: list[tuple[_Version, bool]] = []
-    doubts: list[tuple[str, int]] = []
     has_changes = POSITION in rows.column_names
     by_commit = has_changes and found.mode.order_by == COMMITTED_AT
     for each in new | old if truncations else new:
@@ -207,9 +252,8 @@ def edits(found: Events, stored: pyarrow.Table, where: str, tick: int = 1) -> py
         result += [(one, False) for one in after if known.pop(one.start, None) != one]
         result += [(one, True) for one in known.values()]
     # Commit times are expected to go back a little.
-    if not by_commit:
-        for text, origin in dict(doubts).items():
-            warn(HistoryInDoubt(f"{where}: the row with {_named(found, origin)} {text}"))
+    if by_commit:
+        doubts.clear()
     columns = {
         name: pyarrow.array([getattr(one, part) for one, _ in result], _integer(kind)).cast(kind)
         for name, part in zip(TIMES, ("start", "end", "confirmed"), strict=True)
@@ -221,7 +265,7 @@ def edits(found: Events, stored: pyarrow.Table, where: str, tick: int = 1) -> py
 
 def edited(rows: pyarrow.Table, changed: pyarrow.Table) -> pyarrow.Table:
     """Return the rows that some `edits` refer to, with their times and delete flags."""
-    rows = rows.take(changed[ORIGIN])
+    rows = taken(rows, changed[ORIGIN])
     for name in (*TIMES, DELETED):
         rows = rows.set_column(rows.column_names.index(name), name, changed[name])
     return rows
@@ -229,30 +273,39 @@ def edited(rows: pyarrow.Table, changed: pyarrow.Table) -> pyarrow.Table:
 
 def distinct_keys(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
     """Return each key once."""
-    places = {each: at for at, each in enumerate(_keys(rows, key))}
-    return rows.select(list(key)).take(pyarrow.array(places.values(), pyarrow.int64()))
+    found = Spill()
+    for (some,) in by_key(key, rows.select(list(key)), row_bytes=KEY_BYTES):
+        places = {each: at for at, each in enumerate(_keys(some, key))}
+        found.add(taken(some, pyarrow.array(places.values(), pyarrow.int64())))
+    return found.table()
 
 
 def _joined(rows: pyarrow.Table, stored: pyarrow.Table) -> pyarrow.Table:
+    join = partial(pyarrow.concat_tables, promote_options="permissive")
     try:
-        return pyarrow.concat_tables([rows, stored], promote_options="permissive")
+        empty = join([rows[:0], stored[:0]])
+        # A column that a slice lacks is filled with NULLs, which take room.
+        cut = partial(slices, row_bytes=8 * empty.num_columns)
+        return Spill(join([empty, some]) for each in (rows, stored) for some in cut(each)).table()
     except pyarrow.ArrowException as error:
         raise BadChanges(str(error), "Cast the column to the table's type.") from None
 
 
 def _current_values(
     stored: Stored, schema: pyarrow.Schema, keys: pyarrow.Table, field: pyarrow.Field
-) -> pyarrow.Array:
+) -> pyarrow.ChunkedArray:
     key, kind = keys.column_names, schema.field(VALID_FROM).type
     # Any time will do, since current versions are never left out.
     since = pyarrow.array([0], _integer(kind)).cast(kind)[0]
     found = _joined(schema.empty_table(), stored(distinct_keys(keys, key), since))
-    found = found.filter(found[VALID_TO].is_null())
-    places = {each: at for at, each in enumerate(_keys(found, key))}
-    taken = [places.get(each) for each in _keys(keys, key)]
-    if None in taken:
-        raise changes.no_stored_value(keys, taken.index(None), field)
-    return found[field.name].take(taken).cast(field.type).combine_chunks()
+    found = filtered(found, lambda some: some[VALID_TO].is_null())
+    wanted = set(_keys(keys, key))
+    places = {each: at for at, each in enumerate(_keys(found, key)) if each in wanted}
+    numbers = [places.get(each) for each in _keys(keys, key)]
+    if None in numbers:
+        raise changes.no_stored_value(keys, numbers.index(None), field)
+    values = taken(found.select([field.name]), numbers)
+    return map_slices(lambda some: some.cast(pyarrow.schema({field.name: field.type})), values)[0]
 
 
 # ----------------------------------------------------------------------------
@@ -298,7 +351,7 @@ def _continued(
     stored: list[_Version],
     points: list[_Point],
     tick: int,
-    doubts: list[tuple[str, int]],
+    doubts: dict[str, int],
     *,
     by_commit: bool,
 ) -> list[_Version]:
@@ -310,7 +363,7 @@ def _continued(
         if last and last.end is None and last.digest != point.digest:
             result.pop()
             if point.digest is None and point.origin >= 0 and last.start < time <= last.confirmed:
-                doubts.append((_BACKDATED, point.origin))
+                doubts[_BACKDATED] = point.origin
             # Otherwise an earlier window had the first part of this transaction.
             if not (by_commit and time == last.start == last.confirmed):
                 result.append(replace(last, end=max(time, last.start + tick)))
@@ -321,12 +374,12 @@ def _continued(
         elif point.digest is not None:
             result.append(_Version(start, None, time, point.digest, point.origin))
         if start > time and point.origin >= 0:
-            doubts.append((_MOVED, point.origin))
+            doubts[_MOVED] = point.origin
     return result
 
 
 def _rearranged(
-    stored: list[_Version], points: list[_Point], doubts: list[tuple[str, int]]
+    stored: list[_Version], points: list[_Point], doubts: dict[str, int]
 ) -> list[_Version]:
     """Sort rows among all that is known of earlier ones, and join equal neighbours."""
     known: dict[int, tuple[str | None, int]] = {}
@@ -344,9 +397,9 @@ def _rearranged(
         known[time] = digest, origin
         at = bisect_left(starts, time) - 1
         if there is not None:
-            doubts.append((_REPLACES, origin))
+            doubts[_REPLACES] = origin
         elif at >= 0 and time < stored[at].confirmed and digest != stored[at].digest:
-            doubts.append((_SPLITS, origin))
+            doubts[_SPLITS] = origin
     runs = [list(times) for _, times in groupby(sorted(known), lambda time: known[time][0])]
     result = []
     for times, end in zip(runs, [*(run[0] for run in runs[1:]), None], strict=True):
@@ -376,13 +429,13 @@ def _points(rows: pyarrow.Table, kind: pyarrow.DataType) -> Iterable[_Point]:
     if DIGEST not in rows.column_names:
         return (_Point(*truncation, None, -1) for truncation in zip(order, times, strict=True))
     marks = compute.if_else(rows[DELETED], None, rows[DIGEST]).to_pylist()
-    return map(_Point, order, times, marks, range(len(rows)))
+    return map(_Point, order, times, marks, integers(rows[ORIGIN]))
 
 
-def _stored_versions(rows: pyarrow.Table, kind: pyarrow.DataType, first: int) -> Iterable[_Version]:
+def _stored_versions(rows: pyarrow.Table, kind: pyarrow.DataType) -> Iterable[_Version]:
     start, end, confirmed = (rows[name].cast(kind) for name in TIMES)
     times = map(_integers, (start, end, compute.coalesce(confirmed, start)))
-    return map(_Version, *times, rows[DIGEST].to_pylist(), range(first, first + len(rows)))
+    return map(_Version, *times, rows[DIGEST].to_pylist(), integers(rows[ORIGIN]))
 
 
 def _by_key(rows: pyarrow.Table, key: Sequence[str], items: Iterable[Any]) -> dict[Any, list[Any]]:
@@ -404,18 +457,21 @@ def _integers(values: Any) -> list[Any]:
 # Comparing values. Tables store the digests, so never change what these functions return.
 
 
-def digests(rows: pyarrow.Table) -> pyarrow.Array:
+def digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:
     """Hash each row. Wider types, the order of columns and added NULLs make no difference."""
-    names, found = [name.lower() for name in rows.column_names], []
-    for start in range(0, len(rows), _ROWS_PER_BATCH):
-        count = min(_ROWS_PER_BATCH, len(rows) - start)
-        texts = _records(names, [column.slice(start, count) for column in rows.columns], count)
-        found += [hashlib.sha256(text.encode()).hexdigest()[:32] for text in texts]
-    return pyarrow.array(found, pyarrow.string())
+    if not rows.num_columns:  # Such a table cannot be sliced.
+        rows = pyarrow.table({"": pyarrow.nulls(len(rows))})
+    names, found = [name.lower() for name in rows.column_names], Spill()
+    for some in slices(rows, _DIGESTED_BYTES, row_bytes=_VALUE_BYTES * len(names)):
+        texts = _records(names, some.columns, len(some))
+        marks = [hashlib.sha256(text.encode()).hexdigest()[:32] for text in texts]
+        found.add(pyarrow.table({DIGEST: pyarrow.array(marks, pyarrow.string())}))
+    return found.table()[0]
 
 
-def _keys(rows: pyarrow.Table, key: Sequence[str]) -> Iterable[tuple[str | None, ...]]:
-    return zip(*(_texts(rows[name]) for name in key), strict=True)
+def _keys(rows: pyarrow.Table, key: Sequence[str]) -> Iterator[tuple[str | None, ...]]:
+    for some in slices(rows.select(list(key)), row_bytes=KEY_BYTES):
+        yield from zip(*map(_texts, some.columns), strict=True)
 
 
 def _records(names: Sequence[str], columns: Sequence[Any], count: int) -> list[str]:

@@ -2,6 +2,7 @@
 
 import sqlite3
 from contextlib import closing
+from unittest.mock import patch
 
 import pyarrow
 import pytest
@@ -16,6 +17,12 @@ from windowlog.changes import net_effect, with_change_columns
 SCHEMA = pyarrow.schema({"id": "int64", "body": "string"})
 KEYS = st.integers(0, 4)
 STEPS = st.tuples(st.sampled_from([*["set", "touch", "move", "delete"] * 3, "empty"]), KEYS, KEYS)
+# Pieces of one row, of a few rows, and of all.
+BUDGETS = st.sampled_from([2, 100, 1000, 3000, 2**25])
+
+
+def budget(size_bytes):
+    return patch("windowlog.access.spill.MEMORY_BYTES", size_bytes)
 
 
 def changes(*rows):
@@ -45,8 +52,8 @@ def happened(table, steps):
                 yield "insert", other, ...
 
 
-@given(st.lists(STEPS, max_size=25), st.randoms())
-def test_the_net_effect_equals_the_changes_one_by_one(steps, rng):
+@given(st.lists(STEPS, max_size=25), st.randoms(), BUDGETS)
+def test_the_net_effect_equals_the_changes_one_by_one(steps, rng, size_bytes):
     before = {key: f"old {key}" for key in range(3)}
     after = dict(before)
     rows = [(kind, at, *row) for at, (kind, *row) in enumerate(happened(after, steps))]
@@ -55,7 +62,8 @@ def test_the_net_effect_equals_the_changes_one_by_one(steps, rng):
     def stored(keys, field):
         return pyarrow.array([before[key] for key in keys["id"].to_pylist()], field.type)
 
-    net = net_effect(changes(*rows), ["id"], stored)
+    with budget(size_bytes):
+        net = net_effect(changes(*rows), ["id"], stored)
     found = {} if net.empties else dict(before)
     assert len(set(net.rows["id"].to_pylist())) == len(net.rows)
     for row in net.rows.to_pylist():

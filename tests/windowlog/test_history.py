@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.jdbc_sink.test_changes import STEPS, changes, happened
+from tests.jdbc_sink.test_changes import BUDGETS, STEPS, budget, changes, happened
 from windowlog.changes import BadChanges
 from windowlog.errors import HistoryInDoubt
 from windowlog.history import digests, versions, versions_schema
@@ -76,21 +76,24 @@ PLACES = st.tuples(st.integers(0, 1), st.integers(0, 9))
 
 
 @many
-@given(st.dictionaries(PLACES, st.sampled_from(["a", "b", None]), min_size=4), st.randoms())
-def test_rows_in_any_order_give_the_same_history_or_a_warning(seen, rng):
+@given(
+    st.dictionaries(PLACES, st.sampled_from(["a", "b", None]), min_size=4), st.randoms(), BUDGETS
+)
+def test_rows_in_any_order_give_the_same_history_or_a_warning(seen, rng, size_bytes):
     rows = [(key, body, at) for (key, at), body in seen.items()]
     expected = model({n: {k: seen[k, at] for k, at in sorted(seen) if at <= n} for n in range(10)})
     frames = [plain(*each) for each in cut(rows, rng)]
     with warnings.catch_warnings(record=True, action="always", category=HistoryInDoubt) as doubts:
-        found = written(BY_TIME, *frames)
+        with budget(size_bytes):
+            found = written(BY_TIME, *frames)
         assert found == expected or doubts
         assert current(found) == current(expected)
         assert written(BY_TIME, *frames, plain(*rows)) == expected
 
 
 @many
-@given(st.lists(STEPS, min_size=8, max_size=25), st.randoms(), st.sampled_from([0, -2]))
-def test_changes_give_the_states_of_their_source(steps, rng, least_step):
+@given(st.lists(STEPS, min_size=8, max_size=25), st.randoms(), st.sampled_from([0, -2]), BUDGETS)
+def test_changes_give_the_states_of_their_source(steps, rng, least_step, size_bytes):
     table, states, groups, time, position = {}, {}, [], 100, 0
     for step in steps:
         time += rng.randint(least_step, 2)
@@ -102,7 +105,8 @@ def test_changes_give_the_states_of_their_source(steps, rng, least_step):
             groups[-1].append((kind, position, key, table[key] if is_new else body, time))
         states[time] = dict(table)
     frames = [timed(*(row for group in each for row in group)) for each in cut(groups, rng)]
-    found = written(history(), *frames)
+    with budget(size_bytes):
+        found = written(history(), *frames)
     assert current(found) == table
     assert all(end is None or start < end for *_, start, end in found)
     assert all(one[0] != other[0] or one[3] <= other[2] for one, other in pairwise(found))
