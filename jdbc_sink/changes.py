@@ -17,6 +17,9 @@ from jdbc_sink.modes import Mode, Upsert
 from jdbc_sink.target.stored_rows import StoredRows
 from jdbc_sink.values import per_second
 from windowlog import changes, history
+from windowlog.access.pieces import by_key, map_slices
+from windowlog.access.row_numbers import filtered, integers, numbered, taken
+from windowlog.access.spill import Spill
 from windowlog.changes import DELETED, BadChanges
 from windowlog.errors import HistoryInDoubt, warn
 from windowlog.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
@@ -31,6 +34,8 @@ if TYPE_CHECKING:
 # Does repeatable work in a transaction.
 Transact = Callable[[Callable[["Connection"], Any]], Any]
 SEE_EXISTING = "See docs/change_input.md#existing-tables"
+# A source leaves values out because they are large, so only few are fetched at a time.
+_UNCHANGED_AT_ONCE = 64
 
 
 def check_side_effects(connection: Connection, target: TargetTable) -> None:
@@ -66,8 +71,9 @@ class Changes:
 
     def __init__(self, target: TargetTable) -> None:
         self._mode, self._sink, self._table = target.mode, target.sink, str(target.name)
-        # How `stage` read unchanged values from the table, and their digests.
-        self._reads: list[tuple[Callable[[Connection], pyarrow.Table], pyarrow.Array]] = []
+        # How `stage` read unchanged values from the table, and each time the digests and keys.
+        self._reads: list[Callable[[pyarrow.Table, Connection], pyarrow.Table]] = []
+        self._seen = Spill()
 
     def upsert(self, schema: pyarrow.Schema) -> tuple[Mode, pyarrow.Schema]:
         """Return the mode and the columns that the table is prepared for."""
@@ -85,6 +91,7 @@ class Changes:
         """Return the rows that the writer converts and checks before `write` gets them."""
         changes.warn_of_key(rows, writer.target.mode.key, self._sink, self._table)
         self._reads, self.empties = [], False
+        self._seen = Spill()
         if not rows.column_names:
             return rows
         with self._refusing():
@@ -98,8 +105,9 @@ class Changes:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
         target.database.lock_for_overwrite(connection, target.name)
         with self._refusing():
-            if any(history.digests(read(connection)) != before for read, before in self._reads):
-                raise RuntimeError(f"another run changed rows of table {self._table} meanwhile")
+            for read, seen in zip(self._reads, self._seen.tables(), strict=True):
+                if history.digests(read(seen.remove_column(0), connection)) != seen[0]:
+                    raise RuntimeError(f"another run changed rows of table {self._table} meanwhile")
 
     def write(
         self, connection: Connection, writer: Writer, rows: pyarrow.Table, window: Window
@@ -109,31 +117,33 @@ class Changes:
 
     def _unchanged(
         self, writer: Writer, transact: Transact, keys: pyarrow.Table, field: pyarrow.Field
-    ) -> pyarrow.Array:
+    ) -> pyarrow.ChunkedArray:
         schema = _converted(writer, pyarrow.schema([field]).empty_table()).schema
-        read = partial(self._current, writer, _converted(writer, keys), schema)
-        stored = transact(read)
-        self._reads.append((read, history.digests(stored)))
+        read, keys = partial(self._current, writer, schema), _converted(writer, keys)
+        stored = transact(partial(read, keys))
+        self._reads.append(read)
+        self._seen.add(keys.add_column(0, DIGEST, history.digests(stored)))
         # The values pass through the conversion again, which must not change them.
         with suppress(pyarrow.ArrowException):
-            values = stored.cast(pyarrow.schema([field]))
+            values = map_slices(lambda some: some.cast(pyarrow.schema([field])), stored)
             if values.schema == schema or _converted(writer, values) == stored:
-                return values[0].combine_chunks()
+                return values[0]
         lacks = f"an update lacks the unchanged value of {field.name}"
         raise BadChanges(f"{lacks}, which the table stores in another type", changes.SEND_ALL)
 
     def _current(
-        self, writer: Writer, keys: pyarrow.Table, schema: pyarrow.Schema, connection: Connection
+        self, writer: Writer, schema: pyarrow.Schema, keys: pyarrow.Table, connection: Connection
     ) -> pyarrow.Table:
+        table = StoredRows(connection, writer.target)
         try:
-            places, rows = StoredRows(connection, writer.target).find(keys, schema, self._open_end)
+            places, rows = table.find(keys, schema, self._open_end, _UNCHANGED_AT_ONCE)
         except BadChanges as error:
             raise BadChanges(str(error), changes.SEND_ALL) from None
-        found = {place: at for at, place in enumerate(places)}
-        taken = [found.get(place) for place in range(len(keys))]
-        if None in taken:
-            raise changes.no_stored_value(keys, taken.index(None), schema.field(0))
-        return rows.take(taken)
+        found = {place: at for at, place in enumerate(integers(places))}
+        numbers = [found.get(place) for place in range(len(keys))]
+        if None in numbers:
+            raise changes.no_stored_value(keys, numbers.index(None), schema.field(0))
+        return taken(rows, numbers)
 
     @contextmanager
     def _refusing(self) -> Iterator[None]:
@@ -169,7 +179,8 @@ class History(Changes):
         self._open_end = pyarrow.scalar(None, kind)
         mode, rows, truncations = history.events(rows, self._mode, stored)
         self._events = history.Events(mode, empty, _converted(writer, truncations))
-        return rows.append_column(DIGEST, pyarrow.nulls(len(rows), pyarrow.string()))
+        unknown = _padded(rows.select([VALID_FROM]), pyarrow.schema({DIGEST: pyarrow.string()}))
+        return rows.append_column(DIGEST, unknown[DIGEST])
 
     def write(
         self, connection: Connection, writer: Writer, rows: pyarrow.Table, window: Window
@@ -186,11 +197,19 @@ class History(Changes):
             stored = _versions(table, events, where)
             edits = history.edits(events, stored, where, _tick(target, rows[VALID_FROM].type))
             is_kept = (compute.field(ORIGIN) >= len(rows)) & ~compute.field(DELETED)
+            stored = _padded(stored, rows.schema)
             both = pyarrow.concat_tables([rows, stored], promote_options="default")
-            _retime(table, both.select([*key, VALID_FROM]), edits.filter(is_kept))
-        rest = history.edited(both.select(list(writer.kinds)), edits.filter(~is_kept))
+            _retime(table, both.select([*key, VALID_FROM]), filtered(edits, lambda _: is_kept))
+        rest = history.edited(both.select(list(writer.kinds)), filtered(edits, lambda _: ~is_kept))
         unordered = replace(target, mode=replace(target.mode, order_by=None))
         return replace(writer, target=unordered).write(connection, rest, window)
+
+
+def _padded(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
+    """Add the missing columns as NULLs, which take room too."""
+    empty = pyarrow.Table.from_batches([], schema)
+    join = partial(pyarrow.concat_tables, promote_options="default")
+    return map_slices(lambda some: join([empty, some]), rows, row_bytes=8 * len(schema))
 
 
 def _versions(table: StoredRows, events: history.Events, where: str) -> pyarrow.Table:
@@ -199,33 +218,43 @@ def _versions(table: StoredRows, events: history.Events, where: str) -> pyarrow.
     keys = history.distinct_keys(events.rows, key)
     schema = events.rows.select([*(key if reads_all else ()), *TIMES, DIGEST]).schema
     places, found = table.find(keys, schema, events.since)
-    stored = keys.take(pyarrow.array(places, pyarrow.int64()))
+    stored = taken(keys, places)
     for name in (*TIMES, DIGEST):
         stored = stored.append_column(name, found[name])
     if reads_all:
         _, every = table.find(None, schema, events.since)
-        is_known = compute.is_in(*(history.digests(each.select(key)) for each in (every, found)))
-        stored = pyarrow.concat_tables([stored, every.filter(compute.invert(is_known))])
+        others = Spill()
+        for pair in by_key(key, every, found, row_bytes=changes.KEY_BYTES):
+            is_known = compute.is_in(*(history.digests(each.select(key)) for each in pair))
+            others.add(pair[0].filter(compute.invert(is_known)))
+        stored = pyarrow.concat_tables([stored, others.table()])
     if count := stored[DIGEST].null_count:
         text = (
             f"{where}: {count} version(s) have no {DIGEST}, because history() has not written them."
             " The next row of such a key begins a new version, even if its values are the same."
         )
         warn(HistoryInDoubt(text))
-    unknown = pyarrow.array(range(len(stored)), pyarrow.int64()).cast(pyarrow.string())
-    marks = compute.coalesce(stored[DIGEST], unknown)
-    return stored.drop_columns(DIGEST).append_column(DIGEST, marks)
+        return map_slices(_with_unique_marks, numbered(stored, ORIGIN))
+    return stored
+
+
+def _with_unique_marks(stored: pyarrow.Table) -> pyarrow.Table:
+    marks = compute.coalesce(stored[DIGEST], stored[ORIGIN].cast(pyarrow.string()))
+    return stored.drop_columns([DIGEST, ORIGIN]).append_column(DIGEST, marks)
 
 
 def _retime(table: StoredRows, origins: pyarrow.Table, edits: pyarrow.Table) -> None:
     """Apply the edits whose values are those of a stored version."""
-    rows = origins.take(edits[ORIGIN])
+    rows = taken(origins, edits[ORIGIN])
     for name in (VALID_TO, CONFIRMED_AT):
         rows = rows.append_column(name, edits[name])
     resumes = compute.not_equal(rows[VALID_FROM], edits[VALID_FROM])
+    rows = rows.append_column(ORIGIN, resumes)
+    copied = filtered(rows, lambda some: some[ORIGIN])
+    others = filtered(rows, lambda some: compute.invert(some[ORIGIN]))
     # A copy begins at the confirmation that the second step overwrites.
-    table.retime(rows.filter(resumes), copies=True)
-    table.retime(rows.filter(compute.invert(resumes)), copies=False)
+    table.retime(copied.drop_columns(ORIGIN), copies=True)
+    table.retime(others.drop_columns(ORIGIN), copies=False)
 
 
 def _tick(target: TargetTable, kind: pyarrow.DataType) -> int:

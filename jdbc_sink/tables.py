@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -14,19 +13,20 @@ import sqlalchemy as sql
 from jdbc_sink.changes import DERIVED, Transact, check_side_effects
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import TableName, fold
-from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
+from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, SpoolFailed, TargetUnsuitable
 from jdbc_sink.loads.choice import Loads, Request
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
 from jdbc_sink.rows import Spool, as_table
 from jdbc_sink.target.clearing import TRUSTED, Clearing, Fingerprint
-from jdbc_sink.target.rejects import Reject, Staged, check_count, sift
+from jdbc_sink.target.rejects import Reject, Staged, check_count, sift_values
 from jdbc_sink.target.server_rows import ServerRows
 from jdbc_sink.target.table import TargetTable
 from jdbc_sink.target.writer import Writer
 from jdbc_sink.values import is_delete
+from windowlog.access.row_numbers import filtered
 from windowlog.access.spark_batches import collected
 from windowlog.access.urls import redacted
-from windowlog.errors import warn
+from windowlog.errors import KitError, warn
 from windowlog.wiring import ROWS_COUNTED_MAX, SinkIdentity
 
 if TYPE_CHECKING:
@@ -254,7 +254,7 @@ class Tables:
     def append(self, connection: Connection, rows: Rows, window: Window, *, checks: bool) -> None:
         """Convert and write some of a window's rows. Only for a sink that `appends_early`."""
         (writer,) = self.ready.writers.values()
-        rows = writer.converted(as_table(rows))
+        rows = writer.converted(rows)
         if checks:
             writer.check(rows, window)
         self.ignored += writer.write(connection, rows, window)
@@ -367,15 +367,15 @@ class Tables:
             fetched = loads.fetch(
                 frame, Request(self.ready.schemas[key], writer, window, most, early)
             )
+            if isinstance(fetched, Spool):
+                fetched = _read(fetched, writer.target.sink, window)
             # Of a staging table's rows, only those that the tasks refused are left to judge.
             rows = fetched.refused if isinstance(fetched, ServerRows) else fetched
             if letters is not None and writer.refusal(rows) is not None:
                 early.cancel()
-                rows, found = sift(as_table(rows), writer.refusal, most - len(rejects))
+                rows, found = sift_values(rows, writer.refusal, most - len(rejects))
                 rejects += [Reject(self.name(key), reason, row) for reason, row in found]
                 check_count(rejects, most, writer.target.sink, window.id)
-            if isinstance(rows, Spool) and writer.conversions:
-                early.wait()  # Converting replaces the files that it reads.
             rows = writer.converted(rows)
             if letters is None:
                 writer.check(rows, window)
@@ -389,22 +389,8 @@ class Tables:
         for key, rows in staged.rows.items():
             flag = self._targets[key].mode.flag
             if flag is not None and rows.num_rows:
-                table = as_table(rows)
-                deletes = is_delete(table, flag)
-                halves = table.filter(deletes), table.filter(compute.invert(deletes))
-                ordered[key] = pyarrow.concat_tables(halves)
+                ordered[key] = _deletes_first(as_table(rows), flag)
         return replace(staged, rows=ordered)
-
-    def explain(self, staged: Mapping[str, Rows], window: Window) -> None:
-        """After a database error, raise BadValue if a spooled value caused it.
-
-        Rows in memory were already checked in full by `fetch`.
-        """
-        for key, rows in staged.items():
-            if isinstance(rows, Spool):
-                # If the spool is missing or damaged, that was the cause.
-                with suppress(OSError, pyarrow.ArrowException):
-                    self.ready.writers[key].check(rows, window, thorough=True)
 
     def refuse_rivals(self, connection: Connection, ledger: Ledger, run_id: str) -> None:
         """Raise TargetUnsuitable if this sink and another would delete each other's rows."""
@@ -502,6 +488,22 @@ class Tables:
                 # A policy may already hide some of them.
                 found[self.name(key)] = {**seen, "count": max(seen["count"], rows.num_rows)}
         return found
+
+
+def _read(spool: Spool, sink: str, window: Window) -> pyarrow.Table:
+    try:
+        return spool.read()
+    except KitError:
+        raise
+    except (OSError, pyarrow.ArrowInvalid) as error:
+        place = str(spool.files[0].path.parent)
+        raise SpoolFailed(sink=sink, window_id=window.id, place=place, reason=error) from error
+
+
+def _deletes_first(rows: pyarrow.Table, flag: str) -> pyarrow.Table:
+    deletes = filtered(rows, lambda some: is_delete(some, flag))
+    others = filtered(rows, lambda some: compute.invert(is_delete(some, flag)))
+    return pyarrow.concat_tables([deletes, others])
 
 
 def _by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:

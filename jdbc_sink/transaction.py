@@ -259,8 +259,6 @@ class Committer:
         trouble = self.connections.trouble(error)
         if trouble is not None and not trouble.transient:
             self.connections.raise_if_known(error)
-        if trouble is None and isinstance(error, sql.exc.DBAPIError):
-            self.tables.explain(staged.rows, window)
         raise self._not_held(window, error) from error
 
     def _sifts(self, error: Exception, staged: Staged) -> bool:

@@ -5,17 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.rows import pieces_of
+from windowlog.access.pieces import slices
 from windowlog.conversion import as_list, first_failing, is_bytes, is_text, shown_value
 
-if TYPE_CHECKING:
-    from jdbc_sink.rows import Rows
+# What a check or a conversion may need for each value of a column.
+VALUE_BYTES = 60
 
 
 # ----------------------------------------------------------------------------
@@ -176,13 +176,13 @@ def is_name(key: pyarrow.DataType) -> bool:
 
 
 def findings_by_column(
-    rows: Rows,
+    rows: pyarrow.Table,
     columns: Sequence[str],
     finding: Callable[[pyarrow.ChunkedArray], tuple[str, str] | None],
 ) -> list[tuple[str, str, str]]:
     """Return (column, value, reason) for the first bad value of each column."""
     found: dict[str, tuple[str, str]] = {}
-    for piece in pieces_of(rows, columns) if columns else ():
+    for piece in slices(rows.select(columns), row_bytes=VALUE_BYTES) if columns else ():
         for name in columns:
             fault = None if name in found else finding(piece.column(name))
             if fault is not None:

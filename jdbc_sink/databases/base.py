@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import string
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from dataclasses import field as dataclass_field
@@ -17,7 +17,8 @@ import sqlalchemy as sql
 
 from jdbc_sink.casts.rules import Form
 from jdbc_sink.databases.guard import Guard
-from jdbc_sink.values import broken_text, findings_by_column, leaves
+from jdbc_sink.rows import batches_of
+from jdbc_sink.values import broken_text, leaves
 from windowlog.access.servers import Password, server_engine
 from windowlog.access.urls import redacted
 
@@ -27,12 +28,9 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult, Engine
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.rows import Rows
 
 # The name under which SQL statements read a window's rows. It is private to the connection.
 RELATION = "windowed_rows_of_this_window"
-# A Python value takes about 60 bytes, so a batch takes a few megabytes.
-ROWS_PER_BATCH = 10_000
 # Returns (value, reason) for a value that cannot be stored unchanged.
 ValueCheck = Callable[[pyarrow.ChunkedArray], tuple[str, str] | None]
 # Only so many rows of a large result are in memory at once.
@@ -90,6 +88,7 @@ class Merge:
         condition: Returns when a stored row is updated, or None for always.
         same_key: Returns when both rows have the same key.
         serials: The table's `serial` columns that are not among `columns`.
+        only_updates: All keys are known to be stored.
     """
 
     table: str
@@ -100,6 +99,7 @@ class Merge:
     condition: Callable[[str, str], str | None]
     same_key: Callable[[str, str], str]
     serials: tuple[str, ...] = ()
+    only_updates: bool = False
 
     def with_stored_ids(self, join: str = "JOIN") -> Merge:
         """Keep the rows of known keys, and give them their `serials`, so that none is taken."""
@@ -601,15 +601,17 @@ class Database:
         """Return SQL for a quoted column whose result Arrow can cast to this type unchanged."""
         return column
 
-    def read_columns(self, connection: Connection, query: str) -> Sequence[Any]:
-        """Return a query's columns as they are now committed. Without rows, there may be none."""
-        return list(zip(*execute(connection, query), strict=True))
+    def latest_sql(self, query: str) -> str:
+        """Return a query that sees rows as they are now committed."""
+        return query
 
-    def read_pieces(self, connection: Connection, query: str) -> Iterator[Sequence[Any]]:
-        """Yield the columns of a large result in pieces, without locking its rows."""
+    def read_pieces(
+        self, connection: Connection, query: str, size: int = ROWS_PER_PIECE
+    ) -> Generator[Sequence[Any], None, None]:
+        """Yield the columns of a result in pieces of `size` rows."""
         options = {"no_parameters": True, "stream_results": True}
         with connection.exec_driver_sql(query, execution_options=options) as result:
-            for rows in result.partitions(ROWS_PER_PIECE):
+            for rows in result.partitions(size):
                 yield list(zip(*rows, strict=True))
 
     # Loading rows
@@ -622,15 +624,15 @@ class Database:
         """Return a check for values of type `kind` that this column would round, cut or pad."""
         return None
 
-    def bad_values(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
-        """Return (column, value, reason) for each column that has a bad value.
-
-        Unless `thorough`, an override may skip values that the database rejects by itself.
-        """
-        return findings_by_column(rows, rows.schema.names, self.bad_value)
+    def parts(self, rows: pyarrow.Table, most: int) -> list[pyarrow.Table]:
+        """Return the rows of each statement, in order. `most` is the sink's rows_per_statement."""
+        # A server limits its own memory, and would have to receive the parts a second time.
+        return (
+            [rows.slice(at, most) for at in range(0, len(rows), most)] if self.in_file else [rows]
+        )
 
     @contextmanager
-    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+    def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
         """Yield a name under which SQL can read the rows. The default fills a temporary table."""
         kinds, _ = self.column_types(rows.schema)
         columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
@@ -640,7 +642,7 @@ class Database:
         # After an error, the rollback removes the table.
         execute(connection, f"DROP TABLE IF EXISTS {self.temporary_table}")
 
-    def source(self, connection: Connection, rows: Rows) -> AbstractContextManager[str]:
+    def source(self, connection: Connection, rows: pyarrow.Table) -> AbstractContextManager[str]:
         """Like `relation`, for the built-in modes. These accept any FROM item with an alias."""
         return self.relation(connection, rows)
 
@@ -650,14 +652,13 @@ class Database:
         """Return whether `append` can fill this table. Otherwise rows go through `relation`."""
         return True
 
-    def append(self, connection: Connection, rows: Rows, table: str) -> int | None:
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> int | None:
         """Insert all rows into the quoted table. If it can drop rows, return how many it took."""
         names = [sql.quoted_name(name, quote=True) for name in rows.schema.names]
         table = table.replace("%", _percent(connection))
         insert = sql.table(sql.quoted_name(table, quote=False), *map(sql.column, names)).insert()
-        for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
-            if batch.num_rows:
-                connection.execute(insert, batch.to_pylist())
+        for batch in batches_of(rows):
+            connection.execute(insert, batch.to_pylist())
         return None
 
     def staging_table_sql(self, table: str, columns: str) -> str:

@@ -20,7 +20,6 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.base import (
     RELATION,
-    ROWS_PER_BATCH,
     Column,
     Database,
     Deletion,
@@ -31,6 +30,7 @@ from jdbc_sink.databases.base import (
     quote,
 )
 from jdbc_sink.databases.guard import Guard
+from jdbc_sink.rows import batches_of
 from jdbc_sink.values import (
     broken_text,
     first_beyond,
@@ -49,8 +49,6 @@ from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
-
-    from jdbc_sink.rows import Rows
 
 
 _REMEDIES = (
@@ -374,13 +372,13 @@ class Sqlite(Database):
                 return value, "a map with this key twice would lose one of its values"
         return None
 
-    def append(self, connection: Connection, rows: Rows, table: str) -> int:
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> int:
         """Convert the rows in batches and insert them. The table may ignore some."""
         taken = 0
         names = ", ".join(quote(connection, name) for name in rows.schema.names)
         marks = ", ".join("?" * len(rows.schema))
         statement = f"INSERT INTO {table} ({names}) VALUES ({marks})"
-        for part in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
+        for part in batches_of(rows):
             columns = [sqlite_values(part.column(number)) for number in range(part.num_columns)]
             rows_of_part = list(zip(*columns, strict=True))
             if rows_of_part:

@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from sqlalchemy.types import TypeEngine
 
     from jdbc_sink.modes import Mode
-    from jdbc_sink.rows import Rows
 
 # Databases that cannot commit two tables together through their drivers, with their dialects.
 _WITHOUT_TRANSACTIONS = {
@@ -288,7 +287,12 @@ class Generic(Database):
         self.table(table).delete_groups(connection, groups)
 
     def write_rows(
-        self, connection: Connection, table: TableName, mode: Mode, rows: Rows, window_id: int
+        self,
+        connection: Connection,
+        table: TableName,
+        mode: Mode,
+        rows: pyarrow.Table,
+        window_id: int,
     ) -> tuple[Any, ...] | None:
         """Apply the mode with bound parameters."""
         return self.table(table).write(connection, mode, rows, window_id)

@@ -8,9 +8,10 @@ take a pass of their own before that.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from decimal import MAX_PREC, localcontext
-from itertools import groupby, islice
+import sys
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from decimal import MAX_PREC, Context, Decimal
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -18,23 +19,28 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import ROWS_PER_BATCH, TableName, fold
+from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.generic.types import plain_type
 from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
+from jdbc_sink.rows import batches_of
+from jdbc_sink.statements import RANK
 from jdbc_sink.values import is_delete
+from windowlog.access.pieces import by_key, map_slices, piece_bytes
+from windowlog.access.row_numbers import numbered
+from windowlog.access.spill import Spill
 from windowlog.history import CONFIRMED_AT, VALID_FROM, VALID_TO
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.rows import Rows
 
 Row = dict[str, Any]
 Key = tuple[Any, ...]
 # Oracle allows 1,000 values in a list, and SQL Server 2,100 parameters in a statement.
 _PARAMETERS_PER_LOOKUP = 500
-_AGGREGATES: Mapping[str, Callable[[list[Any]], Any]] = {"sum": sum, "min": min, "max": max}
+# By default, Python rounds sums of decimals to 28 digits.
+_EXACT = Context(prec=MAX_PREC)
 
 
 class Target:
@@ -50,13 +56,13 @@ class Target:
         self._table = sql.Table(name.name, sql.MetaData(), *columns, schema=name.schema)
 
     def write(
-        self, connection: Connection, mode: Mode, rows: Rows, window_id: int
+        self, connection: Connection, mode: Mode, rows: pyarrow.Table, window_id: int
     ) -> tuple[Any, ...] | None:
         """Apply the rows. If this returns an ambiguous key, the caller must roll back."""
         if isinstance(mode, Upsert | Accumulate):
             return self._merge(connection, mode, rows) if rows.num_rows else None
         added = {mode.column: window_id} if isinstance(mode, ReplaceWindow) else {}
-        for batch in _batches(self._python_rows(rows), ROWS_PER_BATCH):
+        for batch in self._python_batches(rows):
             self._insert(connection, [row | added for row in batch])
         return None
 
@@ -73,32 +79,41 @@ class Target:
         keys: pyarrow.Table | None,
         names: Sequence[str],
         since: pyarrow.Scalar | None,
-    ) -> Iterator[tuple[Any, ...]]:
-        """Yield the rows of `StoredRows.find`, each with the number of its key in front."""
+        size: int,
+    ) -> Generator[Sequence[Any], None, None]:
+        """Yield the columns of `StoredRows.find` in pieces."""
         query = sql.select(*map(self._old, names))
         if since is not None:
             (time,) = self._python_rows(pyarrow.table({VALID_TO: pyarrow.repeat(since, 1)}))
             end = self._old(VALID_TO)
             query = query.where(end.is_(None) | (since.is_valid and end >= time[VALID_TO]))
         if keys is None:
-            yield from ((0, *row) for row in connection.execute(query))
+            with connection.execute(query.execution_options(stream_results=True)) as result:
+                for rows in result.partitions(size):
+                    yield [[0] * len(rows), *zip(*rows, strict=True)]
             return
         key, count = keys.column_names, len(names)
-        places = {tuple(row.values()): at for at, row in enumerate(self._python_rows(keys))}
         query = query.add_columns(*(self._old(name).label(None) for name in key))
-        for batch in _batches(places, _PARAMETERS_PER_LOOKUP // len(key)):
-            rows = connection.execute(query.where(self._among(key, batch))).all()
-            _refuse_other_keys({tuple(row[count:]) for row in rows}, batch)
-            yield from ((places[tuple(row[count:])], *row[:count]) for row in rows)
+        size = min(size, _PARAMETERS_PER_LOOKUP // len(key))
+        for batch in _batches(enumerate(self._python_rows(keys)), size):
+            places = {tuple(row.values()): at for at, row in batch}
+            if rows := connection.execute(query.where(self._among(key, [*places]))).all():
+                _refuse_other_keys({tuple(row[count:]) for row in rows}, [*places])
+                found = ((places[tuple(row[count:])], *row[:count]) for row in rows)
+                yield list(zip(*found, strict=True))
 
     def retime(
-        self, connection: Connection, rows: Rows, key: Sequence[str], copied: Sequence[str] | None
+        self,
+        connection: Connection,
+        rows: pyarrow.Table,
+        key: Sequence[str],
+        copied: Sequence[str] | None,
     ) -> None:
         """Do `StoredRows.retime`. `copied` has the lower-case names of the columns of a copy."""
         same = [self._old(name) == self._new(name) for name in key]
         times = {self._old(name): self._new(name) for name in (VALID_TO, CONFIRMED_AT)}
         update = self._table.update().where(*same).values(times)
-        for batch in _batches(self._python_rows(rows), ROWS_PER_BATCH):
+        for batch in self._python_batches(rows):
             if copied:
                 batch[:] = [self._copy(connection, row, key, copied) for row in batch]
             connection.execute(update, self._parameters(batch, "new_"))
@@ -115,7 +130,7 @@ class Target:
         return row | {VALID_FROM: start}
 
     def _merge(
-        self, connection: Connection, mode: Upsert | Accumulate, rows: Rows
+        self, connection: Connection, mode: Upsert | Accumulate, rows: pyarrow.Table
     ) -> tuple[Any, ...] | None:
         if isinstance(mode, Accumulate):
             combine = dict(mode.combine)
@@ -147,14 +162,7 @@ class Target:
         """Yield each key, its combined row or None if it is ambiguous, and whether that deletes."""
         rows = self._python_rows(ordered, mode.flag)
         for key, group in groupby(rows, lambda row: tuple(row[name] for name in mode.key)):
-            same, flags = list(group), {False}
-            if mode.flag is not None:
-                same = _newest(same, mode.order_by)
-                flags = {bool(row.pop(mode.flag)) for row in same}
-            if flags == {False}:
-                yield key, _combined(same, combine, mode.order_by), False
-            else:
-                yield (key, same[0], True) if flags == {True} else (key, None, False)
+            yield key, *_combined(group, mode, combine)
 
     def _delete(
         self, connection: Connection, mode: Upsert | Accumulate, deletes: list[tuple[Key, Row]]
@@ -226,13 +234,15 @@ class Target:
         keys = {name: prefix + self._old(name).key for name in rows[0]}
         return [{key: row[name] for name, key in keys.items()} for row in rows]
 
-    def _python_rows(self, rows: Rows, flag: str | None = None) -> Iterator[Row]:
+    def _python_rows(self, rows: pyarrow.Table, flag: str | None = None) -> Iterator[Row]:
+        return (row for batch in self._python_batches(rows, flag) for row in batch)
+
+    def _python_batches(self, rows: pyarrow.Table, flag: str | None = None) -> Iterator[list[Row]]:
         schema = pyarrow.schema(
             (field.name, field.type if field.name == flag else self._bound_type(field))
             for field in rows.schema
         )
-        for batch in rows.to_batches(max_chunksize=ROWS_PER_BATCH):
-            yield from batch.cast(schema).to_pylist()
+        return (batch.cast(schema).to_pylist() for batch in batches_of(rows))
 
     def _bound_type(self, field: pyarrow.Field) -> pyarrow.DataType:
         stored = self._old(field.name).type
@@ -253,41 +263,52 @@ def _refuse_other_keys(stored: set[Key], keys: list[Key]) -> None:
         raise sql.exc.IntegrityError(None, None, ValueError(reason))
 
 
-def _sorted(rows: Rows, key: Sequence[str]) -> pyarrow.Table:
+def _sorted(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
     schema = pyarrow.schema((field.name, plain_type(field.type)) for field in rows.schema)
-    table = pyarrow.Table.from_batches([batch.cast(schema) for batch in rows.to_batches()])
-    return table.sort_by([(name, "ascending") for name in key])
+    if schema.types != rows.schema.types:
+        rows = map_slices(lambda some: some.cast(schema), rows)
+    # With their numbers, even the rows of one key can be cut.
+    ranges, order = by_key([*key, RANK], numbered(rows, RANK)), [(n, "ascending") for n in key]
+    return Spill(some.drop_columns(RANK).sort_by(order) for (some,) in ranges).table()
 
 
-def _combined(rows: list[Row], combine: Mapping[str, str], order_by: str | None) -> Row | None:
-    """Combine the rows of one key. Return None if the newest ones differ in a `last` column."""
-    if len(rows) == 1:
-        return rows[0]
-    newest = _newest(rows, order_by)
-    result = dict(newest[0])
-    for name, how in combine.items():
-        if how != "last":
-            result[name] = _aggregate(rows, name, how)
-        elif any(row[name] != result[name] for row in newest):
-            return None
-    return result
+def _combined(
+    rows: Iterable[Row], mode: Upsert | Accumulate, combine: Mapping[str, str]
+) -> tuple[Row | None, bool]:
+    """Combine the rows of one key, and say if that deletes it. None if the newest ones differ."""
+    lasts = [name for name, how in combine.items() if how == "last"]
+    totals = {name: None for name, how in combine.items() if how != "last"}
+    newest: Row = {}
+    greatest: tuple[Any, ...] = ()
+    is_gone = differs = False
+    for row in rows:
+        deletes = mode.flag is not None and bool(row.pop(mode.flag))
+        order = None if mode.order_by is None else row[mode.order_by]
+        if (rank := (order is not None, order)) > greatest:
+            newest, greatest, is_gone, differs = row, rank, deletes, False
+        elif rank == greatest and not (deletes and is_gone):
+            differs |= deletes or is_gone or any(row[name] != newest[name] for name in lasts)
+        for name, total in totals.items():
+            totals[name] = _aggregate(combine[name], total, row[name])
+    return (None, False) if differs else (newest | totals, is_gone)
 
 
-def _newest(rows: list[Row], order_by: str | None) -> list[Row]:
-    if order_by is None or len(rows) == 1:
-        return rows
-    greatest = _aggregate(rows, order_by, "max")
-    return [row for row in rows if row[order_by] == greatest]
+def _aggregate(how: str, old: Any, new: Any) -> Any:
+    if old is None or new is None:
+        return new if old is None else old
+    if how == "sum":
+        return _EXACT.add(old, new) if isinstance(old, Decimal) else old + new
+    return min(old, new) if how == "min" else max(old, new)
 
 
-def _aggregate(rows: list[Row], name: str, how: str) -> Any:
-    values = [row[name] for row in rows if row[name] is not None]
-    # By default, Python rounds sums of decimals to 28 digits.
-    with localcontext(prec=MAX_PREC):
-        return _AGGREGATES[how](values) if values else None
-
-
-def _batches(items: Iterable[Any], size: int) -> Iterator[list[Any]]:
-    rest = iter(items)
-    while batch := list(islice(rest, size)):
+def _batches(pairs: Iterable[tuple[Any, Row | None]], size: int) -> Iterator[list[Any]]:
+    """Yield `size` pairs at a time, or fewer if their rows are wide."""
+    batch, room = [], piece_bytes()
+    for first, row in pairs:
+        batch.append((first, row))
+        room -= sum(map(sys.getsizeof, (row or {}).values()))
+        if len(batch) == size or room < 0:
+            yield batch
+            batch, room = [], piece_bytes()
+    if batch:
         yield batch

@@ -14,9 +14,11 @@ import pyarrow
 from jdbc_sink.databases.base import Deletion, RowSecurity, execute, fold, quote
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.rows import pieces_of
 from jdbc_sink.statements import group_deletion, null_columns_sql
 from jdbc_sink.target.server_rows import ServerRows
+from jdbc_sink.values import VALUE_BYTES
+from windowlog.access.pieces import by_key, map_slices
+from windowlog.access.spill import Spill
 from windowlog.errors import warn
 from windowlog.wiring import StoredRows
 
@@ -24,7 +26,6 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database, TableName
-    from jdbc_sink.rows import Rows
     from jdbc_sink.target.table import TargetTable
 
 # The number of a run's rows, and hashes of the smallest and greatest value of some columns. The
@@ -59,7 +60,7 @@ class Clearing:
         self._refuse_hidden_rows()
         self._delete_where("")
 
-    def delete_groups(self, rows: Rows | ServerRows, by: Sequence[str]) -> None:
+    def delete_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> None:
         """Delete the stored rows of each group that these rows have."""
         if not rows.num_rows:
             return
@@ -79,7 +80,7 @@ class Clearing:
             self._refuse_survivors(_matches(deletion))
 
     @contextmanager
-    def _groups(self, rows: Rows | ServerRows, by: Sequence[str]) -> Iterator[str]:
+    def _groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> Iterator[str]:
         if isinstance(rows, ServerRows):
             yield rows.source(self.connection)
             return
@@ -225,7 +226,7 @@ def _matches(deletion: Deletion) -> str:
     return f"({deletion.rows}) gone JOIN {deletion.table} AS target ON {deletion.condition}"
 
 
-def _distinct(rows: Rows, columns: Sequence[str]) -> pyarrow.Table:
+def _distinct(rows: pyarrow.Table, columns: Sequence[str]) -> pyarrow.Table:
     # Arrow would read a name that starts with a dot as a path.
     numbers = [str(number) for number in range(len(columns))]
 
@@ -233,8 +234,9 @@ def _distinct(rows: Rows, columns: Sequence[str]) -> pyarrow.Table:
         grouped = table.rename_columns(numbers).unify_dictionaries().group_by(numbers)
         return grouped.aggregate([]).select(numbers)
 
-    pieces = [groups(piece.select(columns)) for piece in pieces_of(rows, columns)]
-    return groups(pyarrow.concat_tables(pieces)).rename_columns(list(columns))
+    fewer = map_slices(groups, rows.select(columns), row_bytes=VALUE_BYTES)
+    ranges = by_key(numbers, fewer, row_bytes=VALUE_BYTES)
+    return Spill(groups(some) for (some,) in ranges).table().rename_columns(list(columns))
 
 
 def _are_same_rows(written: Fingerprint, found: Fingerprint) -> bool:

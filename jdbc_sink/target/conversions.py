@@ -26,6 +26,9 @@ from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements
 from jdbc_sink.target.widening import is_wider
+from jdbc_sink.values import VALUE_BYTES
+from windowlog.access.pieces import slices
+from windowlog.access.spill import Spill
 from windowlog.conversion import coarser, convert, inner_types, is_bytes, is_number, is_text
 from windowlog.errors import warn
 
@@ -79,6 +82,12 @@ class Conversion:
         """Return the finding for a table that is refused before any value has been tried."""
         harmless = self.rules and cast_between(source, self.type, self.rules.form)
         return self.finding + (", which is accepted if the values fit" if harmless else "")
+
+
+def converted_column(conversion: Conversion, column: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
+    """Convert a column of any size in the driver. Raises `Changed`."""
+    cut = slices(pyarrow.table([column], [""]), row_bytes=VALUE_BYTES)
+    return Spill(pyarrow.table([conversion(some[0])], [""]) for some in cut).table()[0]
 
 
 def converted_schema(

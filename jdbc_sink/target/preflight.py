@@ -18,6 +18,7 @@ from jdbc_sink.connections import Connections, one_line
 from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
+from jdbc_sink.target.conversions import converted_column
 from jdbc_sink.target.rejects import sift
 from windowlog.access.urls import redacted
 from windowlog.conversion import Changed
@@ -81,8 +82,9 @@ class RowTrial:
         for name, conversion in self.writer.conversions.items():
             if conversion.rules is None or conversion.rules.rounding != "all":
                 continue
+            strict = replace(conversion, rules=replace(conversion.rules, rounding="noise"))
             try:
-                replace(conversion, rules=replace(conversion.rules, rounding="noise"))(rows[name])
+                converted_column(strict, rows[name])
             except Rounded as value:
                 finding = f"Table {self.writer.target.name}: {conversion.finding}"
                 self.findings.add("warning", f"{finding}, so {value} is rounded. {_FOR_ROUNDING}")

@@ -17,6 +17,7 @@ from jdbc_sink.databases.base import execute
 from jdbc_sink.errors import DeadLetterCut, DeadLettersUnsuitable, TooManyRejects
 from jdbc_sink.rows import as_table
 from jdbc_sink.values import json_values, sqlite_values, to_json
+from windowlog.access.pieces import slices
 from windowlog.conversion import is_text
 from windowlog.errors import warn
 
@@ -71,6 +72,19 @@ def sift(
     """
     good, _, rejects = _extend(rows.slice(0, 0), rows, refusal, most)
     return good, rejects
+
+
+def sift_values(
+    rows: pyarrow.Table, refusal: Refusal, most: int
+) -> tuple[pyarrow.Table, list[tuple[str, str]]]:
+    """Like `sift`, but faster, for a refusal that judges each row by itself."""
+    good = []
+    rejects: list[tuple[str, str]] = []
+    for some in slices(rows):
+        accepted, found = sift(some, refusal, most - len(rejects))
+        good.append(accepted)
+        rejects += found
+    return pyarrow.concat_tables(good), rejects
 
 
 def _extend(

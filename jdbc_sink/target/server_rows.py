@@ -12,6 +12,7 @@ from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import execute, quote
 from jdbc_sink.rows import Incomplete
 from jdbc_sink.values import has_null
+from windowlog.access.spill import Spill
 from windowlog.conversion import Changed
 from windowlog.errors import NotHeld
 
@@ -101,15 +102,24 @@ class ServerRows:
         return f"(SELECT {columns} {self._from}) staged"
 
     def read(self) -> pyarrow.Table:
-        """Read all rows into memory, in the frame's order. Possible only with dead letters."""
-        query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
-        found = self.connections.run(lambda each: execute(each, query).all(), reads=True)
-        place = {attempt: number for number, attempt in enumerate(self.attempts)}
-        ordered = sorted((place[row.attempt], bytes(row.original)) for row in found)
-        rows = unpacked((original for _, original in ordered), self.schema)
+        """Return the rows in the frame's order. Possible only with dead letters."""
+        rows = self.connections.run(self._originals, reads=True)
         if len(rows) != self.num_rows:
             raise NotHeld(sink=self.sink, window_id=self.window_id, reason=self._loss(len(rows)))
         return rows
+
+    def _originals(self, connection: Connection) -> pyarrow.Table:
+        query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
+        place = {attempt: number for number, attempt in enumerate(self.attempts)}
+        options = {"no_parameters": True, "stream_results": True, "max_row_buffer": 1}
+        order, found = [], Spill()
+        with connection.exec_driver_sql(query, execution_options=options) as result:
+            for attempt, original in result:
+                order.append((place[attempt], bytes(original[:_NUMBER_BYTES]), len(order)))
+                found.add(unpacked([original], self.schema))
+        parts = found.tables()
+        batches = (batch for *_, at in sorted(order) for batch in parts[at].to_batches())
+        return pyarrow.Table.from_batches(batches, self.schema)
 
     @property
     def _from(self) -> str:

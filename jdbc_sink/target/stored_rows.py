@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -12,9 +12,12 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.databases.base import Merge, execute, fold
+from jdbc_sink.databases.base import ROWS_PER_PIECE, Merge, execute, fold
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import RANK, Terms, repeated_key_sql
+from windowlog.access.pieces import map_slices
+from windowlog.access.row_numbers import numbered
+from windowlog.access.spill import Spill
 from windowlog.changes import BadChanges
 from windowlog.conversion import is_bytes
 from windowlog.history import CONFIRMED_AT, TIMES, VALID_FROM, VALID_TO
@@ -33,32 +36,42 @@ class StoredRows:
     target: TargetTable
 
     def find(
-        self, keys: pyarrow.Table | None, schema: pyarrow.Schema, since: pyarrow.Scalar | None
-    ) -> tuple[list[int], pyarrow.Table]:
+        self,
+        keys: pyarrow.Table | None,
+        schema: pyarrow.Schema,
+        since: pyarrow.Scalar | None,
+        size: int = ROWS_PER_PIECE,
+    ) -> tuple[pyarrow.ChunkedArray, pyarrow.Table]:
         """Return the rows of these distinct keys or of all, after the number of each one's key.
 
         `since` leaves out the versions that ended before it, and if it is NULL all that ended.
+        `size` rows are fetched at a time.
         """
         connection, database = self.connection, self.target.database
         if isinstance(database, Generic):
-            rows = database.table(self.target.name).find(connection, keys, schema.names, since)
-            columns: Sequence[Any] = list(zip(*rows, strict=True))
+            table = database.table(self.target.name)
+            pieces = table.find(connection, keys, schema.names, since, size)
         else:
-            columns = self._joined(keys, schema, since)
-        if not columns:
-            return [], schema.empty_table()
-        places, *values = map(_typed, columns, [pyarrow.field(RANK, pyarrow.int64()), *schema])
-        return places.to_pylist(), pyarrow.table(values, schema.names)
+            pieces = self._joined(keys, schema, since, size)
+        both = pyarrow.schema([(RANK, pyarrow.int64()), *((e.name, e.type) for e in schema)])
+        with closing(pieces):
+            typed = (pyarrow.table([*map(_typed, each, both)], both.names) for each in pieces)
+            found = Spill(typed).table(both)
+        return found[0], found.remove_column(0)
 
     def _joined(
-        self, keys: pyarrow.Table | None, schema: pyarrow.Schema, since: pyarrow.Scalar | None
-    ) -> Sequence[Any]:
+        self,
+        keys: pyarrow.Table | None,
+        schema: pyarrow.Schema,
+        since: pyarrow.Scalar | None,
+        size: int,
+    ) -> Generator[Sequence[Any], None, None]:
         database, names = self.target.database, [] if keys is None else keys.column_names
-        given = pyarrow.table({RANK: [0]})
-        if keys is not None:
-            given = keys.append_column(RANK, pyarrow.array(range(len(keys)), pyarrow.int64()))
+        given = pyarrow.table({RANK: [0]}) if keys is None else numbered(keys, RANK)
         if since is not None:
-            given = given.append_column(VALID_TO, pyarrow.repeat(since, len(given)))
+            given = map_slices(
+                lambda some: some.append_column(VALID_TO, pyarrow.repeat(since, len(some))), given
+            )
         with self._terms(given) as terms:
             self._refuse_spellings(terms, given.schema, names)
             values = (database.read_sql(f"t.{terms.quote(e.name)}", e.type) for e in schema)
@@ -66,7 +79,7 @@ class StoredRows:
             if since is not None:
                 end = terms.quote(VALID_TO)
                 query += f" WHERE t.{end} IS NULL OR t.{end} >= s.{end}"
-            return database.read_columns(self.connection, query)
+            yield from database.read_pieces(self.connection, database.latest_sql(query), size)
 
     def _refuse_spellings(self, terms: Terms, schema: pyarrow.Schema, key: Sequence[str]) -> None:
         """Two texts for one UUID, for example, would both get a current version."""
@@ -111,6 +124,7 @@ class StoredRows:
             condition=lambda old, new: None,
             same_key=partial(terms.same_key, key),
             serials=terms.serials,
+            only_updates=not copies,
         )
 
     def _copied(self) -> list[str]:
@@ -140,7 +154,7 @@ def _join(terms: Terms, key: Sequence[str]) -> str:
 def _typed(values: Any, field: pyarrow.Field) -> Any:
     """Return what the driver gave in the field's type, or raise BadChanges."""
     try:
-        if not isinstance(values, pyarrow.ChunkedArray):
+        if not isinstance(values, pyarrow.Array):
             values = pyarrow.array([_plain(value, field.type) for value in values])
         return values.cast(field.type)
     except (ValueError, TypeError, OverflowError, pyarrow.ArrowException) as error:

@@ -15,13 +15,15 @@ from jdbc_sink.databases.guard import Aborted, Ended
 from jdbc_sink.errors import AmbiguousKey, BadValue, TransactionEnded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements, check_done
-from jdbc_sink.rows import Spool, as_table, count_nulls, parts_of, pieces_of
+from jdbc_sink.rows import as_table
 from jdbc_sink.statements import Terms, insert_first_sql, insert_unknown_sql, repeated_key_sql
 from jdbc_sink.target.clearing import Clearing
-from jdbc_sink.target.conversions import Conversion, converted_schema
+from jdbc_sink.target.conversions import Conversion, converted_column
 from jdbc_sink.target.server_rows import RowRules, ServerRows
 from jdbc_sink.target.table import TargetTable
 from jdbc_sink.values import findings_by_column, has_null
+from windowlog.access.pieces import by_key, piece_bytes, slices
+from windowlog.access.spill import Spill
 from windowlog.conversion import Changed, Unrelated
 from windowlog.errors import Choice, pipeline_command
 
@@ -29,9 +31,10 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Column, ValueCheck
-    from jdbc_sink.rows import Rows
     from windowlog.window import Window
 
+# What Arrow needs to group a row, beside its key.
+_HASH_BYTES = 24
 _FOR_TYPES = "Cast the column in the transform, or change its type in the table."
 _FOR_VALUES = (
     "Correct or filter the value in the transform, change the column's type in the table, or set"
@@ -65,7 +68,7 @@ class Writer:
         kinds: The SQL type of each column.
         checks: The value checks that the table's columns need, by column of the frame.
         checked: The table's columns that `checks` were made for.
-        direct: Rows are appended as they are, without a relation in between.
+        direct: pyarrow.Table are appended as they are, without a relation in between.
     """
 
     target: TargetTable
@@ -82,14 +85,10 @@ class Writer:
         same = (self.never_null, self.conversions) == (earlier.never_null, earlier.conversions)
         return same and all(column in earlier.checked for column in self.checked)
 
-    def converted(self, rows: Rows) -> Rows:
+    def converted(self, rows: pyarrow.Table) -> pyarrow.Table:
         """Return the rows in the table's types. Raise TargetUnsuitable if a value would change."""
         if rows.num_rows and not self.kinds and self.target.mode.makes_table:
             self.target.refuse(["the frame has no columns"])
-        if not self.conversions:
-            return rows
-        if isinstance(rows, Spool):
-            return rows.rewritten(converted_schema(rows.schema, self.conversions), self.converted)
         rows, findings = self._convert(rows)
         self.target.refuse(findings, _FOR_VALUES)
         return rows
@@ -99,7 +98,7 @@ class Writer:
         findings, unrelated = [], False
         for name, conversion in self.conversions.items():
             try:
-                column = conversion(rows[name])
+                column = converted_column(conversion, rows[name])
                 rows = rows.set_column(rows.schema.get_field_index(name), name, column)
             except Changed as value:
                 findings.append(conversion.refusal(value))
@@ -108,9 +107,9 @@ class Writer:
             self.target.refuse(findings, _FOR_TYPES)
         return rows, findings
 
-    def check(self, rows: Rows, window: Window, *, thorough: bool = False) -> None:
-        """Raise BadValue for NULL in a key, or for what `Database.bad_values` finds."""
-        for column, value, reason in self._findings(rows, thorough=thorough)[:1]:
+    def check(self, rows: pyarrow.Table, window: Window) -> None:
+        """Raise BadValue for NULL in a key, or for what `Database.bad_value` finds."""
+        for column, value, reason in self._findings(rows)[:1]:
             raise BadValue(
                 sink=self.target.sink,
                 column=column,
@@ -119,13 +118,13 @@ class Writer:
                 reason=reason,
             )
 
-    def refusal(self, rows: Rows) -> str | None:
+    def refusal(self, rows: pyarrow.Table) -> str | None:
         """Return why these rows would be rejected, or None."""
-        for piece in pieces_of(rows, rows.schema.names) if self.conversions else [rows]:
+        for piece in slices(rows):
             converted, changed = self._convert(piece)
             if changed:
                 return changed[0]
-            for column, value, reason in self._findings(converted, thorough=True):
+            for column, value, reason in self._findings(converted):
                 return f"column {column} holds {value}: {reason}"
         return None
 
@@ -148,18 +147,15 @@ class Writer:
             checks={name: each for name, each in self.checks.items() if name in names},
         )
 
-    def _findings(self, rows: Rows, *, thorough: bool) -> list[tuple[str, str, str]]:
+    def _findings(self, rows: pyarrow.Table) -> list[tuple[str, str, str]]:
         empty = [
             (column, "NULL", self.never_null[fold(column)])
             for column, flag in self._required(rows.schema.names).items()
-            if count_nulls(rows, column)
-            and (
-                flag is None
-                or any(has_null(piece, column, flag) for piece in pieces_of(rows, [column, flag]))
-            )
+            if rows[column].null_count and has_null(rows, column, flag)
         ]
+        invalid = findings_by_column(rows, rows.column_names, self.target.database.bad_value)
         # The checks of single columns may rely on valid values.
-        return empty + self.target.database.bad_values(rows, thorough=thorough) or [
+        return empty + invalid or [
             finding
             for column, check in self.checks.items()
             for finding in findings_by_column(rows, [column], check)
@@ -187,11 +183,13 @@ class Writer:
         """Return the deletes of this table."""
         return Clearing(connection, self.target, self.kinds, window.id)
 
-    def write(self, connection: Connection, rows: Rows | ServerRows, window: Window) -> int:
+    def write(
+        self, connection: Connection, rows: pyarrow.Table | ServerRows, window: Window
+    ) -> int:
         """Apply the rows, and return how many the table ignored.
 
         Raises:
-            AmbiguousKey: Rows of one key conflict.
+            AmbiguousKey: pyarrow.Table of one key conflict.
         """
         database, mode = self.target.database, self.target.mode
         if isinstance(mode, OwnFunction):
@@ -220,7 +218,9 @@ class Writer:
         return self.target.database.in_zone(connection, self.target.policy.zone)
 
     @contextmanager
-    def _named_relation(self, connection: Connection, rows: Rows | ServerRows) -> Iterator[str]:
+    def _named_relation(
+        self, connection: Connection, rows: pyarrow.Table | ServerRows
+    ) -> Iterator[str]:
         """Yield a table with the rows. Unlike our subquery, the user can give it an alias."""
         local = (
             pyarrow.Table.from_batches([], rows.schema) if isinstance(rows, ServerRows) else rows
@@ -231,18 +231,18 @@ class Writer:
             yield name
 
     def _insert(
-        self, connection: Connection, rows: Rows | ServerRows, window: Window
+        self, connection: Connection, rows: pyarrow.Table | ServerRows, window: Window
     ) -> int | None:
         """Insert the rows of a mode without a key. Return how many the table took, if known."""
         database, table = self.target.database, self.target.name.quoted(connection)
         if isinstance(rows, ServerRows):
             return self._insert_from(connection, rows.source(connection), window)
         if self.direct:
-            # Appending needs no memory for grouping. For 10 million spooled rows, one statement is
+            # Appending needs no memory for grouping. For 10 million rows, one statement is
             # a sixth faster than ten.
             return database.append(connection, rows, table)
         counts = []
-        for part in self._parts(rows):
+        for part in database.parts(rows, self.rows_per_statement):
             with database.source(connection, part) as source:
                 counts.append(self._insert_from(connection, source, window))
         return sum(counts) if min(counts) >= 0 else None
@@ -263,17 +263,14 @@ class Writer:
         insert = f"{insert_unknown_sql(terms, keys)} ON CONFLICT DO NOTHING"
         return execute(connection, insert).rowcount
 
-    def _parts(self, rows: Rows) -> list[Rows]:
-        # A server limits its own memory, and would have to receive the parts a second time.
-        in_file = self.target.database.in_file
-        return parts_of(rows, self.rows_per_statement) if in_file else [rows]
-
-    def _merge(self, connection: Connection, rows: Rows | ServerRows, window: Window) -> None:
+    def _merge(
+        self, connection: Connection, rows: pyarrow.Table | ServerRows, window: Window
+    ) -> None:
         if isinstance(rows, ServerRows):
             source = rows.source(connection)
             repeats = self.repeats(connection, source, window)
             self._apply(connection, source, window, repeats=repeats)
-        elif len(split := self._parts(rows)) == 1:
+        elif len(split := self.target.database.parts(rows, self.rows_per_statement)) == 1:
             # The check and the statements share one relation, since creating it may copy the rows.
             with self.target.database.source(connection, rows) as source:
                 distinct = self._has_distinct_keys(connection, rows, window)
@@ -283,22 +280,29 @@ class Writer:
             self._apply_split(connection, rows, split, window)
 
     def _apply_split(
-        self, connection: Connection, rows: Rows, parts: Sequence[Rows], window: Window
+        self,
+        connection: Connection,
+        rows: pyarrow.Table,
+        parts: Sequence[pyarrow.Table],
+        window: Window,
     ) -> None:
+        """Have the effect of one statement: all deletes come first, and no key is divided."""
         database, mode = self.target.database, self.target.mode
-        repeats = True
-        if mode.ambiguity_queries(self._terms(connection, "", window)):
-            with database.relation(connection, rows) as source:
-                repeats = self.repeats(connection, source, window)
-                if repeats and mode.flag is not None:
-                    # A deleted row leaves no order_by behind, so another part could restore it.
-                    self._apply(connection, source, window, repeats=True)
-                    return
-                terms = self._terms(connection, source, window, repeats=repeats)
-                self._delete_keys(connection, terms, window)
+        keys = self.only([*mode.key, *filter(None, (mode.order_by, mode.flag))])
+        with database.relation(connection, rows.select(list(keys.kinds))) as source:
+            terms = keys._terms(connection, source, window)
+            repeats = execute(connection, repeated_key_sql(terms, mode.key)).first() is not None
+            self._delete_keys(connection, replace(terms, repeats=repeats), window)
+        if repeats:
+            # Only the database knows which values are equal after a cast.
+            casts = self.target.casts(connection, self.kinds)
+            exact = [name for name in mode.key if name not in casts]
+            ranges = by_key(exact, rows, row_bytes=piece_bytes() // self.rows_per_statement)
+            parts = Spill(some for (some,) in ranges).tables()
         for part in parts:
             with database.relation(connection, part) as source:
-                terms = self._terms(connection, source, window, repeats=repeats)
+                again = repeats and self.repeats(connection, source, window)
+                terms = self._terms(connection, source, window, repeats=again)
                 for statement in mode.statements(terms):
                     execute(connection, statement)
 
@@ -312,10 +316,13 @@ class Writer:
         if (deletion := self.target.mode.deletion(terms)) is not None:
             self.clearing(connection, window).delete_keys(deletion)
 
-    def _has_distinct_keys(self, connection: Connection, rows: Rows, window: Window) -> bool:
+    def _has_distinct_keys(
+        self, connection: Connection, rows: pyarrow.Table, window: Window
+    ) -> bool:
         """Return True if Arrow can tell that no key repeats, which saves a server a query."""
         mode = self.target.mode
-        if self.target.database.in_file or not isinstance(rows, pyarrow.Table):
+        size_bytes = rows.select(mode.key).nbytes + _HASH_BYTES * len(rows)
+        if self.target.database.in_file or size_bytes > 4 * piece_bytes():
             return False
         if not mode.ambiguity_queries(self._terms(connection, "", window)):
             return False

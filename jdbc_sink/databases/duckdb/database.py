@@ -7,7 +7,7 @@ import logging
 import os
 import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from string import ascii_lowercase, ascii_uppercase
@@ -15,10 +15,8 @@ from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 import pyarrow
-import pyarrow.types as arrow
 import sqlalchemy as sql
 from sqlalchemy import event
-from sqlalchemy.exc import DBAPIError
 
 from jdbc_sink.casts.rules import Form
 from jdbc_sink.databases.base import (
@@ -35,17 +33,13 @@ from jdbc_sink.databases.base import (
 from jdbc_sink.databases.duckdb import types as duckdb_types
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.errors import TransactionOpen
-from jdbc_sink.rows import Spool
-from jdbc_sink.values import (
-    findings_by_column,
-)
 from windowlog.access.embedded.duckdb_engines import NEEDS_DEFAULT, doublewrite_of, duckdb_engine
 from windowlog.access.embedded.duckdb_recovery import sync_folder
+from windowlog.access.pieces import piece_bytes, slices
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from jdbc_sink.rows import Rows
 
 logger = logging.getLogger(__name__)
 
@@ -301,66 +295,44 @@ class DuckDb(Database):
 
     def merge_statements(self, merge: Merge) -> list[str]:
         """Give known keys their stored ids, since defaults are computed before conflicts."""
+        if merge.only_updates:
+            # ON CONFLICT would bring all columns of the rows into memory.
+            updates = ", ".join(map(" = ".join, merge.updates("target", "given").items()))
+            source = f"({merge.rows}) given WHERE {merge.same_key('target', 'given')}"
+            return [f"UPDATE {merge.table} AS target SET {updates} FROM {source}"]
         parts = [merge.with_stored_ids(), merge.of_new_keys()] if merge.serials else [merge]
         return [statement for part in parts for statement in Database.merge_statements(self, part)]
 
-    def read_columns(self, connection: Connection, query: str) -> Sequence[Any]:
+    def read_pieces(
+        self, connection: Connection, query: str, size: int = ROWS_PER_PIECE
+    ) -> Generator[Sequence[Any], None, None]:
         """Fetch Arrow. As Python values, instants need pytz and nanoseconds are lost."""
         driver: Any = connection.connection.driver_connection
-        return list(pyarrow.table(driver.execute(query).arrow()).columns)
-
-    def read_pieces(self, connection: Connection, query: str) -> Iterator[Sequence[Any]]:
-        """Fetch Arrow."""
-        driver: Any = connection.connection.driver_connection
-        return (batch.columns for batch in driver.execute(query).to_arrow_reader(ROWS_PER_PIECE))
+        return (batch.columns for batch in driver.execute(query).to_arrow_reader(size))
 
     # Loading rows
 
-    def bad_values(self, rows: Rows, *, thorough: bool = False) -> list[tuple[str, str, str]]:
-        """Avoid reading a spool where possible. DuckDB validates its strings while loading."""
-        every = thorough or not isinstance(rows, Spool)
-        columns = [
-            field.name for field in rows.schema if every or duckdb_types.is_bounded(field.type)
-        ]
-        if isinstance(rows, Spool):
-            columns = [name for name in columns if not self._is_in_range(rows, name)]
-        return findings_by_column(rows, columns, self.bad_value)
-
-    def _is_in_range(self, spool: Spool, column: str) -> bool:
-        """Check a column by its Parquet statistics. Reading 10 million values takes 0.4 s."""
-        ends = spool.ends(column)
-        return ends is not None and self.bad_value(pyarrow.chunked_array([ends])) is None
+    def parts(self, rows: pyarrow.Table, most: int) -> list[pyarrow.Table]:
+        """Also cut by bytes, since a statement holds its rows several times."""
+        parts = super().parts(rows, most)
+        return [some for part in parts for some in slices(part, 2 * piece_bytes())]
 
     @contextmanager
-    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
-        """Register the Arrow table, or create a view of the spool's files."""
-        if isinstance(rows, Spool) and _reads_itself(connection, rows):
-            names = ", ".join(map(_literal, rows.paths))
-            connection.info.pop(_IN_PLACE, None)
-            connection.exec_driver_sql(
-                f"CREATE OR REPLACE TEMP VIEW {RELATION} AS"
-                f" SELECT * FROM read_parquet([{names}], {_PARQUET})"
-            )
-            try:
-                yield RELATION
-            finally:
-                # Gone anyway if the transaction failed.
-                with suppress(DBAPIError):
-                    connection.exec_driver_sql(f"DROP VIEW {RELATION}")
-            return
-        if not isinstance(rows, Spool) and rows.num_rows <= _ROWS_IN_PLACE_MAX:
+    def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
+        """Register the Arrow table. DuckDB keeps a large one until the transaction ends."""
+        if rows.num_rows <= _ROWS_IN_PLACE_MAX:
             with _in_place(connection, rows.schema).filled(rows):
                 yield RELATION
             return
         driver: Any = connection.connection.driver_connection
         connection.info.pop(_IN_PLACE, None)
-        driver.register(RELATION, _dataset(rows) if isinstance(rows, Spool) else rows)
+        driver.register(RELATION, rows)
         try:
             yield RELATION
         finally:
             driver.unregister(RELATION)
 
-    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> None:
         """Insert all rows with one INSERT … SELECT."""
         names = ", ".join(quote(connection, name) for name in rows.schema.names)
         with self.relation(connection, rows) as source:
@@ -522,12 +494,8 @@ def _parameters(table: TableName) -> dict[str, str | None]:
 # ----------------------------------------------------------------------------
 # Loading rows
 #
-# DuckDB reads Arrow at 6.7 million rows/s, compared with 58,000 through executemany. It also reads
-# a spool's Parquet files itself.
+# DuckDB reads Arrow at 6.7 million rows/s, compared with 58,000 through executemany.
 
-# Options that a path could otherwise set: `a=1/` in it would add a column.
-_PARQUET = "hive_partitioning = false, union_by_name = false, filename = false"
-_PATTERN_CHARACTERS = frozenset("*?[")
 # Registering and unregistering rows takes 0.9 ms, a fifth of a small window's statement, so small
 # windows reuse one registration. Large tables are faster when registered directly.
 _ROWS_IN_PLACE_MAX = 10_000
@@ -571,30 +539,3 @@ def _in_place(connection: Connection, schema: pyarrow.Schema) -> _InPlace:
 
 def _forget(connection: Connection) -> None:
     connection.info.pop(_IN_PLACE, None)
-
-
-def _reads_itself(connection: Connection, spool: Spool) -> bool:
-    """Return whether DuckDB can read the spool's files directly and get the same values."""
-    if any(_PATTERN_CHARACTERS.intersection(path) for path in spool.paths):
-        return False  # it would take the name for a pattern
-    if not all(map(_is_same_in_parquet, spool.schema.types)):
-        return False
-    access = connection.exec_driver_sql("SELECT current_setting('enable_external_access')")
-    return bool(access.scalar())
-
-
-def _is_same_in_parquet(kind: pyarrow.DataType) -> bool:
-    """Exclude durations, which are plain integers in Parquet without Arrow's metadata."""
-    if arrow.is_nested(kind):
-        return all(_is_same_in_parquet(kind.field(at).type) for at in range(kind.num_fields))
-    return not arrow.is_duration(kind)
-
-
-def _dataset(spool: Spool) -> Any:
-    from pyarrow import dataset
-
-    return dataset.dataset(spool.paths, schema=spool.schema, format="parquet")
-
-
-def _literal(text: str) -> str:
-    return "'" + text.replace("'", "''") + "'"

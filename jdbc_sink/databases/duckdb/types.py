@@ -231,13 +231,6 @@ def bad_value(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
     return None
 
 
-def is_bounded(kind: pyarrow.DataType) -> bool:
-    """Return whether DuckDB's range is smaller than Arrow's for any part of this type."""
-    if arrow.is_timestamp(kind) or arrow.is_date32(kind) or arrow.is_duration(kind):
-        return True
-    return any(is_bounded(kind.field(number).type) for number in range(kind.num_fields))
-
-
 def _outside(array: pyarrow.Array) -> str | None:
     kind = array.type
     if arrow.is_date32(kind):

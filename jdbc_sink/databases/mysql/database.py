@@ -14,7 +14,6 @@ import sqlalchemy as sql
 from jdbc_sink.casts.rules import Form
 from jdbc_sink.databases.base import (
     RELATION,
-    ROWS_PER_BATCH,
     Column,
     Database,
     TableName,
@@ -26,6 +25,7 @@ from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.mysql import load as mysql_load
 from jdbc_sink.databases.mysql import types as mysql_types
 from jdbc_sink.databases.mysql.types import BYTES, INTEGERS, TEXT, UNTYPED, family, sizes
+from jdbc_sink.rows import batches_of
 from jdbc_sink.values import opaque_type
 from windowlog.access.server_errors import diagnose
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from sqlalchemy.types import TypeEngine
 
     from jdbc_sink.databases.base import Deletion, Merge, ValueCheck
-    from jdbc_sink.rows import Rows
     from windowlog.access.servers import Password
 
 # The collation that compares bytes and does not ignore trailing spaces. Each server has its own
@@ -487,9 +486,9 @@ class MySql(Database):
         is_instant = pyarrow.types.is_timestamp(kind) and kind.tz
         return f"CAST(UNIX_TIMESTAMP({column}) * 1000000 AS SIGNED)" if is_instant else column
 
-    def read_columns(self, connection: Connection, query: str) -> Sequence[Any]:
+    def latest_sql(self, query: str) -> str:
         """Lock the rows. A plain SELECT would see them as they were at the first read."""
-        return super().read_columns(connection, f"{query} FOR UPDATE")
+        return f"{query} FOR UPDATE"
 
     # Loading rows
 
@@ -500,7 +499,7 @@ class MySql(Database):
         return mysql_types.value_check(column.type)
 
     @contextmanager
-    def relation(self, connection: Connection, rows: Rows) -> Iterator[str]:
+    def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
         """Fill a temporary table. A rollback does not remove it, so one may be left over."""
         kinds, _ = self.column_types(rows.schema)
         columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
@@ -510,9 +509,9 @@ class MySql(Database):
         self.append(connection, rows, RELATION)
         yield RELATION
 
-    def append(self, connection: Connection, rows: Rows, table: str) -> None:
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> None:
         """Load the rows through the driver's own connection."""
-        schema, batches = rows.schema, rows.to_batches(max_chunksize=ROWS_PER_BATCH)
+        schema, batches = rows.schema, batches_of(rows)
         failure = connection.dialect.loaded_dbapi.Error
         try:
             mysql_load.load_rows(connection.connection.driver_connection, table, schema, batches)

@@ -31,7 +31,9 @@ from jdbc_sink.databases.base import (
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.postgresql import copy as postgresql_copy
 from jdbc_sink.databases.postgresql import types
+from jdbc_sink.rows import batches_of
 from jdbc_sink.values import first_beyond, per_second, sqlite_values, to_json
+from windowlog.access.pieces import piece_bytes
 from windowlog.access.servers import server_engine
 from windowlog.conversion import is_text
 from windowlog.errors import BadArgument
@@ -42,7 +44,6 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult, Engine
 
     from jdbc_sink.databases.base import Merge, ValueCheck
-    from jdbc_sink.rows import Rows
 
 _TIMEOUT_MS_MAX = 2**31 - 1
 # The ledger must not lose a commit that the log has recorded. Stricter levels than `on` are kept.
@@ -354,7 +355,7 @@ class PostgreSql(Database):
 
     # Loading rows
 
-    def source(self, connection: Connection, rows: Rows) -> AbstractContextManager[str]:
+    def source(self, connection: Connection, rows: pyarrow.Table) -> AbstractContextManager[str]:
         """Pass a few plain rows in a setting of the transaction instead of a temporary table.
 
         Creating and dropping the table takes 3 ms and leaves dead rows in the catalog.
@@ -379,13 +380,13 @@ class PostgreSql(Database):
             for name, kind in kinds.items()
         )
 
-    def append(self, connection: Connection, rows: Rows, table: str) -> int:
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> int:
         """Send all rows in one COPY. A trigger may leave some out."""
         if not rows.num_rows:
             return 0
         driver, base = _driver(connection), connection.dialect.loaded_dbapi.Error
         try:
-            return postgresql_copy.load_rows(driver, table, rows.schema, rows.to_batches())
+            return postgresql_copy.load_rows(driver, table, rows.schema, batches_of(rows))
         except base as error:
             raise sql.exc.DBAPIError.instance(
                 f"COPY {table}", None, error, base, connection_invalidated=bool(driver.closed)
@@ -416,9 +417,9 @@ _RECORD_BYTES_MAX = 100_000
 _ISO_DAYS = (-719_162, 2_932_896)
 
 
-def _as_records(rows: Rows) -> str | None:
+def _as_records(rows: pyarrow.Table) -> str | None:
     """Return the rows as JSON objects of strings, or None if they are too many or not plain."""
-    if not isinstance(rows, pyarrow.Table) or len(rows) * rows.num_columns > _RECORD_VALUES_MAX:
+    if len(rows) * rows.num_columns > _RECORD_VALUES_MAX or rows.nbytes > piece_bytes():
         return None
     names, columns = rows.column_names, []
     for column in rows.columns:
