@@ -253,6 +253,7 @@ class Connections:
         """Let the database free memory, unless it is in memory or the user's own connection."""
         if self._connection is not None and not self._keep:
             self._database.after_large_window(self._connection)
+            self.release()
 
     def release_if_due(self) -> None:
         """Release the connection if it has been open for `release_s`."""

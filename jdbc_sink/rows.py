@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
@@ -10,11 +10,14 @@ from typing import TypeAlias
 import pyarrow
 import pyarrow.parquet as parquet
 
+from windowlog.access import spill
 from windowlog.access.pieces import piece_bytes, slices
 from windowlog.access.spill import Spill
 
 # A Python value takes about 60 bytes, however small it is in Arrow.
 ROWS_PER_BATCH = 8192
+# Below so many times the budget, what an embedded database takes is not worth slowing it down.
+_LARGE_FROM_BUDGETS = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +73,12 @@ def batches_of(rows: pyarrow.Table) -> Iterator[pyarrow.RecordBatch]:
     """Yield batches that also fit into memory as text or Python values. None is empty."""
     for some in slices(rows, piece_bytes() // 4):
         yield from filter(len, some.to_batches(ROWS_PER_BATCH))
+
+
+def large_bytes(frames: Iterable[Rows]) -> int:
+    """Return the size of a large window's rows in the driver, or 0 for any other."""
+    size_bytes = sum(int(rows.nbytes) for rows in frames if isinstance(rows, pyarrow.Table))
+    return size_bytes if size_bytes > _LARGE_FROM_BUDGETS * spill.MEMORY_BYTES else 0
 
 
 def as_table(rows: Rows) -> pyarrow.Table:

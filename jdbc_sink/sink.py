@@ -37,6 +37,7 @@ from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
+from jdbc_sink.rows import large_bytes
 from jdbc_sink.tables import Ready, Tables
 from jdbc_sink.target.clearing import stored_window
 from jdbc_sink.target.rejects import DeadLetters, Staged
@@ -137,9 +138,9 @@ class JdbcSink(Sink):
             set, no staging tables are used.
         ledger_table: The ledger table in the same database. Without a schema, it is kept beside
             the sink's tables. Default: "window_ledger".
-        rows_per_statement: The most rows in one statement of `upsert`, `accumulate` or
-            `replace_window` in DuckDB or SQLite. A window is still one transaction.
-            Default: 1,000,000.
+        rows_per_statement: About how many rows are in one statement of `upsert`, `accumulate` or
+            `replace_window` in DuckDB or SQLite. A window is still one transaction, and the rows
+            of one key stay together. Default: 1,000,000.
         dead_letters: A table for rejected rows. By default, a rejected row stops the run.
         max_rejects: The most dead letters in one window. Default: 100.
         release_s: Seconds after which the sink disconnects from a file between windows, so that
@@ -555,8 +556,10 @@ class JdbcSink(Sink):
         with self._turn():
             committer.hold(window, self._staged, self._early.take() if self._early else None)
         self._counts = committer.counts
+        is_large = large_bytes(self._staged.rows.values()) > 0
         self._unstage()
-        if self._loads.drop():
+        self._loads.drop()
+        if is_large:
             self._connections.after_large_window()
         self._connections.release_if_due()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -13,6 +13,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.changes import SEE_EXISTING
 from jdbc_sink.connections import Begun, Connections, one_line
+from jdbc_sink.databases.base import NeedsMemory
 from jdbc_sink.errors import (
     CommitsLost,
     DatabaseUnavailable,
@@ -23,6 +24,7 @@ from jdbc_sink.errors import (
 )
 from jdbc_sink.ledger import UNFINISHED, Verdict, judge_commit
 from jdbc_sink.modes import Overwrite, ReplaceWindow
+from jdbc_sink.rows import large_bytes
 from jdbc_sink.tables import Tables
 from jdbc_sink.target.rejects import Staged, sift_window
 from jdbc_sink.target.writer import change_of_mode
@@ -205,7 +207,7 @@ class Committer:
         self.tables.refuse_empty(staged, window)
         self._check_order(connection, window)
         if not has_rows:
-            self.tables.write(connection, staged.rows, window, self._own_rows(window))
+            self._write_rows(connection, window, staged.rows)
         if self.letters is not None:
             if self.redo:
                 self.letters.delete(connection, self.context, window.id)
@@ -213,6 +215,15 @@ class Committer:
             self.database.check_deferred(connection)
         if self._moves_last:
             self._finish(connection, window, staged)
+
+    def _write_rows(self, connection: Connection, window: Window, rows: Mapping[str, Rows]) -> None:
+        with ExitStack() as stack:
+            if not self.tables.runs_custom_code and (size_bytes := large_bytes(rows.values())):
+                row_bytes = size_bytes // max(1, sum(each.num_rows for each in rows.values()))
+                targets = (writer.target for writer in self.tables.ready.writers.values())
+                keyed = [target.name for target in targets if target.mode.key]
+                stack.enter_context(self.database.large_window(connection, row_bytes, keyed))
+            self.tables.write(connection, rows, window, self._own_rows(window))
 
     def _finish(self, connection: Connection, window: Window, staged: Staged) -> None:
         written = {}
@@ -248,12 +259,18 @@ class Committer:
         if self._sifts(error, staged):
             try:
                 sifted = self._sifted(window, staged)
-            except (sql.exc.DBAPIError, DatabaseUnavailable) as failure:
+            except (sql.exc.DBAPIError, DatabaseUnavailable, NeedsMemory) as failure:
                 self.connections.drop()
                 error = failure
             else:
                 self.hold(window, sifted)
                 return
+        if isinstance(error, NeedsMemory):
+            logger.info(
+                "Sink %s: writing window %d with more memory.", self.context.sink, window.id
+            )
+            self.hold(window, staged)
+            return
         if isinstance(error, KitError) and not error.passing:
             raise error
         trouble = self.connections.trouble(error)
@@ -279,7 +296,7 @@ class Committer:
     def _trial(self, window: Window, rows: Mapping[str, Rows], deferred: bool) -> str | None:
         connection, transaction = self.connections.begin()
         try:
-            self.tables.write(connection, rows, window, self._own_rows(window))
+            self._write_rows(connection, window, rows)
             if deferred:
                 self.database.check_deferred(connection)
         except sql.exc.DBAPIError as error:

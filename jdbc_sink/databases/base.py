@@ -134,6 +134,10 @@ class Deletion:
     has_nulls: bool = False
 
 
+class NeedsMemory(Exception):
+    """The sink's own limit on the database was too low. The next attempt has a higher one."""
+
+
 class RowSecurity(Enum):
     """Which rows of a table the policies let this user see and delete."""
 
@@ -281,8 +285,15 @@ class Database:
     def check_deferred(self, connection: Connection) -> None:
         """Raise the errors of constraints that would otherwise be checked only by COMMIT."""
 
+    @contextmanager
+    def large_window(
+        self, connection: Connection, row_bytes: int, keyed: Sequence[TableName]
+    ) -> Iterator[None]:
+        """Save memory while built-in modes write rows of this average size. Raises NeedsMemory."""
+        yield
+
     def after_large_window(self, connection: Connection) -> None:
-        """Free memory after a spooled window was committed. Called outside a transaction."""
+        """Free memory after a large window was committed. Called outside a transaction."""
 
     def after_close(self, engine: Engine) -> None:
         """Clean up after the last connection of a run was closed."""

@@ -14,6 +14,7 @@ import pyarrow.compute as compute
 
 from windowlog.access import spill
 from windowlog.access.pieces import map_slices, piece_bytes, slices
+from windowlog.errors import StorageFailed
 
 # What a number costs in a Python list, and in Arrow's tables for hashing.
 _NUMBER_BYTES = 120
@@ -89,14 +90,21 @@ def zeros(count: int) -> tuple[memoryview, pyarrow.Array]:
     return memoryview(data).cast("q"), array
 
 
-def _mapped_zeros(size: int) -> mmap.mmap:
+def _mapped_zeros(size: int) -> mmap.mmap | bytearray:
     try:
-        with tempfile.TemporaryFile(prefix="windowed-rows-") as file:
+        file = tempfile.TemporaryFile(prefix="windowed-rows-")  # noqa: SIM115
+    except OSError:  # Where no folder is writable, a `Spill` stays in memory too.
+        return bytearray(size)
+    try:
+        with file:
             # With a sparse file, a full disk would kill the process.
             for start in range(0, size, spill.MEMORY_BYTES):
                 file.write(bytes(min(spill.MEMORY_BYTES, size - start)))
             file.flush()
             return mmap.mmap(file.fileno(), 0)
     except OSError as error:
-        error.add_note(f"Free space in {tempfile.gettempdir()}, or set TMPDIR to a larger folder.")
-        raise
+        raise StorageFailed(
+            where=f"The temporary folder {tempfile.gettempdir()}",
+            reason=f"it cannot take {size:,} bytes of row numbers ({error})",
+            remedy="Free space there, or set TMPDIR to a larger folder.",
+        ) from error

@@ -8,7 +8,8 @@ import os
 import re
 import sys
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import replace
 from pathlib import Path
 from string import ascii_lowercase, ascii_uppercase
 from typing import TYPE_CHECKING, Any
@@ -30,6 +31,7 @@ from jdbc_sink.databases.base import (
     process_name,
     quote,
 )
+from jdbc_sink.databases.duckdb import memory
 from jdbc_sink.databases.duckdb import types as duckdb_types
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.errors import TransactionOpen
@@ -80,11 +82,20 @@ class DuckDb(Database):
     concurrent_ddl = False
     remedies = _REMEDIES
 
+    def __init__(self) -> None:
+        self._limit = memory.Limit()
+        # The sink opens the file itself, and the user has given no settings.
+        self._owns_settings = False
+        self._replaces_rows = False
+
     # Connections and errors
 
     def engine(self, given: Any, password: Any = None) -> tuple[Engine, bool]:
         """Accept a URL, an engine or the user's own duckdb connection."""
-        return duckdb_engine(given)
+        engine, keep = duckdb_engine(given)
+        is_file = doublewrite_of(engine) is not None
+        self._owns_settings = is_file and isinstance(given, str) and not engine.url.query
+        return engine, keep
 
     def is_own_connection(self, given: Any) -> bool:
         """Return whether this is a duckdb connection."""
@@ -155,6 +166,10 @@ class DuckDb(Database):
         connection.rollback()
         if readonly:
             return "it is opened read-only", "Remove access_mode from its settings."
+        if self._owns_settings:
+            memory.sweep(
+                connection.connection.driver_connection, str(connection.engine.url.database)
+            )
         if collation and collation.lower() != "binary":
             # This also affects the ledger's key, so two pipelines could be confused.
             reason = f"its setting default_collation={collation} makes distinct keys equal"
@@ -178,20 +193,37 @@ class DuckDb(Database):
         with guard.around():
             yield
 
+    @contextmanager
+    def large_window(
+        self, connection: Connection, row_bytes: int, keyed: Sequence[TableName]
+    ) -> Iterator[None]:
+        """Write each row group when it is full, and limit the memory of merges."""
+        driver: Any = connection.connection.driver_connection
+        if is_ours := self._owns_settings and memory.is_alone(driver):
+            driver.execute(_SPARING)
+        self._replaces_rows = row_bytes > _UPDATED_BYTES_MAX and not any(
+            connection.execute(_NEEDS_UPDATE, _parameters(table)).first() for table in keyed
+        )
+        try:
+            with self._limit.applied(driver) if is_ours and keyed else nullcontext():
+                yield
+        finally:
+            self._replaces_rows = False
+
     def after_large_window(self, connection: Connection) -> None:
         """Checkpoint now under a low memory limit. Closing would need much more memory."""
         driver: Any = connection.connection.driver_connection
         with suppress(Exception):  # closing does it, in more memory
-            limit = driver.execute("SELECT current_setting('memory_limit')").fetchall()[0][0]
-            if _mib(limit) > _CHECKPOINT_MIB:
+            limit_mib = memory.limit_mib(driver)
+            if self._owns_settings and memory.is_alone(driver) and limit_mib > _CHECKPOINT_MIB:
                 copy = doublewrite_of(connection.engine)
                 if copy is not None:
                     copy.keep(driver)
                 try:
-                    driver.execute(f"SET memory_limit = '{_CHECKPOINT_MIB}MiB'")
+                    memory.set_limit(driver, _CHECKPOINT_MIB)
                     driver.execute("CHECKPOINT")
                 finally:
-                    driver.execute(f"SET memory_limit = '{limit}'")
+                    memory.set_limit(driver, limit_mib)
 
     def after_close(self, engine: Engine) -> None:
         """Delete the doublewrite file if it is no longer needed."""
@@ -300,6 +332,12 @@ class DuckDb(Database):
             updates = ", ".join(map(" = ".join, merge.updates("target", "given").items()))
             source = f"({merge.rows}) given WHERE {merge.same_key('target', 'given')}"
             return [f"UPDATE {merge.table} AS target SET {updates} FROM {source}"]
+        if self._replaces_rows and merge.updates("target", "excluded"):
+            # DuckDB deletes and inserts a row whose key is assigned.
+            key, others = merge.key[0], merge.updates
+            merge = replace(
+                merge, updates=lambda old, new: {**others(old, new), key: f"{old}.{key}"}
+            )
         parts = [merge.with_stored_ids(), merge.of_new_keys()] if merge.serials else [merge]
         return [statement for part in parts for statement in Database.merge_statements(self, part)]
 
@@ -320,11 +358,12 @@ class DuckDb(Database):
     @contextmanager
     def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
         """Register the Arrow table. DuckDB keeps a large one until the transaction ends."""
+        driver: Any = connection.connection.driver_connection
+        self._limit.adjust(driver)
         if rows.num_rows <= _ROWS_IN_PLACE_MAX:
             with _in_place(connection, rows.schema).filled(rows):
                 yield RELATION
             return
-        driver: Any = connection.connection.driver_connection
         connection.info.pop(_IN_PLACE, None)
         driver.register(RELATION, rows)
         try:
@@ -359,13 +398,14 @@ _ABORTED = -1
 # DuckDB keeps what a checkpoint has read, up to its own limit: 580 MB for 10 million rows. With
 # this limit it took 280 MB and the same time.
 _CHECKPOINT_MIB = 192
-_MIB = {"bytes": 2**-20, "KiB": 2**-10, "MiB": 1.0, "GiB": 2.0**10, "TiB": 2.0**20}
-
-
-def _mib(size: str) -> float:
-    """A size as DuckDB shows it, "1.5 GiB"."""
-    number, unit = size.split()
-    return float(number) * _MIB[unit]
+# These last until the sink disconnects, which it does after a large window.
+_SPARING = (
+    "SET write_buffer_row_group_count = 1; SET allocator_flush_threshold = '16MB';"
+    " SET allocator_bulk_deallocation_flush_threshold = '16MB'"
+)
+# Updated values stay in memory until the commit. Inserted rows do not, but their keys do. So wider
+# rows than this are deleted and inserted where that is safe.
+_UPDATED_BYTES_MAX = 200
 
 
 def _transaction_id(driver: Any) -> int | None:
@@ -462,6 +502,12 @@ _KEYS = sql.text(
 _INDEXES = sql.text(f"SELECT expressions FROM duckdb_indexes(){_HERE} AND is_unique")
 _DEFINITION = sql.text(
     f"SELECT sql FROM duckdb_tables(){_HERE} UNION ALL SELECT sql FROM duckdb_indexes(){_HERE}"
+)
+# A foreign key forbids deleting a row to insert it again. After a kill, DuckDB 1.5 would lose such
+# a row from an index of CREATE INDEX.
+_NEEDS_UPDATE = sql.text(
+    f"SELECT 1 FROM duckdb_indexes(){_HERE} UNION ALL SELECT 1 FROM duckdb_constraints()"
+    + _HERE.replace("table_name", "referenced_table")
 )
 _PLAIN = re.compile(r"\w+")
 # Pairs of different strings. Comparing them reveals an inexact collation, whatever its name.

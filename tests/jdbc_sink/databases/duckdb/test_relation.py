@@ -8,13 +8,10 @@ from typing import Any
 
 import duckdb
 import pyarrow
-import pyarrow.parquet
 import pytest
-import sqlalchemy
 
 from jdbc_sink import accumulate, append
 from jdbc_sink.databases.duckdb import database as databases_duckdb
-from jdbc_sink.rows import Spool, SpoolFile
 from tests.jdbc_sink.windows import Bench, ask
 from windowlog.errors import NotHeld
 
@@ -74,19 +71,6 @@ def test_a_column_that_comes_later_is_there(tmp_path: Path) -> None:
     bench.sink.close()
     found = ask(bench.path, "duckdb", "SELECT word, note FROM words ORDER BY word")
     assert found == [("a", None), ("b", "new"), ("c", None)]
-
-
-def test_a_spool_in_between_takes_the_name_and_gives_it_back(tmp_path: Path) -> None:
-    """Its files are read under the same name."""
-    small, path = rows(("a", 1)), tmp_path / "part.parquet"
-    pyarrow.parquet.write_table(rows(("b", 2)), path)
-    spool = Spool((SpoolFile(path, 1),), small.schema)
-    found: list[Any] = []
-    with sqlalchemy.create_engine("duckdb:///:memory:").connect() as connection:
-        for each in (small, spool, small, rows(("c", 3))):
-            with databases_duckdb.DuckDb().relation(connection, each) as name:
-                found += connection.exec_driver_sql(f"SELECT word FROM {name}").fetchall()
-    assert [word for (word,) in found] == ["a", "b", "a", "c"]
 
 
 def test_columns_may_come_in_another_order(tmp_path: Path) -> None:

@@ -16,10 +16,10 @@ from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, u
 from jdbc_sink.errors import BadValue, SpoolFailed
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.loads.spool.faults import Faults, failing
-from tests.jdbc_sink.loads.spool.tasks import SCHEMA, Frame, without_spark
+from tests.jdbc_sink.loads.spool.tasks import SCHEMA, Frame, save, without_spark
 from tests.jdbc_sink.windows import soak
 from windowed.testing.sink_story import Story
-from windowlog.errors import Fenced, NotHeld
+from windowlog.errors import Fenced
 from windowlog.window import Window
 
 ROWS = Frame([[("a", 1), ("b", 2)], [], [("c", 3)]])
@@ -194,18 +194,17 @@ def test_each_step_of_a_spool_may_fail_and_each_row_takes_effect_once(
     assert hits == {"open", "write", "close", "replace", "mkdir", "read", ""}
 
 
-def test_a_spool_that_is_gone_at_the_hold_is_staged_again(tmp_path: Path, kind: str) -> None:
-    """Surely not held, and nothing is visible."""
+def test_a_spool_that_is_damaged_after_its_check_fails_the_attempt(tmp_path, kind, monkeypatch):
+    def damaged(*arguments):
+        spool = save(*arguments)
+        spool.files[-1].path.write_bytes(b"PAR1")
+        return spool
+
     spooled = Spooled(tmp_path, kind, append())
-    window = spooled.stage(ROWS)
-    for path in tmp_path.rglob("*.parquet"):
-        path.write_bytes(path.read_bytes()[:-10])
-    with pytest.raises(NotHeld):
-        spooled.sink.hold(window)
+    monkeypatch.setattr("jdbc_sink.loads.spools.save_frame", damaged)
+    with pytest.raises(SpoolFailed):
+        spooled.stage(ROWS)
     assert spooled.rows() == []
-    spooled.story.open(spooled.sink)
-    spooled.sink.hold(spooled.stage(ROWS, window))
-    assert spooled.rows() == [("a", 1), ("b", 2), ("c", 3)]
 
 
 def test_an_abandoned_window_leaves_nothing(tmp_path: Path, kind: str) -> None:
