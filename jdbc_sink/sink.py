@@ -553,10 +553,10 @@ class JdbcSink(Sink):
         committer.redo = redo
         assert self._staged is not None, "stage() comes first"
         assert self._staged.window_id == window.id, "one window in flight"
+        is_large = large_bytes(self._staged.rows.values()) > 0
         with self._turn():
             committer.hold(window, self._staged, self._early.take() if self._early else None)
         self._counts = committer.counts
-        is_large = large_bytes(self._staged.rows.values()) > 0
         self._unstage()
         self._loads.drop()
         if is_large:
