@@ -10,12 +10,11 @@ next attempt computes the window again.
 
 from __future__ import annotations
 
-import gc
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache, reduce
+from functools import cache
 from operator import ne
 from typing import TYPE_CHECKING, Any
 
@@ -25,10 +24,9 @@ from windowed.run_errors import DecisionRefused
 from windowed.spark.frames import arrow_schema, cached
 from windowed.spark.plans import shared_parts
 from windowed.state import Made, NextState, State
-from windowlog.access.spark_batches import consume_batches, fits_heap
+from windowlog.access.spark_batches import collected
 from windowlog.access.spark_casts import convertible
-from windowlog.access.spark_versions import stored_on_executors, to_dataframe
-from windowlog.access.spill import Spill
+from windowlog.access.spark_frames import as_frame
 from windowlog.errors import Choice, CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
 
 if TYPE_CHECKING:
@@ -37,8 +35,6 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
     from windowlog.recordings import Decided, Recordings
 
-# Rows that go back to Spark get one task, and so one file of a FileSink, for each so many bytes.
-_TASK_BYTES = 32 * 2**20
 _CHANGES = ("replacement", "put", "delete")
 # In a sink's mark, stands for a ledger entry that is absent. It equals nothing, not even itself.
 NO_MARK = ""
@@ -58,38 +54,8 @@ class _Rows:
             return self.table
         from pyspark.sql.types import StructType
 
-        # Spark rejects a table that has no batches.
-        table = self.table if len(self.table) else self.table.schema.empty_table()
         schema = None if self.schema is None else StructType.fromJson(json.loads(self.schema))
-        if table.nbytes <= _TASK_BYTES or fits_heap(spark, table.nbytes):
-            return to_dataframe(spark, table, schema).coalesce(1 + table.nbytes // _TASK_BYTES)
-        # Such a frame has its rows in the heap, so each part moves to the executors' disks before
-        # the next is made. That takes about three times as long.
-        parts = []
-        for rows in _parts(table, 2 * _TASK_BYTES):
-            # A union would merge the parts into one task if each had a single partition.
-            part = to_dataframe(spark, rows, schema).coalesce(2)
-            parts.append(stored_on_executors(part))
-            del part
-            gc.collect()  # Py4J's handles are in reference cycles, and keep the rows in the heap.
-        return reduce(lambda first, second: first.union(second), parts)
-
-
-def _spilled(batches: Iterator[pyarrow.RecordBatch]) -> Spill:
-    return Spill(pyarrow.Table.from_batches([batch]) for batch in batches)
-
-
-def _parts(table: pyarrow.Table, size_bytes: int) -> Iterator[pyarrow.Table]:
-    """Cut a table into parts of about this size, or of one row if that is larger."""
-    count = min(len(table), -(-table.nbytes // size_bytes))
-    if count <= 1:
-        yield table
-        return
-    length = -(-len(table) // count)
-    for start in range(0, len(table), length):
-        # Rows differ in size, so each slice is checked again.
-        part = table.slice(start, length)
-        yield from _parts(part, size_bytes) if part.nbytes > size_bytes * 1.25 else [part]
+        return as_frame(spark, self.table, schema)
 
 
 class _Unfit(Exception):
@@ -155,8 +121,7 @@ class TwoPhases:
             _arrow_schemas[columns] = arrow_schema(frame, self._recordings.pipeline)
         schema = _arrow_schemas[columns]
         # A frame whose plan was already optimized ignores later caches, but its copy does not.
-        spill = consume_batches(frame if alone else frame.alias("recorded"), schema, _spilled)
-        return _Rows(spill.table() if spill.row_count else schema.empty_table(), columns)
+        return _Rows(collected(frame if alone else frame.alias("recorded"), schema), columns)
 
     def decide(self, marks: Mapping[str, Sequence[str]] | None = None) -> None:
         """Store the computed rows, then the decision. Raises Fenced if another driver was first.

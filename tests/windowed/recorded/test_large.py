@@ -7,10 +7,9 @@ import pytest
 from file_sink import FileSink
 from tests.windowed.recorded.shop import DiesAfter, never
 from tests.windowed.recorded.test_spark import TYPES, pipeline
-from windowed.engine import decisions
 from windowed.testing import Crash, ListSink
 from windowlog import recordings
-from windowlog.access import spark_batches, spill
+from windowlog.access import spark_batches, spark_frames, spill
 
 pytestmark = pytest.mark.spark
 
@@ -52,7 +51,7 @@ def test_rows_go_back_to_spark_in_parts_and_keep_their_order(spark, tmp_path, mo
     def typed(rows):
         return spark.range(600).selectExpr("id AS n", *TYPES)
 
-    sizes, create = [], decisions.to_dataframe
+    sizes, create = [], spark_frames.to_dataframe
 
     def measured(session, rows, *more):
         sizes.append(len(rows))
@@ -66,9 +65,9 @@ def test_rows_go_back_to_spark_in_parts_and_keep_their_order(spark, tmp_path, mo
         return len(files), pyarrow.concat_tables(tables).drop_columns("ticket")
 
     _, whole = written("whole")
-    monkeypatch.setattr(decisions, "_TASK_BYTES", 2**14)
+    monkeypatch.setattr(spark_frames, "_TASK_BYTES", 2**14)
     monkeypatch.setattr(spark_batches, "HEAP_SHARE", 0)
-    monkeypatch.setattr(decisions, "to_dataframe", measured)
+    monkeypatch.setattr(spark_frames, "to_dataframe", measured)
     file_count, in_parts = written("parts")
     assert in_parts == whole
     assert in_parts["n"].to_pylist() == list(range(600))
