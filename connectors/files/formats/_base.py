@@ -61,6 +61,10 @@ class Format(ABC):
         """Tell whether a file has the ending that its writer adds last. If not, it waits."""
         return True
 
+    def has_documents(self, read: Read) -> bool:
+        """Tell whether a file is cut only after many records, so that a range has no size limit."""
+        return False
+
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
         """Return the last record end in (start, end], or None. A record begins at `start`."""
         raise NotImplementedError(f"Format {self.name} needs last_record_end() or read_whole=True.")

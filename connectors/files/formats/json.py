@@ -83,15 +83,19 @@ class Json(TypedFormat):
             found = merged_type(found, columns.infer_fields(objects.values, known), merge_types)
         return pyarrow.schema(found)
 
+    def has_documents(self, read: Read) -> bool:
+        """Tell whether the file has arrays or other documents instead of JSON Lines."""
+        return self._begins_documents(self._head(read))
+
     def last_record_end(self, read: Read, start: int, end: int) -> int | None:
         """Return the last line end. Documents are not cut, and must be complete."""
-        if self._has_documents(self._head(read)):
+        if self.has_documents(read):
             return self._documents_end(read, start, end)
         return Lines().with_encoding(self.encoding).last_record_end(read, start, end)
 
     def next_record_end(self, read: Read, start: int, after: int, end: int) -> int | None:
         """Return the next line end. Documents are not cut, and must be complete."""
-        if self._has_documents(self._head(read)):
+        if self.has_documents(read):
             return self._documents_end(read, start, end) if after < end else None
         return Lines().with_encoding(self.encoding).next_record_end(read, start, after, end)
 
@@ -105,7 +109,7 @@ class Json(TypedFormat):
         data = read(min(end, HEAD_BYTES), 0)
         return data.decode(self.encoding or "utf-8", "ignore").lstrip(BLANKS)
 
-    def _has_documents(self, head: str) -> bool:
+    def _begins_documents(self, head: str) -> bool:
         declared: bool | None = self.options.get("multiLine")
         if starts_with_array(head):
             return True
@@ -127,7 +131,7 @@ class Json(TypedFormat):
                 "correct format=, or pass options={'multiLine': False} to get bad records instead",
             )
         source = Source(read, start, end, self.encoding)
-        return gathered((document_blocks if self._has_documents(head) else line_blocks)(source))
+        return gathered((document_blocks if self._begins_documents(head) else line_blocks)(source))
 
     def _objects(self, read: Read, start: int, end: int) -> Iterator[Column]:
         return (_parsed(block, self.encoding)[0] for block in self._blocks(read, start, end))

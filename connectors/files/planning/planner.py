@@ -246,7 +246,7 @@ class Planner:
     """Plans one window. `name` is the input's, for messages.
 
     `splits_compressed` spreads a large compressed file over windows. That suits the driver, which
-    holds a window in memory and can go on with an open stream. A task would have to start over.
+    keeps a whole window and can go on with an open stream. A task would have to start over.
     """
 
     name: str
@@ -437,7 +437,9 @@ class Planner:
             tail = candidate.id, start, found.size, found.mtime_ns
             return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
 
-        limits = Limits(start, bound, found.size, bytes_left, alone, RECORD_BYTES_MAX, take_tail)
+        is_exempt = found.size > RECORD_BYTES_MAX and self._has_documents(file)
+        longest = found.size if is_exempt else RECORD_BYTES_MAX
+        limits = Limits(start, bound, found.size, bytes_left, alone, longest, take_tail)
         return self._choose_end(file, limits)
 
     def _compressed_end(self, file: OpenFile, start: int, bytes_left: int) -> int:
@@ -449,6 +451,8 @@ class Planner:
             if decompressor.in_progress == file.status.id:
                 decompressor.keep(file, start, size)
             return size
+        if self._has_documents(file):
+            return size
         end = start
         while end < size and not (splits and end > start):
             decompressor.keep(file, end, end + step)
@@ -458,20 +462,14 @@ class Planner:
             except LineTooLong:
                 if end > start:
                     break
-                if not self._has_documents(file):
-                    raise
-                end = size
+                raise
         if not splits:
             decompressor.release()
         return end
 
     def _has_documents(self, file: OpenFile) -> bool:
-        """Tell whether a file has JSON that is not cut at line ends, and so has no line limit."""
-        first = file.read(HEAD_BYTES, 0)
-        if self.format.name != "json":
-            return False
-        line_end = self.format.next_record_end(file.read, 0, 0, len(first) - 1)
-        return line_end is None and (b"\n" in first.strip() or b"[" in first.lstrip()[:4])
+        encoding = encoding_of(self.format, file, self.encoding)
+        return self.format.with_encoding(encoding).has_documents(file.read)
 
     def _choose_end(self, file: OpenFile, limits: Limits) -> int | None:
         try:

@@ -1,6 +1,7 @@
 """A compressed file that exceeds a window is read over several, each line once."""
 
 import gzip
+import json
 import random
 
 import pyarrow as pa
@@ -115,8 +116,15 @@ def test_a_line_that_is_too_long_can_be_skipped(make_world, monkeypatch, has_tas
     assert world.values() == ["two"]
 
 
-def test_a_json_array_is_not_a_long_line(make_world, monkeypatch):
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize(("indent", "encoding"), [(None, "utf-8"), (1, "utf-8"), (None, "utf-16")])
+def test_a_json_array_is_not_a_long_line(make_world, monkeypatch, pack, indent, encoding):
     monkeypatch.setattr(planner, "RECORD_BYTES_MAX", 100)
-    world = make_world(format="json", max_bytes_per_window=50)
-    world.write("a.gz", gzip.compress(b"[" + b'{"a":1},' * 99 + b'{"a":1}]'))
-    assert world.run.drain() == [{"a": 1}] * 100
+    world = make_world(format="json", max_bytes_per_window=50, quiet_s=600)
+    rows = [{"a": number} for number in range(100)]
+    data = pack(json.dumps(rows, indent=indent).encode(encoding))
+    world.write("a", data[:-20])
+    assert world.run.drain() == []
+    world.append("a", data[-20:])
+    world.ahead_s = 700
+    assert world.run.drain() == rows
