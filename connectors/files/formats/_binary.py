@@ -27,9 +27,6 @@ from connectors.files.formats._typed import (
     TypedFormat,
 )
 
-# A batch is large enough to hide Python's overhead, and small enough to be copied a few times.
-BATCH_ROWS = 2**15
-BATCH_BYTES = 8 * 2**20
 # pandas stores its row numbers under this name, but only after rows were filtered or sorted.
 _PANDAS_ROW_NUMBERS = pyarrow.field("__index_level_0__", pyarrow.int64())
 

@@ -6,13 +6,15 @@ import io
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache
+from itertools import chain
 from typing import Any, NamedTuple
 
 import pyarrow
 
 from connectors.decoding.avro_types import name_branches, translate
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._binary import BATCH_BYTES, BATCH_ROWS, BinaryFormat, StoredTable
+from connectors.files.formats._batches import BATCH_ROWS, STORED_BYTES, limited
+from connectors.files.formats._binary import BinaryFormat, StoredTable
 from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import Decoded, SeekableFile, TypedFormat
 
@@ -20,6 +22,8 @@ _SYNC_BYTES = 16
 _HEADER_METADATA = {"type": "map", "values": "bytes"}
 _MALFORMED = (EOFError, IndexError, ValueError)
 _BUFFER_BYTES = 2**16
+# As Python objects, records can take a hundred times their size.
+_STEP_BYTES = 2**18
 
 
 class Avro(BinaryFormat):
@@ -144,16 +148,26 @@ class _Table(StoredTable):
         self.schema = pyarrow.schema(list(kind) if self._has_fields else [("value", kind)])
 
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
-        records: list[Any] = []
-        size = 0
         for block in self._blocks:
-            records.extend(block)
+            yield from limited(self._steps(chain([block], self._blocks)))
+
+    def _steps(self, blocks: Iterator[Any]) -> Iterator[pyarrow.RecordBatch]:
+        """Read as many blocks as make a batch."""
+        records: list[Any] = []
+        rows = size = converted = 0
+        for block in blocks:
+            for record in block:
+                records.append(record)
+                if (at := size + block.bytes_.tell()) - converted >= _STEP_BYTES:
+                    yield self._batch(records)
+                    records = []
+                    converted = at
             if block.bytes_.read(1):
                 raise ValueError("a block has more records than it says")
+            rows += block.num_records
             size += block.bytes_.tell()
-            if len(records) >= BATCH_ROWS or size >= BATCH_BYTES:
-                yield self._batch(records)
-                records, size = [], 0
+            if rows >= BATCH_ROWS or size >= STORED_BYTES:
+                break
         if records:
             yield self._batch(records)
 

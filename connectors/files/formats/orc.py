@@ -1,15 +1,17 @@
-"""The format `orc`. Only the columns of the schema are read, one stripe at a time."""
+"""The format `orc`. Only the columns of the schema are read, a few megabytes at a time."""
 
 from __future__ import annotations
 
 import io
 from collections.abc import Iterator
+from typing import Any
 
 import pyarrow.orc
 
 from connectors.decoding.arrow_types import map_leaves
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._binary import BATCH_ROWS, BinaryFormat, StoredTable, retyped
+from connectors.files.formats._batches import BATCH_ROWS, DECODED_BYTES, limited, step_rows
+from connectors.files.formats._binary import BinaryFormat, StoredTable, retyped
 from connectors.files.formats._julian import GREGORIAN_DAY, Julian
 from connectors.files.formats._typed import SeekableFile, WrongColumns
 
@@ -18,6 +20,11 @@ _ENDING = b"\x82\xf4\x03\x03ORC"
 # The footer's fields "writer: Java" and "calendar: Gregorian", which pyarrow does not show.
 _JAVA_GREGORIAN = b"\x48\x00\x58\x02"
 _YEAR_9999_S = 253_402_214_400
+# Field numbers in ORC's Protobuf messages: from the file's tail to each column's statistics, and
+# from those to the number of values and to the total lengths of strings and of binary values.
+_STATISTICS = (2, 7)
+_VALUE_COUNT = (1,)
+_LENGTHS = ((4, 3), (8, 1))
 
 
 class Orc(BinaryFormat):
@@ -42,13 +49,16 @@ class _Table(StoredTable):
         tail = self._file.reader.serialized_file_tail()
         if self._file.writer == "ORC_JAVA" and _JAVA_GREGORIAN not in tail:
             self.julian = Julian(dates=GREGORIAN_DAY)
+        sizes = [1, *map(_decoded_bytes, _fields(tail, _STATISTICS))]
+        fitting = max(1, DECODED_BYTES * self._file.nrows // sum(sizes))
+        self._step_rows = min(fitting, step_rows(self._file.nrows, max(sizes)))
 
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
         for name in names:
             map_leaves(self._file.schema.field(name), _refuse_wrapping)
         for number in range(self._file.nstripes):
             try:
-                stripe = self._file.read_stripe(number, names)
+                yield from limited(self._steps(number, names), BATCH_ROWS)
             except pyarrow.ArrowInvalid as error:
                 if "nanosecond" not in str(error):
                     raise
@@ -58,8 +68,35 @@ class _Table(StoredTable):
                     "save the file as Parquet, or remove the column from the schema and pass"
                     " evolve='ignore_extra'",
                 ) from None
-            for first in range(0, len(stripe), BATCH_ROWS):
-                yield stripe.slice(first, BATCH_ROWS)
+
+    def _steps(self, stripe: int, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        if hasattr(self._file, "iter_batches"):
+            yield from self._file.iter_batches(self._step_rows, [stripe], names)
+        else:  # An older pyarrow reads only whole stripes.
+            yield self._file.read_stripe(stripe, names)
+
+
+def _decoded_bytes(statistics: bytes) -> int:
+    # The lowest bit of a length is its sign.
+    lengths = sum(total // 2 for path in _LENGTHS for total in _fields(statistics, path))
+    return int(lengths + 8 * sum(_fields(statistics, _VALUE_COUNT)))
+
+
+def _fields(message: bytes, path: tuple[int, ...]) -> Iterator[Any]:
+    """Yield the numbers or bytes at a path of field numbers in a Protobuf message."""
+    data = io.BytesIO(message)
+    while key := _varint(data):
+        number, kind = divmod(key, 8)
+        value: Any = {1: 8, 5: 4}.get(kind) or _varint(data)
+        if kind:
+            value = data.read(value)
+        if number == path[0]:
+            yield from _fields(value, path[1:]) if path[1:] else [value]
+
+
+def _varint(data: io.BytesIO) -> int:
+    byte = int.from_bytes(data.read(1))
+    return byte if byte < 128 else byte - 128 + 128 * _varint(data)
 
 
 def _meant(leaf: pyarrow.Field) -> pyarrow.DataType:

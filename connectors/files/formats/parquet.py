@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property, partial
 
+import pyarrow.compute
 import pyarrow.parquet
 
+from connectors.decoding.arrow_types import map_leaves
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._binary import (
-    BATCH_BYTES,
+from connectors.files.formats._batches import (
     BATCH_ROWS,
-    BinaryFormat,
-    StoredTable,
-    retyped,
+    DECODED_BYTES,
+    STORED_BYTES,
+    dictionaries,
+    limited,
+    step_rows,
 )
+from connectors.files.formats._binary import BinaryFormat, StoredTable, retyped
 from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import SeekableFile
 
 # Without a buffer, pyarrow loads a whole row group. Each column has its own.
 _BUFFER_BYTES = 2**20
+# So many rows are read at a time if nothing tells how long their values are.
+_FEW_ROWS = 128
 
 
 class Parquet(BinaryFormat):
@@ -38,7 +46,8 @@ class Parquet(BinaryFormat):
 
 class _Table(StoredTable):
     def __init__(self, file: SeekableFile) -> None:
-        self._file = pyarrow.parquet.ParquetFile(
+        self._open = partial(
+            pyarrow.parquet.ParquetFile,
             file,
             buffer_size=_BUFFER_BYTES,
             pre_buffer=False,
@@ -46,6 +55,7 @@ class _Table(StoredTable):
             coerce_int96_timestamp_unit="us",
             page_checksum_verification=True,
         )
+        self._file = self._open()
         leaves = iter(self._file.schema)
 
         def meant(leaf: pyarrow.Field) -> pyarrow.DataType:
@@ -62,11 +72,77 @@ class _Table(StoredTable):
         )
 
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        leaves = self._leaves(set(names))
         for number in range(self._file.num_row_groups):
             group = self._file.metadata.row_group(number)
-            fitting = BATCH_BYTES * group.num_rows // max(1, group.total_byte_size)
-            size = min(BATCH_ROWS, max(1, fitting))
-            yield from self._file.iter_batches(size, [number], names, use_threads=False)
+            fitting = STORED_BYTES * group.num_rows // max(1, group.total_byte_size)
+            rows = min(BATCH_ROWS, max(1, fitting))
+            yield from limited(self._steps(number, names, leaves, rows), rows)
+
+    def _steps(
+        self, number: int, names: list[str], leaves: list[int], batch_rows: int
+    ) -> Iterator[pyarrow.RecordBatch]:
+        """Read one row first: that raises if a column's metadata is damaged, and asking aborts."""
+        rows = done = 0
+        for step in self._file.iter_batches(1, [number], names, use_threads=False):
+            rows = rows or self._step_rows(number, leaves)
+            done += len(step)
+            self._file.reader.set_batch_size(min(rows, batch_rows - done % batch_rows))
+            yield step
+
+    def _leaves(self, names: set[str]) -> list[int]:
+        """Number the stored parts of these columns, except those that stay dictionaries."""
+        found: list[bool] = []
+
+        def note(name: str, leaf: pyarrow.Field) -> pyarrow.DataType:
+            found.append(name in names and not pyarrow.types.is_dictionary(leaf.type))
+            return leaf.type
+
+        for field in self.schema:
+            map_leaves(field, partial(note, field.name))
+        return [at for at, is_wanted in enumerate(found) if is_wanted]
+
+    def _step_rows(self, number: int, leaves: list[int]) -> int:
+        """The sizes in the footer count a repeated value only once."""
+        group = self._file.metadata.row_group(number)
+        rows = BATCH_ROWS
+        most_bytes = 0
+        for at in leaves:
+            chunk, leaf = group.column(at), self._file.schema.column(at)
+            size = chunk.total_uncompressed_size
+            width = max(8, leaf.length)
+            if leaf.physical_type == "BYTE_ARRAY":
+                rows = min(rows, step_rows(group.num_rows, size))
+                # Measuring takes several copies of the dictionary, so it is done only if needed.
+                if rows > _FEW_ROWS and size * chunk.num_values > DECODED_BYTES:
+                    longest = self._longest_repeated(number, at)
+                    if longest is None:
+                        rows = min(rows, max(_FEW_ROWS, DECODED_BYTES // size))
+                    width += longest or 0
+            if leaf.max_repetition_level:
+                rows = min(rows, step_rows(group.num_rows, width * chunk.num_values))
+            most_bytes += width * chunk.num_values
+        return int(max(1, min(rows, DECODED_BYTES * group.num_rows // max(1, most_bytes))))
+
+    def _longest_repeated(self, number: int, at: int) -> int | None:
+        """Measure a column's dictionary, which comes whole with the first row. None is unknown."""
+        chunk = self._file.metadata.row_group(number).column(at)
+        if "DELTA_BYTE_ARRAY" in chunk.encodings:
+            return None
+        if not any("DICTIONARY" in name for name in chunk.encodings):
+            return 0
+        # Not every type can be read as a dictionary. Damage is reported when the rows are read.
+        with suppress(pyarrow.ArrowException, StopIteration):
+            rows = self._coded.iter_batches(1, [number], [chunk.path_in_schema], use_threads=False)
+            coded = next(dictionaries(next(rows).to_struct_array()))
+            longest = pyarrow.compute.max(pyarrow.compute.binary_length(coded.dictionary))
+            return int(longest.as_py()) if longest.is_valid else None
+        return None
+
+    @cached_property
+    def _coded(self) -> pyarrow.parquet.ParquetFile:
+        paths = [leaf.path for leaf in self._file.schema]
+        return self._open(metadata=self._file.metadata, read_dictionary=paths)
 
 
 FORMAT = Parquet()
