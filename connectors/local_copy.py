@@ -25,6 +25,7 @@ from weakref import WeakKeyDictionary
 import pyarrow
 from pyarrow import types
 
+from windowlog.access.pieces import slices
 from windowlog.access.spark import is_connect
 from windowlog.access.spark_versions import frame_of_plan, spark_type, to_nullable
 from windowlog.access.threads import ThreadPool
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# Larger windows are not copied, because Spark's scratch folder may be small or in memory.
+# Tasks read larger windows if they can, as Spark's scratch folder may be small or in memory.
 COPY_BYTES_MAX = 512 * 2**20
 # Beyond this total size of copies, garbage is collected. Beyond twice as much, no copy is made.
 _COLLECT_BYTES = 2**30
@@ -127,7 +128,7 @@ def copy_table(spark: SparkSession, table: pyarrow.Table, schema: StructType) ->
     from pyspark.sql.types import StructField, StructType
 
     cores = local_cores(spark)
-    if not (cores and 0 < table.nbytes <= COPY_BYTES_MAX and is_copyable(table.schema, schema)):
+    if not (cores and table.nbytes and is_copyable(table.schema, schema)):
         return None
     # Spark's reader ignores the case of names, so two columns could be confused.
     stored = StructType(
@@ -215,13 +216,15 @@ def _folder() -> str:
 
 
 def _write_table(path: str, table: pyarrow.Table) -> int:
-    from pyarrow.parquet import write_table
+    from pyarrow.parquet import ParquetWriter
 
     options = {"compression": "none", "use_dictionary": False, "write_statistics": False}
     # Each column of a group has a cost of its own, so the groups of a wide table are larger.
     group_bytes = max(_ROW_GROUP_BYTES, table.num_columns * 2**14)
-    group_rows = max(1, len(table) * group_bytes // max(1, table.nbytes))
-    write_table(table, path, group_rows, store_decimal_as_integer=True, **options)
+    with ParquetWriter(path, table.schema, store_decimal_as_integer=True, **options) as writer:
+        # Spark holds a whole group, and the long rows of a task may all be in one place.
+        for rows in slices(table):
+            writer.write_table(rows, max(1, len(rows) * group_bytes // max(1, rows.nbytes)))
     return len(table)
 
 

@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 import pyarrow
 
 from connectors.local_copy import copy_table
+from windowlog.access.pieces import slices
+from windowlog.access.spark_batches import fits_heap
+from windowlog.access.spark_frames import as_frame
 from windowlog.access.spark_versions import spark_schema, to_dataframe
+from windowlog.access.spill import Spill
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -47,11 +51,17 @@ def as_dataframe(
         columns = schema or spark_schema(table.schema, keeps_local_times=False)
         if (copy := copy_table(spark, table, columns)) is not None:
             return copy
-    chunks = Chunks(table.schema)
-    for chunk in table.to_batches():
-        chunks.add(chunk)
-    frame: DataFrame = to_dataframe(spark, chunks.table(), schema)
+    rows = in_chunks(table)
+    fits = table.nbytes <= CHUNK_BYTES or fits_heap(spark, table.nbytes)
+    frame: DataFrame = (to_dataframe if fits else as_frame)(spark, rows, schema)
     return frame.coalesce(1) if table.nbytes <= ONE_TASK_BYTES else frame
+
+
+def in_chunks(table: pyarrow.Table) -> pyarrow.Table:
+    """Return the rows in order, in few batches of at most CHUNK_BYTES."""
+    if not len(table):
+        return table.schema.empty_table()  # Spark rejects a table that has no batches.
+    return Spill(rows.combine_chunks() for rows in slices(table, CHUNK_BYTES)).table()
 
 
 class Handover:
@@ -77,42 +87,6 @@ class Handover:
     def clear(self) -> None:
         """Forget the rows."""
         self._made = None
-
-
-class Chunks:
-    """Merges small Arrow batches into a few large ones, keeping the order of the rows."""
-
-    def __init__(self, schema: pyarrow.Schema) -> None:
-        self._schema = schema
-        self._large: list[pyarrow.RecordBatch] = []
-        self._small: list[pyarrow.RecordBatch] = []
-        self._small_bytes = 0
-
-    def add(self, chunk: pyarrow.RecordBatch) -> None:
-        """Append a batch."""
-        self._small.append(chunk)
-        self._small_bytes += chunk.nbytes
-        if self._small_bytes >= CHUNK_BYTES:
-            self._join()
-
-    def all(self) -> list[pyarrow.RecordBatch]:
-        """Return all rows as merged batches."""
-        self._join()
-        return self._large
-
-    def table(self) -> pyarrow.Table:
-        """Return all rows as a table."""
-        found = self.all()
-        # Spark rejects a table that has no batches.
-        return (
-            pyarrow.Table.from_batches(found, self._schema) if found else self._schema.empty_table()
-        )
-
-    def _join(self) -> None:
-        small, self._small, self._small_bytes = self._small, [], 0
-        if len(small) > 1:
-            small = pyarrow.Table.from_batches(small, self._schema).combine_chunks().to_batches()
-        self._large += small
 
 
 def split_evenly(pieces: Sequence[_Range], count: int) -> list[list[_Range]]:

@@ -4,7 +4,7 @@ import errno
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
-import pyarrow
+import pyarrow.parquet
 import pytest
 
 from connectors import local_copy, tasks
@@ -119,3 +119,22 @@ def test_a_large_copy_has_small_tasks_in_order_and_belongs_to_the_session(sessio
     rows = session.sql("SELECT text, spark_partition_id(), current_timezone() FROM copied")
     assert rows.collect() == [(text, at // 4, "Europe/Berlin") for at, text in enumerate(texts)]
     assert session.sql("SET").collect() == settings
+
+
+@pytest.mark.usefixtures("tiny_budget")
+def test_long_rows_in_one_place_do_not_share_a_row_group(session):
+    texts = ["x" * 5000] * 5 + [""] * 995
+    frame = tasks.as_dataframe(session, pyarrow.table({"text": texts}))
+    footer = pyarrow.parquet.read_metadata(min(frame.inputFiles()).removeprefix("file://"))
+    assert [footer.row_group(number).num_rows for number in range(5)] == [1] * 5
+    assert [row.text for row in frame.collect()] == texts
+
+
+def test_rows_that_fit_neither_a_copy_nor_the_heap_go_to_the_executors(session, monkeypatch):
+    monkeypatch.setattr("windowlog.access.spark_batches.HEAP_SHARE", 0)
+    monkeypatch.setattr("windowlog.access.spark_frames._TASK_BYTES", 200)
+    monkeypatch.setattr(tasks, "CHUNK_BYTES", 80)
+    session.conf.set("spark.sql.sources.useV1SourceList", "")
+    frame = tasks.as_dataframe(session, pyarrow.table({"n": range(100)}))
+    assert "LocalRelation" not in frame._jdf.queryExecution().analyzed().toString()
+    assert [row.n for row in frame.collect()] == list(range(100))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import accumulate
+
 import pyarrow
 import pytest
 
 from connectors import tasks
-from connectors.tasks import Chunks
+from connectors.tasks import in_chunks
 
 SCHEMA = pyarrow.schema([("n", pyarrow.int64())])
 
@@ -24,7 +26,8 @@ def chunk(start: int, rows: int) -> pyarrow.RecordBatch:
         ([3, 3], [6]),
         ([4] * 30, [100, 20]),
         ([100, 100, 1], [100, 100, 1]),
-        ([1, 100, 1], [101, 1]),
+        ([1, 100, 1], [1, 100, 1]),
+        ([250], [100, 100, 50]),
         ([0, 0], [0]),
     ],
     ids=str,
@@ -34,23 +37,20 @@ def test_small_chunks_become_few_large_ones(
 ) -> None:
     """In their order; a large one is not joined with what comes behind it."""
     monkeypatch.setattr(tasks, "CHUNK_BYTES", 800)
-    chunks, start = Chunks(SCHEMA), 0
-    for size in sizes:
-        chunks.add(chunk(start, size))
-        start += size
-    table = chunks.table()
+    ends = [0, *accumulate(sizes)]
+    table = in_chunks(pyarrow.Table.from_batches(list(map(chunk, ends, sizes)), SCHEMA))
     assert [one.num_rows for one in table.to_batches()] == [size for size in expected if size]
-    assert table.column("n").to_pylist() == list(range(start))
+    assert table.column("n").to_pylist() == list(range(sum(sizes)))
 
 
 def test_nothing_is_one_chunk_of_nothing() -> None:
     """Spark takes no table without a chunk: each empty window was an error of Arrow's."""
-    assert Chunks(SCHEMA).table().column("n").num_chunks == 1
+    assert in_chunks(pyarrow.Table.from_batches([], SCHEMA)).column("n").num_chunks == 1
 
 
 def test_a_large_chunk_is_kept_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not copied: a window's rows are in memory once."""
     monkeypatch.setattr(tasks, "CHUNK_BYTES", 800)
-    chunks, large = Chunks(SCHEMA), chunk(0, 1_000)
-    chunks.add(large)
-    assert chunks.all()[0].column(0).buffers()[1].address == large.column(0).buffers()[1].address
+    large = pyarrow.table(chunk(0, 1_000))
+    kept = in_chunks(large)
+    assert kept["n"].chunk(0).buffers()[1].address == large["n"].chunk(0).buffers()[1].address

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 
@@ -19,26 +19,28 @@ from connectors.files.formats._typed import LeftOut
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.checker import Checker
 from connectors.files.reading.problems import Reporter
+from windowlog.access.spill import Spill
 from windowlog.access.threads import ThreadPool
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4
-# The rows of Parquet and ORC can be far larger than their files.
+# The driver would put such rows on disk twice, in a Spill and in a copy, while tasks stream them.
 DECODED_BYTES_MAX = 256 * 2**20
 # Arrow decodes 64 MiB of text in about a second. A window that takes this long has records that
 # need Python, which only tasks run in parallel.
 CPU_S_MAX = 4.0
 
-# Batches of rows, and the lines left out, each after its range's path and start.
-_Decoded = tuple[list[pyarrow.RecordBatch], list[tuple[str, int, LeftOut]]]
+# The lines left out, each after its range's path and start.
+_Lines = list[tuple[str, int, LeftOut]]
+_Batches = Generator[pyarrow.RecordBatch, None, None]
 
 
 class TooCostly(Exception):
-    """The window takes so much memory or time that tasks should read it."""
+    """The window takes so much space or time that tasks should read it."""
 
 
 class _Cost:
-    """The memory and the time that all threads have spent on one window."""
+    """The space and the time that all threads have spent on one window."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -77,15 +79,15 @@ def decode_pieces(
     *,
     in_threads: bool,
     may_give_up: bool,
-) -> _Decoded:
+) -> tuple[list[pyarrow.RecordBatch], _Lines]:
     """Decode the reporter's ranges. The result and the error are those of reading them in order."""
     # The checker, the reporter and the streams of compressed files have state.
     turn = threading.Lock()
     cost = _Cost()
+    lines: list[_Lines] = [[] for _ in reporter.pieces]
 
-    def decode(piece: FileRange) -> _Decoded:
+    def decode(piece: FileRange, lines: _Lines) -> _Batches:
         """Decode one range."""
-        lines: list[tuple[str, int, LeftOut]] = []
         own = replace(file_format, left_out=lines) if isinstance(file_format, Rows) else file_format
         with ExitStack() as stack:
             with turn:
@@ -94,15 +96,31 @@ def decode_pieces(
             read = file.read if file.codec is None else partial(_read_in_turn, turn, file)
             decoded = own.with_encoding(encoding).decode(read, piece.path, piece.start, piece.end)
             try:
-                return list(cost.limited(decoded) if may_give_up else decoded), lines
+                yield from cost.limited(decoded) if may_give_up else decoded
             except Stopped as stopped:
                 with turn:
                     raise reporter.error(stopped.problem, file, encoding) from None
 
     threads = min(THREADS_MAX, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
-    if threads > 1:
-        with ThreadPool(threads, "windowed-decode") as pool:
-            parts = list(pool.map(decode, reporter.pieces))
-    else:
-        parts = list(map(decode, reporter.pieces))
-    return [b for batches, _ in parts for b in batches], [n for _, lines in parts for n in lines]
+    batches = _spilled(list(map(decode, reporter.pieces, lines)), threads)
+    return batches, [line for some in lines for line in some]
+
+
+def _spilled(ranges: list[_Batches], threads: int) -> list[pyarrow.RecordBatch]:
+    """Return all batches in order. The threads share one Spill, and so one budget."""
+    spill = Spill()
+    turn = threading.Lock()
+    numbers: list[int] = []
+
+    def keep(number: int) -> None:
+        """Add the batches of one range."""
+        with closing(ranges[number]) as batches:
+            for batch in batches:
+                with turn:
+                    spill.add(pyarrow.Table.from_batches([batch]))
+                    numbers.append(number)
+
+    with ThreadPool(max(1, threads), "windowed-decode") as pool:
+        list((pool.map if threads > 1 else map)(keep, range(len(ranges))))
+    in_order = sorted(zip(numbers, spill.tables(), strict=True), key=lambda pair: pair[0])
+    return [batch for _, rows in in_order for batch in rows.to_batches()]

@@ -48,7 +48,7 @@ logger = logging.getLogger("connectors.files.input")
 # 8 MB (Spark makes a task of each 10,000 rows that the driver hands over).
 DRIVER_BYTES_MAX = 2**20
 # For a local session, the driver decodes native formats up to this size. That saves seconds and a
-# gigabyte for Python workers, but the driver holds all rows for a moment, while tasks stream them.
+# gigabyte for Python workers, but the driver stores all rows for a moment, while tasks stream them.
 LOCAL_BYTES_MAX = 128 * 2**20
 
 # The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
@@ -257,7 +257,7 @@ class Reader:
     def _in_driver(
         self, spark: SparkSession | None, request: Request, checker: Checker, window: str | None
     ) -> _Tables | None:
-        """Decode the window into memory, or return None if it does not belong in the driver."""
+        """Decode the window, or return None if it does not belong in the driver."""
         if spark is None or not self._is_for_tasks(request.pieces):
             return self._tables(request, checker, window)
         size_bytes = sum(piece.length for piece in request.pieces)
@@ -283,7 +283,7 @@ class Reader:
             return as_dataframe(spark, rows)
         schema = spark_schema(rows.schema)
         if self._is_for_tasks(request.pieces) and rows.nbytes >= COPY_BYTES_MIN:
-            return copy_table(spark, rows, schema)  # any other way could fill the JVM's heap
+            return copy_table(spark, rows, schema)  # tasks are faster than any other way
         return as_dataframe(spark, rows, schema)
 
     def _may_copy(self, spark: SparkSession) -> bool:
@@ -346,7 +346,8 @@ class Reader:
         table = pyarrow.Table.from_batches(batches, file_format.schema)
         if not self._settings.sets_aside:
             return _Tables(table, REJECTS.empty_table(), summarised(lines))
-        bad = table[PROBLEM].drop_null()
+        problems = [each for each in table[PROBLEM].chunks if not each.null_count]
+        bad = pyarrow.chunked_array(problems, pyarrow.string())
         first = bad[: self._settings.max_rejects].to_pylist()
         rejects = self._rejects(first, len(bad), reporter, checker)
         good = [batch for batch in batches if batch[PROBLEM].null_count]

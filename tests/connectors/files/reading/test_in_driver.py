@@ -1,8 +1,10 @@
 """For a local session, the driver decodes large windows of native formats, in several threads."""
 
+import errno
 import gzip
 import threading
 
+import pyarrow
 import pytest
 
 from connectors import FileInput, local_copy, tasks
@@ -65,7 +67,7 @@ def test_a_local_session_needs_no_python_workers(spark, world):
         (reading, "LOCAL_BYTES_MAX"),
         (in_driver, "DECODED_BYTES_MAX"),
         (in_driver, "CPU_S_MAX"),
-        (local_copy, "COPY_BYTES_MAX"),
+        (local_copy, "_COLLECT_BYTES"),
     ],
 )
 def test_tasks_read_a_window_that_costs_too_much(spark, world, monkeypatch, module, limit):
@@ -105,3 +107,31 @@ def test_threads_report_the_first_bad_record_even_if_they_find_it_last(world, mo
     world.write("a.csv", csv_of(ROWS).replace("\n3,", "\nx,").replace("\n290,", "\ny,"))
     with pytest.raises(BadFileRecord, match=r"a.csv, line 5\b"):
         run(world, None)
+
+
+@pytest.mark.usefixtures("tiny_budget")
+def test_rows_beyond_the_budget_wait_on_disk_and_keep_their_order(make_world, monkeypatch):
+    monkeypatch.setattr(planner, "PART_BYTES", 50_000)
+    world = make_world(format="csv", schema="id int, name string", on_bad_record="set_aside")
+    rows = [{"id": number, "name": "x" * 1000} for number in range(1000)]
+    world.write("a.csv", csv_of([*rows[:400], {"id": "bad", "name": "y"}, *rows[400:900]]))
+    world.write("b.csv.gz", gzip.compress(csv_of(rows[900:]).encode()))
+    before = pyarrow.total_allocated_bytes()
+    found, rejects = world.run.input.read_aside(world.run.plan(), ())
+    assert pyarrow.total_allocated_bytes() - before < 300_000
+    assert found.to_pylist() == rows
+    assert rejects["line"].to_pylist() == [402]
+
+
+@pytest.mark.usefixtures("tiny_budget")
+def test_a_full_temporary_folder_is_not_blamed_on_the_file(make_world, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    world = make_world(format="csv")
+    world.write("a.csv", csv_of(ROWS))
+    with monkeypatch.context() as patch:
+        patch.setattr(pyarrow.ipc, "new_stream", full)
+        with pytest.raises(OSError, match="TMPDIR"):
+            world.run.drain()
+    assert world.run.drain() == ROWS
