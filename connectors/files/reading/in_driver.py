@@ -24,6 +24,8 @@ from windowlog.access.threads import ThreadPool
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4
+# Each thread holds whole pages, and those of DuckDB have up to 100 MB.
+PARQUET_THREADS_MAX = 2
 # The driver would put such rows on disk twice, in a Spill and in a copy, while tasks stream them.
 DECODED_BYTES_MAX = 256 * 2**20
 # Arrow decodes 64 MiB of text in about a second. A window that takes this long has records that
@@ -101,7 +103,8 @@ def decode_pieces(
                 with turn:
                     raise reporter.error(stopped.problem, file, encoding) from None
 
-    threads = min(THREADS_MAX, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
+    most = PARQUET_THREADS_MAX if reporter.format.name == "parquet" else THREADS_MAX
+    threads = min(most, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
     batches = _spilled(list(map(decode, reporter.pieces, lines)), threads)
     return batches, [line for some in lines for line in some]
 
