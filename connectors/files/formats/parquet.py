@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cache, partial
 
 import pyarrow.compute
 import pyarrow.parquet
@@ -46,7 +46,7 @@ class Parquet(BinaryFormat):
 
 class _Table(StoredTable):
     def __init__(self, file: SeekableFile) -> None:
-        self._open = partial(
+        opened = partial(
             pyarrow.parquet.ParquetFile,
             file,
             buffer_size=_BUFFER_BYTES,
@@ -55,7 +55,9 @@ class _Table(StoredTable):
             coerce_int96_timestamp_unit="us",
             page_checksum_verification=True,
         )
-        self._file = self._open()
+        self._file = opened()
+        paths = [leaf.path for leaf in self._file.schema]
+        self._coded = cache(partial(opened, metadata=self._file.metadata, read_dictionary=paths))
         leaves = iter(self._file.schema)
 
         def meant(leaf: pyarrow.Field) -> pyarrow.DataType:
@@ -133,16 +135,12 @@ class _Table(StoredTable):
             return 0
         # Not every type can be read as a dictionary. Damage is reported when the rows are read.
         with suppress(pyarrow.ArrowException, StopIteration):
-            rows = self._coded.iter_batches(1, [number], [chunk.path_in_schema], use_threads=False)
+            path = chunk.path_in_schema
+            rows = self._coded().iter_batches(1, [number], [path], use_threads=False)
             coded = next(dictionaries(next(rows).to_struct_array()))
             longest = pyarrow.compute.max(pyarrow.compute.binary_length(coded.dictionary))
             return int(longest.as_py()) if longest.is_valid else None
         return None
-
-    @cached_property
-    def _coded(self) -> pyarrow.parquet.ParquetFile:
-        paths = [leaf.path for leaf in self._file.schema]
-        return self._open(metadata=self._file.metadata, read_dictionary=paths)
 
 
 FORMAT = Parquet()
