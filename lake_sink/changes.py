@@ -8,16 +8,22 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
-from functools import partial
+from functools import cache, cached_property, partial
+from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 
-from lake_sink.columns import GENERATED, conform, find_field
+from lake_sink.columns import GENERATED, conformed, find_field
 from lake_sink.delta_text import fit_lengths
-from lake_sink.modes import Mode, without
+from lake_sink.merge import with_keys
+from lake_sink.modes import Mode, distinct, matches, without
+from lake_sink.parquet import ROW_BYTES, positions
 from lake_sink.table import Change, Table
 from windowlog import changes, history
+from windowlog.access.pieces import by_key, map_slices, piece_bytes
+from windowlog.access.row_numbers import filtered, taken
+from windowlog.access.spill import Spill
 from windowlog.changes import DELETED
 from windowlog.history import VALID_FROM, VALID_TO
 from windowlog.modes import WriteMode
@@ -63,22 +69,25 @@ class Derived(ABC):
 
 class _Mirror(Derived):
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
-        net = changes.net_effect(rows, self._key, partial(self._values, table))
-        rows = self.upsert.collected(net.rows, table.columns)
-        if net.empties:
-            rows = rows.filter(compute.invert(rows[DELETED])).drop_columns(DELETED)
-        return Change(rows=rows if len(rows) else None, replaces_all=net.empties)
+        @cache
+        def stored(name: str) -> _Stored:
+            return _Stored(table, list(dict.fromkeys([*self._key, name])), rows, self._key)
 
-    def _values(self, table: Table, keys: pyarrow.Table, field: pyarrow.Field) -> pyarrow.Array:
-        """Return the stored value of each key, in the frame's type."""
-        names = list(dict.fromkeys([*self._key, field.name]))
-        found = pyarrow.concat_tables(_stored(table, names, keys))
-        pairs = self.upsert.matches(found, _as_stored(table, keys))
-        places = compute.index_in(pyarrow.array(range(len(keys))), pairs["new"])
-        if places.null_count:
-            raise changes.no_stored_value(keys, places.to_pylist().index(None), field)
-        values = conform(found.take(pairs["stored"].take(places)), pyarrow.schema([field]))
-        return values[0].combine_chunks()
+        def values(keys: pyarrow.Table, field: pyarrow.Field) -> pyarrow.ChunkedArray:
+            """Return the stored value of each key, in the frame's type."""
+            found = stored(field.name).of(keys)
+            pairs = matches(self._key, found, _as_stored(table, keys))
+            places = compute.index_in(positions(len(keys)), pairs["new"])
+            if places.null_count:
+                raise changes.no_stored_value(keys, places.to_pylist().index(None), field)
+            found = taken(found, pairs["stored"].take(places))
+            return conformed(found, pyarrow.schema([field]))[0]
+
+        net = changes.net_effect(rows, self._key, values)
+        last = self.upsert.collected(net.rows, table.columns)
+        if net.empties:
+            last = map_slices(self.upsert.inserted, last)
+        return Change(rows=last if len(last) else None, replaces_all=net.empties)
 
 
 class _History(Derived):
@@ -99,46 +108,89 @@ class _History(Derived):
             for field in table.columns or ()
             if not (find_field(self.schema, field.name) or GENERATED in (field.metadata or {}))
         ]
-        found: list[pyarrow.Table] = []
+        stored, known = _Stored(table, [*names, *others], rows, self._key), Spill()
 
-        def stored(keys: pyarrow.Table | None, since: pyarrow.Scalar) -> pyarrow.Table:
-            found[:] = (
-                some.filter(compute.greater_equal(some[VALID_TO], since).fill_null(True))
-                for some in _stored(table, [*names, *others], keys)
+        def versions(keys: pyarrow.Table | None, since: pyarrow.Scalar) -> pyarrow.Table:
+            found = filtered(
+                stored.of(keys),
+                lambda some: compute.greater_equal(some[VALID_TO], since).fill_null(True),
             )
-            return pyarrow.concat_tables(found)
+            if others:
+                known.add(found.select(self.upsert.key))
+            return found
 
-        rows = history.versions(rows, self._mode, stored, self._where)
+        rows = history.versions(rows, self._mode, versions, self._where)
         if others and len(rows):
             # A version that a late row moves or splits takes along the columns that the frame
             # lacks. Otherwise they are left to the table, which may have defaults for them.
-            new = without(rows, self.upsert.matches(pyarrow.concat_tables(found), rows)["new"])
-            rows = rows.drop_columns([name for name in others if new[name].null_count == len(new)])
+            key = self.upsert.key
+            ours = _as_stored(table, rows.select([*key, *others]))
+            for old, some in by_key(key, known.table(), ours, row_bytes=ROW_BYTES):
+                new = without(some, matches(key, old, some)["new"])
+                others = [name for name in others if new[name].null_count == len(new)]
+            rows = rows.drop_columns(others)
         return Change(rows=self.upsert.collected(rows, table.columns) if len(rows) else None)
 
 
-def _stored(
-    table: Table, names: Sequence[str], keys: pyarrow.Table | None
-) -> Iterator[pyarrow.Table]:
-    """Yield the rows of these keys, or all, in at least one piece. Names are the frame's."""
-    columns = _columns(table, names)
-    yield columns.empty_table().rename_columns(names)
-    if keys is not None:
-        keys = _as_stored(table, keys).rename_columns(_columns(table, keys.column_names).names)
-        if not len(keys):
-            return
-    for rows in table.pieces(columns, keys):
-        found = rows
+class _Stored:
+    """Finds the stored rows of a window's keys. Names are the frame's.
+
+    A large window asks for one range of keys after another. So the rows of all its keys are read
+    once, and wait on disk in such ranges.
+    """
+
+    def __init__(
+        self, table: Table, names: Sequence[str], window: pyarrow.Table, key: Sequence[str]
+    ) -> None:
+        self._table, self._names = table, names
+        self._keys = window.select(key)
+        self._is_small = window.nbytes + len(window) * changes.KEY_BYTES <= piece_bytes()
+        self._schema = _columns(table, names).empty_table().rename_columns(names).schema
+
+    def of(self, keys: pyarrow.Table | None) -> pyarrow.Table:
+        """Return the rows of these keys, or all."""
+        if keys is None:
+            return Spill(self._read(None)).table(self._schema)
+        if not len(keys := self._wanted(keys)):
+            return self._schema.empty_table()
+        if self._is_small:
+            pieces = self._read(keys)
+        else:
+            asked = _bounds(keys)
+            pieces = (rows for rows, bounds in self._ranges if all(map(_overlap, asked, bounds)))
+        return Spill(with_keys(pieces, keys)).table(self._schema)
+
+    @cached_property
+    def _ranges(self) -> list[tuple[pyarrow.Table, list[Any]]]:
+        keys = self._wanted(self._keys)
+        found = Spill(with_keys(self._read(keys), keys, is_exact=False)).table(self._schema)
+        ranges = Spill(rows for (rows,) in by_key(keys.column_names, found, row_bytes=ROW_BYTES))
+        return [(rows, _bounds(rows.select(keys.column_names))) for rows in ranges.tables()]
+
+    def _wanted(self, keys: pyarrow.Table) -> pyarrow.Table:
+        return distinct(map_slices(pyarrow.Table.drop_null, _as_stored(self._table, keys)))
+
+    def _read(self, keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         if keys is not None:
-            pairs = Mode("upsert", tuple(keys.column_names)).matches(rows, keys)
-            found = rows.take(compute.unique(pairs["stored"]))
-        yield found.rename_columns(names)
+            keys = keys.rename_columns(_columns(self._table, keys.column_names).names)
+        for rows in self._table.pieces(_columns(self._table, self._names), keys):
+            yield rows.rename_columns(self._names)
+
+
+def _bounds(keys: pyarrow.Table) -> list[Any]:
+    plain = (values.cast(getattr(values.type, "storage_type", values.type)) for values in keys)
+    return list(map(compute.min_max, plain))
+
+
+def _overlap(ours: Any, theirs: Any) -> bool:
+    pairs = (ours, theirs), (theirs, ours)
+    return all(compute.less_equal(one["min"], other["max"]).as_py() for one, other in pairs)
 
 
 def _as_stored(table: Table, rows: pyarrow.Table) -> pyarrow.Table:
     """Give values the form in which the table would return them."""
     columns = _columns(table, rows.column_names)
-    return fit_lengths(conform(rows, columns), columns).rename_columns(rows.column_names)
+    return fit_lengths(conformed(rows, columns), columns).rename_columns(rows.column_names)
 
 
 def _columns(table: Table, names: Sequence[str]) -> pyarrow.Schema:

@@ -13,6 +13,7 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
+from windowlog.access.pieces import map_slices
 from windowlog.conversion import (
     Changed,
     Unrelated,
@@ -193,3 +194,11 @@ def conform(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     if findings:
         raise error("; ".join(findings))
     return pyarrow.table(converted, schema=columns)
+
+
+def conformed(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
+    """Like `conform`, for a table of any size. It is not copied if it has the right types."""
+    given = [getattr(find_field(rows.schema, field.name), "type", None) for field in columns]
+    if given == columns.types and not any(map(types.is_nested, given)):
+        return conform(rows, columns)
+    return map_slices(lambda some: conform(some, columns), rows, row_bytes=8 * len(columns))

@@ -9,19 +9,23 @@ import json
 import math
 import os
 import re
+import tempfile
 import time
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import IO, Any
 
 import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
+from pyarrow.parquet import ParquetWriter
 
+from lake_sink import parquet
 from lake_sink.columns import BadRowsError
 from lake_sink.delta_text import fit_lengths
+from windowlog.access import spill
 from windowlog.access.object_store_in_tasks import open_store, reason_of
 
 # Delta's own defaults for statistics. They are repeated for every file in each checkpoint.
@@ -61,58 +65,59 @@ class DeltaFiles:
     def __call__(self, rows: pyarrow.Table) -> list[dict[str, Any]]:
         """Write one file for each partition, and return the fields of their add actions."""
         rows = fit_lengths(rows, rows.schema)
-        return [self.write(part, values) for values, part in self._partitions(rows)]
+        names = list(self.partition_by)
+        check_partition_values(rows, names)
+        parts = parquet.partitions(rows, lambda some: [partition_texts(some[n]) for n in names])
+        return [
+            self.write(part.drop_columns(names), dict(zip(names, values, strict=True)))
+            for values, part in parts
+        ]
 
     def write(self, rows: pyarrow.Table, partition: Mapping[str, str | None]) -> dict[str, Any]:
         """Write one file of rows that lack the partition columns."""
-        from pyarrow.parquet import write_table
-
-        stream = pyarrow.BufferOutputStream()
         indexed = [name for name in rows.schema.names if not _has_nan(rows[name])]
         options = {"write_statistics": indexed, "dictionary_pagesize_limit": _DICTIONARY_BYTES}
-        write_table(rows, stream, **options)
-        return self.store(stream.getvalue(), rows, partition)
+
+        def fill(file: IO[bytes]) -> None:
+            with ParquetWriter(file, rows.schema, **options) as writer:
+                for group in parquet.row_groups(rows):
+                    writer.write_table(group)
+
+        return self.store(fill, rows, partition)
 
     def store(
-        self, data: pyarrow.Buffer, indexed: pyarrow.Table, partition: Mapping[str, str | None]
+        self,
+        fill: Callable[[IO[bytes]], None],
+        indexed: pyarrow.Table,
+        partition: Mapping[str, str | None],
     ) -> dict[str, Any]:
         """Store a Parquet file under a new name, with statistics of the columns in `indexed`."""
         folders = [_folder(name, text) for name, text in partition.items()]
         path = "/".join([*folders, f"part-{uuid.uuid4()}.snappy.parquet"])
-        self._put(path, data)
-        action = {"path": path, "size": data.size, "partition_values": partition}
+        action = {"path": path, "size": self._put(path, fill), "partition_values": partition}
         action |= {"modification_time": int(time.time() * 1000), "data_change": True}
         return action | {"stats": _statistics(indexed)}
 
-    def _partitions(
-        self, rows: pyarrow.Table
-    ) -> Iterator[tuple[dict[str, str | None], pyarrow.Table]]:
-        if not self.partition_by:
-            yield {}, rows
-            return
-        check_partition_values(rows, self.partition_by)
-        texts = {f"c{n}": partition_texts(rows[name]) for n, name in enumerate(self.partition_by)}
-        numbered = pyarrow.table(texts | {"at": pyarrow.array(range(len(rows)))})
-        groups = numbered.group_by(list(texts), use_threads=False).aggregate([("at", "list")])
-        rest = rows.drop_columns(list(self.partition_by)).combine_chunks()
-        for number, group in enumerate(groups.select(list(texts)).to_pylist()):
-            values = dict(zip(self.partition_by, group.values(), strict=True))
-            yield values, rest.take(groups["at_list"][number].values)
-
-    def _put(self, path: str, data: pyarrow.Buffer) -> None:
+    def _put(self, path: str, fill: Callable[[IO[bytes]], None]) -> int:
+        """Create a file, and return its size."""
         if self.login is None:
             full = os.path.join(self.root, path)
             os.makedirs(os.path.dirname(full), exist_ok=True)
             with open(full, "xb") as file:
-                file.write(data)
-            return
+                fill(file)
+                return file.tell()
         from obstore.exceptions import BaseError
 
-        try:
-            store = open_store(self.login, retries=self.retries)
-            store.put(f"{self.root}/{path}".lstrip("/"), memoryview(data).cast("B"))
-        except (BaseError, OSError) as error:
-            raise OSError(reason_of(error, self.login)) from None
+        with tempfile.SpooledTemporaryFile(spill.MEMORY_BYTES) as data:
+            fill(data)
+            size = data.tell()
+            data.seek(0)
+            try:
+                store = open_store(self.login, retries=self.retries)
+                store.put(f"{self.root}/{path}".lstrip("/"), data)
+            except (BaseError, OSError) as error:
+                raise OSError(reason_of(error, self.login)) from None
+        return size
 
 
 def check_partition_values(rows: pyarrow.Table, partition_by: Sequence[str]) -> None:
@@ -121,7 +126,7 @@ def check_partition_values(rows: pyarrow.Table, partition_by: Sequence[str]) -> 
         values = rows[name]
         if values.type == "string" and compute.any(compute.equal(values, "")).as_py():
             problem = "an empty string, which would become NULL"
-        elif types.is_temporal(values.type) and values.drop_null() and not _has_years(values):
+        elif types.is_temporal(values.type) and not _has_years(values):
             problem = "a date outside the years 1 to 9999"
         else:
             continue
@@ -129,8 +134,8 @@ def check_partition_values(rows: pyarrow.Table, partition_by: Sequence[str]) -> 
 
 
 def _has_years(values: pyarrow.ChunkedArray) -> bool:
-    is_date = types.is_date(values.type)
-    return _time_bounds(values if is_date else values.cast("date32")) is not None
+    ends = pyarrow.array(compute.min_max(values).values(), values.type).drop_null()
+    return not len(ends) or _time_bounds(ends.cast("date32")) is not None
 
 
 def _folder(name: str, text: str | None) -> str:

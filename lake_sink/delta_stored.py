@@ -1,13 +1,15 @@
-"""The data files that a Delta table has: which ones deltalake can rewrite, and which to join."""
+"""The data files of a Delta table: their rows, which can be rewritten, and which to join."""
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
@@ -15,9 +17,14 @@ from urllib.parse import unquote
 import pyarrow
 import pyarrow.compute as compute
 from deltalake import DeltaTable
-from pyarrow import parquet, types
+from pyarrow import types
+from pyarrow.parquet import ParquetFile
 
+from lake_sink import parquet
 from lake_sink.delta_files import partition_texts
+from lake_sink.delta_text import is_padded
+from lake_sink.fields import ByName
+from lake_sink.merge import DataFiles
 from windowlog.access.object_store import ObjectPlace
 
 # Files below this size are joined, into files of at most twice this size.
@@ -28,7 +35,8 @@ _STABLE_PATH = re.compile(r"([\w./=+-]|%20|%25)*", re.ASCII)
 _OUR_WRITERS = ("parquet-cpp-arrow", "delta-rs", "parquet-rs")
 # In days from 1970. Spark's legacy calendar moves dates before 1582-10-15, and times before 1900.
 _GREGORIAN_DAY, _ZONES_DAY = -141_427, -25_567
-_FOOTER_BYTES = 2**16
+# The bounds of times lack microseconds, and Spark has left out the seconds of old zone offsets.
+_MARGIN_US = 61_000_000
 
 
 @dataclass(frozen=True)
@@ -81,16 +89,30 @@ def physical_name(field: pyarrow.Field) -> str:
 def within_reach(actions: pyarrow.Table, keys: pyarrow.Table) -> pyarrow.Table:
     """Leave out files that certainly have none of these keys, whose fields are the table's."""
     for field, values in zip(keys.schema, keys.columns, strict=True):
-        if values.null_count or not (types.is_integer(field.type) or field.type == "string"):
+        if values.null_count or is_padded(field):
             continue
         if (exact := _inner(actions, "partition", field.name)) is not None:
-            actions = actions.filter(compute.is_in(exact.cast(field.type), values))
-        elif field.type != "string":  # the bounds of strings are cut short
-            low, high = compute.min_max(values).values()
-            for side, test, bound in ("min", "less_equal", high), ("max", "greater_equal", low):
-                if (known := _inner(actions, side, physical_name(field))) is not None:
-                    actions = actions.filter(getattr(compute, test)(known, bound).fill_null(True))
+            actions = actions.filter(compute.is_in(exact.cast(field.type), compute.unique(values)))
+        elif (
+            types.is_integer(field.type) or types.is_temporal(field.type) or field.type == "string"
+        ):
+            lower, upper = (_inner(actions, side, physical_name(field)) for side in ("min", "max"))
+            if lower is not None and upper is not None:
+                actions = actions.filter(pyarrow.array(_overlaps(values, lower, upper), "bool"))
     return actions
+
+
+def _overlaps(values: pyarrow.ChunkedArray, *bounds: pyarrow.ChunkedArray) -> Iterator[bool]:
+    """Tell for each file whether its bounds allow any value in the range of these."""
+    kind = values.type
+    plain = f"int{kind.bit_width}" if types.is_temporal(kind) else kind
+    low, high = compute.min_max(values.cast(plain)).as_py().values()
+    if types.is_timestamp(kind):
+        low, high = low - _MARGIN_US, high + _MARGIN_US
+    for lower, upper in zip(*(b.cast(kind).cast(plain).to_pylist() for b in bounds), strict=True):
+        # The bound of a string may be only its beginning.
+        least = low[: len(upper)] if isinstance(upper, str) else low
+        yield (lower is None or lower <= high) and (upper is None or least <= upper)
 
 
 def _inner(actions: pyarrow.Table, column: str, name: str) -> pyarrow.ChunkedArray | None:
@@ -155,37 +177,78 @@ class FileReader:
     def __init__(self, url: str, bucket: ObjectPlace | None) -> None:
         self._url, self._bucket = url, bucket
 
-    def data(self, file: StoredFile, start: int = 0) -> bytes:
-        """Return the file's bytes from this position on."""
+    def stream(self, file: StoredFile) -> Any:
+        """Open a file's bytes."""
         path = unquote(file.path)
         if self._bucket is None:
-            with open(os.path.join(self._url, path), "rb") as stream:
-                stream.seek(start)
-                return stream.read()
-        key = f"{self._bucket.key}/{path}".lstrip("/")
-        return self._bucket.request(
-            f"reading {key}", lambda store: bytes(store.get_range(key, start=start, end=file.size))
-        )
+            return pyarrow.OSFile(os.path.join(self._url, path))
+        return _InBucket(self._bucket, f"{self._bucket.key}/{path}".lstrip("/"), file.size)
+
+    @contextmanager
+    def opened(self, file: StoredFile) -> Iterator[ParquetFile]:
+        """Open a file's rows."""
+        with self.stream(file) as stream:
+            yield parquet.opened(stream, file.size)
 
     def has_julian_values(self, file: StoredFile) -> bool:
         """Tell whether Spark reads a date or time of this file differently from deltalake."""
-        tail = self.data(file, max(0, file.size - _FOOTER_BYTES))
-        if (length := int.from_bytes(tail[-8:-4], "little") + 8) > len(tail):
-            tail = self.data(file, file.size - length)
-        notes = parquet.read_metadata(pyarrow.BufferReader(b"PAR1" + tail)).metadata or {}
-        is_old = notes.get(b"org.apache.spark.version", b"").startswith((b"2.", b"3.0."))
-        if not (is_old or any(name.startswith(b"org.apache.spark.legacy") for name in notes)):
-            return False
-        batches = opened(self.data(file)).iter_batches()
-        return any(_is_early(values) for batch in batches for values in batch.columns)
+        with self.opened(file) as stored:
+            notes = stored.metadata.metadata or {}
+            is_old = notes.get(b"org.apache.spark.version", b"").startswith((b"2.", b"3.0."))
+            if not (is_old or any(name.startswith(b"org.apache.spark.legacy") for name in notes)):
+                return False
+            columns = (values for rows in parquet.read(stored) for values in rows.columns)
+            return any(_is_early(chunk) for values in columns for chunk in values.chunks)
 
 
-def opened(data: bytes) -> parquet.ParquetFile:
-    """Open a Parquet file. As nanoseconds, far INT96 times would wrap around."""
-    return parquet.ParquetFile(pyarrow.BufferReader(data), coerce_int96_timestamp_unit="us")
+class _InBucket(io.RawIOBase):
+    """Reads ranges of an object, under the bucket's retries and with its errors."""
+
+    def __init__(self, bucket: ObjectPlace, key: str, size: int) -> None:
+        self._bucket, self._key, self._size = bucket, key, size
+        self._at = 0
+
+    def seek(self, offset: int, whence: int = 0) -> int:
+        self._at = offset + (0, self._at, self._size)[whence]
+        return self._at
+
+    def read(self, size: int = -1) -> bytes:
+        key, start = self._key, self._at
+        self._at = end = self._size if size < 0 else min(self._size, start + size)
+        if start >= end:
+            return b""
+        return self._bucket.request(
+            f"reading {key}", lambda store: bytes(store.get_range(key, start=start, end=end))
+        )
 
 
-def is_ours(file: parquet.ParquetFile) -> bool:
+class StoredRows(DataFiles):
+    """The rows of files that have neither mapped columns nor deletion vectors."""
+
+    def __init__(self, reader: FileReader) -> None:
+        self._reader = reader
+        self.removed: list[StoredFile] = []
+
+    def rows(self, file: StoredFile, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield a file's rows with the partition values of the log."""
+        by_name = ByName(None)
+        with self._reader.opened(file) as stored:
+            given = stored.schema_arrow
+            for piece in parquet.read(stored, by_name.names(given, columns) or given.names[:1]):
+                rows = piece.combine_chunks()
+                for field in (field for field in columns if field.name in file.partition):
+                    text = pyarrow.scalar(file.partition[field.name] or None, "string")
+                    rows = rows.append_column(
+                        field, pyarrow.repeat(text.cast(field.type), len(rows))
+                    )
+                yield by_name.table(rows, columns)
+
+    def remove(self, file: StoredFile) -> None:
+        """Note a file for the commit."""
+        self.removed.append(file)
+
+
+def is_ours(file: ParquetFile) -> bool:
     """Tell whether a file is of a kind that the sink writes, so that Arrow reads it exactly."""
     has_int96 = any(column.physical_type == "INT96" for column in file.schema)
     return (file.metadata.created_by or "").startswith(_OUR_WRITERS) and not has_int96

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 from urllib.parse import unquote
 
@@ -21,21 +24,31 @@ from deltalake import (
     write_deltalake,
 )
 from deltalake.exceptions import CommitFailedError, TableNotFoundError
-from deltalake.transaction import AddAction
+from deltalake.transaction import AddAction, RemoveAction
 
-from lake_sink import delta_merge, delta_stored
-from lake_sink.columns import GENERATED, BadRowsError, conform, evolved, find_field
+from lake_sink import delta_merge, delta_stored, parquet
+from lake_sink.columns import GENERATED, BadRowsError, conform, conformed, evolved, find_field
 from lake_sink.delta_features import expressions, missing_features
 from lake_sink.delta_files import DeltaFiles, can_partition, check_partition_values
 from lake_sink.delta_ledger import DeltaLedger, after_restores, is_taken_over
-from lake_sink.delta_stored import FileReader, StoredFile, add_actions, has_times, stored_files
+from lake_sink.delta_stored import (
+    FileReader,
+    StoredFile,
+    StoredRows,
+    add_actions,
+    has_times,
+    stored_files,
+)
 from lake_sink.delta_text import fit_lengths, has_lengths, is_padded
 from lake_sink.errors import NeedsSpark, SharedWithSpark, TableUnavailable, TableUnsuitable
 from lake_sink.ledger import FOLDER, Entry
+from lake_sink.merge import merged
 from lake_sink.modes import Mode
 from lake_sink.table import Change, FileWriter, Table
 from windowlog.access.object_store import ObjectPlace
 from windowlog.access.object_store_in_tasks import reason_of
+from windowlog.access.pieces import piece_bytes
+from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.storage.local import Disk, explain_os_error
@@ -51,6 +64,10 @@ _NEEDS_LIBRARY = re.compile(
     r"delta\.(constraints\.|invariants|generationExpression|identity\.|columnMapping\.physicalName)"
     r"|CURRENT_DEFAULT"
 )
+# These leave the meaning of a data file alone, as long as no column or file uses them.
+_PLAIN_FEATURES = {"columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint"}
+_PLAIN_FEATURES |= {"vacuumProtocolCheck", "variantType", "variantType-preview"}
+_NOT_PLAIN = re.compile(r'delta\.columnMapping\.physicalName|[tT]ype":"variant"')
 _BAD_ROWS = re.compile(r"Invalid data found|Invariant violation|[Oo]verflow|too large|Cast error")
 _IN_STORE = re.compile(r"[Oo]bject ?[Ss]tore|Generic \w+ error|Error performing")
 _BAD_SQL = re.compile(r"SQL error|ParserError|Invalid function|during planning|Schema error|coerc")
@@ -211,10 +228,33 @@ class Delta(Table):
         return DeltaTable(self._place.uri, self._table.version(), self._options()).count()
 
     def read(self, names: Sequence[str], keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
-        """Scan with the engine that also merges, which knows deletion vectors and mapped names."""
+        """Read plain files. deltalake reads the others, in batches of any size in bytes."""
         assert self._table is not None
-        for batch in self._table.scan(list(names), keys and delta_merge.near(keys)):
-            yield pyarrow.table(pyarrow.record_batch(batch))
+        assert self.columns is not None
+        if (files := self._plain_files(self._table, keys)) is None:
+            for batch in self._table.scan(list(names), keys and delta_merge.near(keys)):
+                yield pyarrow.table(pyarrow.record_batch(batch))
+        columns = pyarrow.schema(map(self.columns.field, names))
+        for file in files or ():
+            yield from StoredRows(self._reader).rows(file, columns)
+
+    def _within_reach(self, table: DeltaTable, keys: pyarrow.Table | None) -> list[StoredFile]:
+        assert self.columns is not None
+        actions = add_actions(table)
+        if keys is not None:
+            fields = pyarrow.schema(map(self.columns.field, keys.column_names))
+            actions = delta_stored.within_reach(actions, pyarrow.table(keys.columns, schema=fields))
+        return list(stored_files(actions, self.columns))
+
+    def _plain_files(
+        self, table: DeltaTable, keys: pyarrow.Table | None
+    ) -> list[StoredFile] | None:
+        """Return the files that may have these keys, or None if Arrow cannot read their rows."""
+        features = set(table.protocol().reader_features or ())
+        if features - _PLAIN_FEATURES or _NOT_PLAIN.search(str(self.layout)):
+            return None
+        files = self._within_reach(table, keys)
+        return None if any(file.has_deletes or file.is_outside for file in files) else files
 
     # ------------------------------------------------------------------------
     # Columns
@@ -345,9 +385,10 @@ class Delta(Table):
         self._require_features()
         if change.replaces_all or (change.rows is not None and self.mode.merges):
             change = self._ready_to_rewrite(table, change)
+        is_blind = not change.replaces_all and (change.rows is None or not self.mode.merges)
+        change, removed = self._as_files(table, change)
         version = table.version() + 1
         entry = self.entry_for(held, version)
-        is_blind = not change.replaces_all and (change.rows is None or not self.mode.merges)
         hooks = PostCommitHookProperties(True, False if version % _CLEAN_UP_EVERY else None)
         how: dict[str, Any] = {
             "commit_properties": self._ledger.write(entry, is_blind=is_blind),
@@ -359,12 +400,38 @@ class Delta(Table):
             self._write_rows(table, change, save_mode, how)
         # A merge that changes no row commits nothing.
         if table.version() < version:
-            actions: Any = [AddAction(**file) for file in change.files]
+            actions: Any = [*map(_removal, removed), *(AddAction(**f) for f in change.files)]
             partition_by = table.metadata().partition_columns
             table.create_write_transaction(actions, save_mode, table.schema(), partition_by, **how)
         self._move_to(table, version)
         self.entry, self.rolled_back = entry, False
         self._ledger.sweep()
+
+    def _as_files(self, table: DeltaTable, change: Change) -> tuple[Change, list[StoredFile]]:
+        """Write a change's rows unless only deltalake can, and return the files they replace."""
+        assert self.columns is not None
+        if change.rows is None or self.file_writer() is None:
+            return change, []
+        stored, pieces = StoredRows(self._reader), self.conformed(change.rows)
+        if self.merges(change):
+            mode = self.mode.spelled_as_in(self.columns)
+            key = mode.key or mode.by
+            feed = table.metadata().configuration.get("delta.enableChangeDataFeed", "")
+            files = self._plain_files(table, change.rows.select(key))
+            is_special = feed.lower() == "true" or any(
+                is_padded(self.columns.field(n)) for n in key
+            )
+            if files is None or (files and is_special):
+                return change, []
+            pieces = merged(stored, files, self.columns, mode, change.rows)
+        self.check_files(added := self.written(pieces))
+        self._rewritable -= {self._uri(table, file.path) for file in stored.removed}
+        self._rewritable |= {self._uri(table, file["path"]) for file in added}
+        return replace(change, rows=None, files=added), stored.removed
+
+    def _uri(self, table: DeltaTable, path: str) -> str:
+        root = table.table_uri.rstrip("/") if self._place.bucket else self._place.url
+        return f"{root}/{unquote(path)}"
 
     def _require_same_table(self, table: DeltaTable) -> None:
         """The next version is also free in a table that was made again, or in a cleaned log."""
@@ -427,21 +494,19 @@ class Delta(Table):
     def _ready_to_rewrite(self, table: DeltaTable, change: Change) -> Change:
         """Make sure that deltalake removes the files that the change touches, and keeps values."""
         assert self.columns is not None
-        columns, mode, keys = self.columns, self.mode.spelled_as_in(self.columns), pyarrow.table({})
+        columns, mode, keys = self.columns, self.mode.spelled_as_in(self.columns), None
         if change.rows is not None and self.merges(change):
             rows = fit_lengths(change.rows, columns)
             if any(has_lengths(columns.field(name)) for name in mode.key):
                 rows = mode.reduce(rows)  # keys may have differed only in trailing spaces
-            fields = [f for f in map(columns.field, mode.key or mode.by) if not is_padded(f)]
-            keys = pyarrow.table([rows[f.name] for f in fields], schema=pyarrow.schema(fields))
+            keys = rows.select(mode.key or mode.by)
             change = replace(change, rows=rows)
         if self._rewritable.issuperset(self._file_uris(table)):
             return change
         is_dated = self.merges(change) and any(has_times(field.type) for field in columns)
-        reached = delta_stored.within_reach(add_actions(table), keys)
-        root, unstable = table.table_uri.rstrip("/") if self._place.bucket else self._place.url, []
-        for file in stored_files(reached, columns):
-            if (uri := f"{root}/{unquote(file.path)}") in self._rewritable:
+        unstable = []
+        for file in self._within_reach(table, keys):
+            if (uri := self._uri(table, file.path)) in self._rewritable:
                 continue
             if file.is_outside or (file.has_deletes and not file.has_stable_path):
                 raise self._needs_spark(f"deltalake cannot remove its file {file.path}")
@@ -457,10 +522,12 @@ class Delta(Table):
 
     def _copy(self, file: StoredFile) -> dict[str, Any]:
         """Copy a file's bytes. The statistics leave out times, which Arrow may read differently."""
-        stored = delta_stored.opened(data := self._reader.data(file))
-        fields = stored.schema_arrow
-        names = [f.name for f in fields if not (f.type.num_fields or has_times(f.type))]
-        return self._files().store(pyarrow.py_buffer(data), stored.read(names), file.partition)
+        with self._reader.opened(file) as stored, self._reader.stream(file) as data:
+            fields = stored.schema_arrow
+            names = [f.name for f in fields if not (f.type.num_fields or has_times(f.type))]
+            rows = Spill(parquet.read(stored, names or None)).table(fields).select(names)
+            fill = partial(shutil.copyfileobj, data, length=piece_bytes())
+            return self._files().store(fill, rows, file.partition)
 
     def compact(self) -> None:
         """Join the small files of each partition, except those of other engines."""
@@ -475,17 +542,18 @@ class Delta(Table):
         small = filter(delta_stored.is_joinable, stored_files(add_actions(table), self.columns))
         ours = [file for file in small if file.path not in self._foreign]
         for batch in delta_stored.batches_to_join(ours):
-            parts = []
+            parts = Spill()
             for file in batch:
-                if delta_stored.is_ours(stored := delta_stored.opened(self._reader.data(file))):
-                    rows = stored.read(use_threads=False)
-                    parts.append(rows if self._is_mapped() else conform(rows, columns))
-                else:
-                    self._foreign.add(file.path)
-            if len(parts) > 1:
-                rows = pyarrow.concat_tables(parts, promote_options="permissive")
-                joined = self._files().write(rows, batch[0].partition)
-                yield joined, [file for file in batch if file.path not in self._foreign]
+                with self._reader.opened(file) as stored:
+                    if not delta_stored.is_ours(stored):
+                        self._foreign.add(file.path)
+                        continue
+                    for rows in parquet.read(stored):
+                        parts.add(rows if self._is_mapped() else conform(rows, columns))
+            joined = [file for file in batch if file.path not in self._foreign]
+            if len(joined) > 1 and parts.row_count:
+                rows = pyarrow.concat_tables(parts.tables(), promote_options="permissive")
+                yield self._files().write(rows, batch[0].partition), joined
 
     def _move_rows(
         self, table: DeltaTable, moves: Iterator[tuple[dict[str, Any], list[StoredFile]]]
@@ -548,6 +616,16 @@ class Delta(Table):
         self._ledger.close()
 
 
+def _removal(file: StoredFile) -> RemoveAction:
+    return RemoveAction(
+        path=unquote(file.path),
+        data_change=True,
+        deletion_timestamp=int(time.time() * 1000),
+        size=file.size,
+        partition_values=file.partition,
+    )
+
+
 def _writer_properties(columns: pyarrow.Schema) -> WriterProperties:
     """Leave out the bounds of floats. They ignore NaN, which Spark's filters would then miss."""
     floats = [delta_stored.physical_name(f) for f in columns if pyarrow.types.is_floating(f.type)]
@@ -568,4 +646,4 @@ def _with_nulls(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     """Add the columns that the frame lacks, except those that deltalake generates."""
     names = rows.schema.names
     given = (f for f in columns if f.name in names or GENERATED not in (f.metadata or {}))
-    return conform(rows, pyarrow.schema(given))
+    return conformed(rows, pyarrow.schema(given))

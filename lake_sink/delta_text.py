@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import partial
 
 import pyarrow
 import pyarrow.compute as compute
 
 from lake_sink.columns import BadRowsError
+from windowlog.access.pieces import map_slices
 
 # Spark stores such a column as a string, and notes the declared type under this key.
 DECLARED = b"__CHAR_VARCHAR_TYPE_STRING"
@@ -28,6 +30,11 @@ def has_lengths(field: pyarrow.Field) -> bool:
 
 def fit_lengths(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     """Pad and cut trailing spaces as Spark does. Raises BadRowsError for longer values."""
+    is_limited = any(map(has_lengths, columns))
+    return map_slices(partial(_fitted_rows, columns), rows) if is_limited else rows
+
+
+def _fitted_rows(columns: pyarrow.Schema, rows: pyarrow.Table) -> pyarrow.Table:
     for field in filter(has_lengths, columns):
         if (at := rows.schema.get_field_index(field.name)) >= 0:
             chunks = [_fitted(chunk, field, iter(()), field.name) for chunk in rows[at].chunks]

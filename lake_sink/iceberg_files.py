@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import re
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from urllib.parse import unquote
 
@@ -21,9 +22,11 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
+from lake_sink import parquet
 from lake_sink.columns import stored_type
-from lake_sink.iceberg_fields import ById
+from lake_sink.fields import ById
 from lake_sink.tasks import FILE_BYTES
+from windowlog.access.pieces import map_slices, slices
 
 # The value of the property py-io-impl that makes a catalog use `arrow_io`.
 ARROW_IO = "lake_sink.iceberg_files.arrow_io"
@@ -53,20 +56,21 @@ class IcebergFiles:
         io = open_io(self.io_properties, metadata.location)
         schema = sanitize_column_names(metadata.schema())
         columns = plain(schema_to_pyarrow(schema))
-        if schema == metadata.schema():
-            stored = pyarrow.table(rows.columns, schema=columns)
-        else:
-            stored = ById(metadata.schema().name_mapping.root).table(rows, columns)
         target = int(metadata.properties.get("write.target-file-size-bytes", _TARGET_BYTES))
 
-        def write(partition: tuple[Sequence[Any], pyarrow.Array | None]) -> list[Any]:
-            values, positions = partition
-            part = stored if positions is None else stored.take(positions)
-            step = max(1, target * len(part) // max(1, part.nbytes))
-            pieces = (part.slice(start, step) for start in range(0, len(part), step))
-            return [_write(metadata, schema, io, values, piece, target) for piece in pieces]
+        def write(partition: tuple[Sequence[Any], pyarrow.Table]) -> list[Any]:
+            values, part = partition
+            if schema == metadata.schema():
+                part = pyarrow.table(part.columns, schema=columns)
+            else:
+                by_id = ById(metadata.schema().name_mapping.root)
+                part = map_slices(partial(by_id.table, columns=columns), part)
+            return [_write(metadata, schema, io, values, p, target) for p in slices(part, target)]
 
-        written = ExecutorFactory.get_or_create().map(write, _partitions(metadata, rows))
+        def values_of(some: pyarrow.Table) -> list[Any]:
+            return [_partition_values(f, metadata.schema(), some) for f in metadata.spec().fields]
+
+        written = ExecutorFactory.get_or_create().map(write, parquet.partitions(rows, values_of))
         return [file for files in written for file in files]
 
 
@@ -98,7 +102,8 @@ def _write(
                 column = schema.find_column_name(number)
                 properties[f"write.metadata.metrics.column.{column}"] = "counts"
     with ParquetFormatWriter(output, schema, properties) as writer:
-        writer.write(rows)
+        for group in parquet.row_groups(rows):
+            writer.write(group)
     return DataFile.from_args(
         content=DataFileContent.DATA,
         file_path=output.location,
@@ -120,25 +125,6 @@ def _has_far_dates(values: pyarrow.ChunkedArray) -> bool:
 
 # ----------------------------------------------------------------------------
 # Partitions
-
-
-def _partitions(metadata: Any, rows: pyarrow.Table) -> Iterator[tuple[Sequence[Any], Any]]:
-    """Yield each partition's values with the positions of its rows, or None for all rows."""
-    fields = metadata.spec().fields
-    if not fields:
-        yield (), None
-        return
-    keys = {
-        f"c{number}": _partition_values(each, metadata.schema(), rows)
-        for number, each in enumerate(fields)
-    }
-    positions = compute.indices_nonzero(pyarrow.repeat(True, len(rows)))
-    numbered = pyarrow.table(keys | {"at": positions})
-    groups = numbered.group_by(list(keys), use_threads=False).aggregate([("at", "list")])
-    for values, members in zip(
-        groups.select(list(keys)).to_pylist(), groups["at_list"], strict=True
-    ):
-        yield list(values.values()), members.values
 
 
 def _partition_values(partition: Any, schema: Any, rows: pyarrow.Table) -> Any:

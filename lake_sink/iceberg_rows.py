@@ -18,20 +18,20 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestEn
 from pyiceberg.table import Table
 from pyiceberg.table.delete_file_index import DeleteFileIndex
 
+from lake_sink import parquet
 from lake_sink.columns import conform
-from lake_sink.iceberg_fields import ById, id_of
+from lake_sink.fields import ById, id_of
 from lake_sink.iceberg_files import FULL, plain
 from lake_sink.iceberg_snapshots import NextSnapshot, needs_spark
+from lake_sink.merge import DataFiles, merged
 from lake_sink.modes import Mode, without
 from windowlog.conversion import Changed
 
 # From this size on, opening a file takes little time compared with reading it.
 _SMALL_BYTES = 16 * 2**20
-# So many rows fit into memory even if each has large values.
-_BATCH_ROWS = 8192
 
 
-class StoredRows:
+class StoredRows(DataFiles):
     """The rows of a table's current snapshot. Files that are rewritten leave `snapshot`."""
 
     def __init__(self, table: Table, snapshot: NextSnapshot) -> None:
@@ -58,38 +58,42 @@ class StoredRows:
 
     def read(self, names: Sequence[str], keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         """Yield these columns of the files that may have any of the keys, or of all files."""
-        field, entries = self._columns.field, self._files
-        if keys is not None:
-            tests = [self._range_test(field(name), keys[name]) for name in keys.column_names]
-            entries = [each for each in entries if all(test(each.data_file) for test in tests)]
-        if any(map(self._has_equality_deletes, entries)):
-            raise needs_spark(self._table, "it has equality deletes")
+        entries = self._within_reach(keys)
+        self._refuse_equality_deletes(entries)
         for entry in entries:
-            yield from self._pieces(entry, pyarrow.schema(map(field, names)), _BATCH_ROWS)
+            yield from self._pieces(entry, pyarrow.schema(map(self._columns.field, names)))
 
     def merged(self, mode: Mode, rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
-        """Yield the new contents of the files that have any of the keys, then the new rows.
-
-        pyiceberg's own upsert builds an expression with a term for each key, and cannot add up.
-        """
+        """Yield the new rows, and the new contents of the files that they change."""
         mode = mode.spelled_as_in(self._columns)
-        keys = pyarrow.schema(self._columns.field(name) for name in mode.key or mode.by)
-        tests = [self._range_test(field, rows[field.name]) for field in keys]
-        found = [pyarrow.array([], pyarrow.int64())]
-        for entry in self._files:
-            if not all(test(entry.data_file) for test in tests):
-                continue
-            stored = self._read(entry, keys)
-            if not len(pairs := mode.matches(stored, rows)):
-                continue
-            self._snapshot.remove(entry.data_file)
-            if mode.by and len(pairs) == len(stored):
-                continue
-            if self._has_equality_deletes(entry):
-                raise needs_spark(self._table, "it has equality deletes")
-            found += pairs["new"].chunks
-            yield mode.merge(self._read(entry, self._columns), rows, pairs)
-        yield conform(mode.inserted(rows, pyarrow.chunked_array(found)), self._columns)
+        files = self._within_reach(rows.select(mode.key or mode.by))
+        return merged(self, files, self._columns, mode, rows)
+
+    def _within_reach(self, keys: pyarrow.Table | None) -> Sequence[ManifestEntry]:
+        """Compare the range of the keys with each file's bounds."""
+        if keys is None:
+            return self._files
+        tests = [self._range_test(self._columns.field(n), keys[n]) for n in keys.column_names]
+        return [each for each in self._files if all(test(each.data_file) for test in tests)]
+
+    def rows(self, file: ManifestEntry, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield a file's rows. Raises NeedsSpark if some may be deleted by their values."""
+        self._refuse_equality_deletes([file])
+        return self._pieces(file, columns)
+
+    def keys(self, file: Any, columns: pyarrow.Schema, mode: Mode) -> Iterator[pyarrow.Table]:
+        """A row that may be deleted must not win by its order. It gets none, and `rows` refuses."""
+        hidden = list(mode.order_by) if self._has_equality_deletes(file) else []
+        for rows in self._pieces(file, columns):
+            yield conform(rows.drop_columns(hidden), columns) if hidden else rows
+
+    def remove(self, file: ManifestEntry) -> None:
+        """Remove a file from the next snapshot."""
+        self._snapshot.remove(file.data_file)
+
+    def _refuse_equality_deletes(self, entries: Sequence[ManifestEntry]) -> None:
+        if any(map(self._has_equality_deletes, entries)):
+            raise needs_spark(self._table, "it has equality deletes")
 
     def _range_test(self, field: pyarrow.Field, values: Any) -> Callable[[DataFile], bool]:
         """Return a test that is false only for files that have none of the values."""
@@ -146,26 +150,18 @@ class StoredRows:
     def taken(self, entries: Sequence[ManifestEntry]) -> Iterator[pyarrow.Table]:
         """Yield the rows of these files, which leave the table."""
         for entry in entries:
-            self._snapshot.remove(entry.data_file)
-            yield self._read(entry, self._columns)
+            self.remove(entry)
+            yield from self._pieces(entry, self._columns)
 
     # ------------------------------------------------------------------------
     # One file
 
-    def _read(self, entry: ManifestEntry, columns: pyarrow.Schema) -> pyarrow.Table:
-        [rows] = self._pieces(entry, columns, None)
-        return rows
-
-    def _pieces(
-        self, entry: ManifestEntry, columns: pyarrow.Schema, size: int | None
-    ) -> Iterator[pyarrow.Table]:
-        """Yield the rows that no position delete has removed, so many at a time or all at once."""
+    def _pieces(self, entry: ManifestEntry, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield the rows that no position delete has removed."""
         file = entry.data_file
         deleted = pyarrow.chunked_array(list(self._deleted_positions(entry)), pyarrow.int64())
         with self._open(file) as stream:
-            reader = pyarrow.parquet.ParquetFile(
-                stream, coerce_int96_timestamp_unit="us", pre_buffer=size is None
-            )
+            reader = parquet.opened(stream, file.file_size_in_bytes)
             given, mapping = reader.schema_arrow, None
             if all(id_of(field) is None for field in given):
                 if self._mapping is None:
@@ -174,9 +170,9 @@ class StoredRows:
                 mapping = self._mapping.root
             by_id = ById(mapping, self._constants(file), self._defaults)
             names = by_id.names(given, columns) or given.names[:1]
-            for stored in reader.iter_batches(size, None, names) if size else [reader.read(names)]:
+            for stored in parquet.read(reader, names):
                 try:
-                    rows = by_id.table(pyarrow.table(stored), columns)
+                    rows = by_id.table(stored.combine_chunks(), columns)
                 except Changed as value:
                     reason = f"has {value}, which does not fit the type of its column"
                     raise needs_spark(self._table, f"{file.file_path} {reason}") from None

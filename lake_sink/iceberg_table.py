@@ -26,7 +26,7 @@ from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
 from lake_sink import iceberg_history as history
-from lake_sink.columns import as_in_table, conform, find_field, stored_type
+from lake_sink.columns import as_in_table, find_field, stored_type
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg_files import IcebergFiles, open_io, plain
 from lake_sink.iceberg_rows import StoredRows
@@ -34,7 +34,6 @@ from lake_sink.iceberg_snapshots import NextSnapshot, needs_spark
 from lake_sink.ledger import KEY, Entry
 from lake_sink.modes import Mode
 from lake_sink.table import Change, FileWriter, Table
-from lake_sink.tasks import write_files
 from windowlog.access import object_store
 from windowlog.contracts import SinkContext
 from windowlog.conversion import inner_types
@@ -304,18 +303,6 @@ class Iceberg(Table):
         for file in files:
             self._loaded.io.delete(file.file_path)
 
-    def _written(self, pieces: Iterator[pyarrow.Table]) -> list[Any]:
-        """Write rows into files. After a failure, those already written are deleted."""
-        files: list[Any] = []
-        try:
-            for some, _ in write_files(self.file_writer(), pieces):
-                files += some
-        except Exception:
-            with suppress(Exception):
-                self.discard(files)
-            raise
-        return files
-
     # ------------------------------------------------------------------------
     # Committing
 
@@ -329,10 +316,10 @@ class Iceberg(Table):
         if change.replaces_all:
             snapshot.remove_all()
         if change.rows is not None and change.replaces_all:
-            snapshot.added += self._written(iter([conform(change.rows, self.columns)]))
+            snapshot.added += self.written(self.conformed(change.rows))
         elif change.rows is not None:
             merged = StoredRows(table, snapshot).merged(self.mode, change.rows)
-            snapshot.added += self._written(merged)
+            snapshot.added += self.written(merged)
         ledger = {self.key: self.entry_for(held, table.metadata.next_sequence_number()).encode()}
         self._publish(snapshot.write(ledger), update.SetPropertiesUpdate(updates=ledger))
 
@@ -343,7 +330,7 @@ class Iceberg(Table):
         snapshot = NextSnapshot(self._loaded)
         stored = StoredRows(self._loaded, snapshot)
         for entries in stored.small_files():
-            snapshot.added += self._written(stored.taken(entries))
+            snapshot.added += self.written(stored.taken(entries))
         if snapshot.added:
             self._publish(snapshot.write({self.key: self.entry.encode()}, keeps_rows=True))
 

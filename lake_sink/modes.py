@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import pyarrow
 import pyarrow.compute as compute
@@ -14,9 +15,13 @@ from lake_sink.columns import (
     BadRowsError,
     as_in_table,
     conform,
+    conformed,
     find_field,
     stored_type,
 )
+from lake_sink.parquet import ROW_BYTES, positions
+from windowlog.access.pieces import by_key, map_slices, slices
+from windowlog.access.spill import Spill
 from windowlog.errors import BadArgument
 from windowlog.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
 
@@ -117,9 +122,12 @@ class Mode:
         mode, stored = self.spelled_as_in(columns), self.stored(rows.schema)
         given = pyarrow.schema(field for field in columns if find_field(stored, field.name))
         if not self.delete:
-            return mode.reduce(conform(rows, given))
+            return mode.reduce(conformed(rows, given))
+        return mode.reduce(map_slices(partial(self._with_plain_deletes, given), rows))
+
+    def _with_plain_deletes(self, given: pyarrow.Schema, rows: pyarrow.Table) -> pyarrow.Table:
         ours = self.spelled_as_in(rows.schema)
-        [flag] = set(rows.schema.names) - set(stored.names)
+        [flag] = set(rows.schema.names) - set(self.stored(rows.schema).names)
         deletes = rows[flag].cast("bool").fill_null(False)
         loose = pyarrow.schema(field.with_nullable(True) for field in given)
         parts = {
@@ -130,7 +138,7 @@ class Mode:
             part.append_column(self.delete[0], pyarrow.repeat(is_delete, len(part)))
             for is_delete, part in parts.items()
         )
-        return mode.reduce(pyarrow.concat_tables(marked))
+        return pyarrow.concat_tables(marked)
 
     def reduce(self, rows: pyarrow.Table) -> pyarrow.Table:
         """Return one row for each key. Raises BadRowsError for NULL keys and conflicting rows."""
@@ -139,33 +147,48 @@ class Mode:
                 raise BadRowsError(f"column {name!r} is NULL in {nulls:,} row(s)")
             if types.is_floating(rows[name].type) and compute.any(rows[name].is_nan()).as_py():
                 raise BadRowsError(f"column {name!r} has a NaN, which is neither older nor newer")
-        if not self.key or rows.group_by(list(self.key)).aggregate([]).num_rows == len(rows):
+        if not self.key:
             return rows
-        return self._sums(rows) if self.add else self._newest(rows)
+        pieces = by_key(self.key, rows, row_bytes=ROW_BYTES)
+        return Spill(self._reduced(piece) for (piece,) in pieces).table()
+
+    def _reduced(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """These rows have few keys, but one key can have any number of rows."""
+        parts = list(slices(rows, row_bytes=ROW_BYTES))
+        if len(_folded(_distinct, (part.select(self.key) for part in parts))) == len(rows):
+            return rows
+        if self.add:
+            terms = ([*p.select(self.key), *map(_wide, p.select(self.add))] for p in parts)
+            sums = _folded(self._sums, map(_numbered, terms)).rename_columns([*self.key, *self.add])
+            return pyarrow.table(
+                [_narrow(sums[f.name], f) for f in rows.schema], schema=rows.schema
+            )
+        newest = _folded(self._newest, parts)
+        # Only now is it known which ties matter. Each of the newest rows also ties with itself.
+        tied = partial(matches, (*self.key, *self.order_by), rows=newest)
+        if sum(len(tied(part)) for part in parts) > len(newest):
+            for part in parts:
+                pairs = tied(part)
+                self._refuse_conflicts(part.take(pairs["stored"]), newest.take(pairs["new"]))
+        return newest
 
     def _sums(self, rows: pyarrow.Table) -> pyarrow.Table:
-        wide = [*(rows[name] for name in self.key), *(_wide(rows[name]) for name in self.add)]
-        numbered = _numbered(wide)
-        keys, terms = numbered.schema.names[: len(self.key)], numbered.schema.names[len(self.key) :]
-        sums = numbered.group_by(keys, use_threads=False).aggregate([(n, "sum") for n in terms])
-        found = [sums[name] for name in (*keys, *(f"{term}_sum" for term in terms))]
-        named = dict(zip((*self.key, *self.add), found, strict=True))
-        return pyarrow.table([_narrow(named[f.name], f) for f in rows.schema], schema=rows.schema)
+        keys, terms = rows.schema.names[: len(self.key)], rows.schema.names[len(self.key) :]
+        sums = rows.group_by(keys, use_threads=False).aggregate([(n, "sum") for n in terms])
+        return _numbered([*sums.select(keys), *(_wide(sums[f"{name}_sum"]) for name in terms)])
 
     def _newest(self, rows: pyarrow.Table) -> pyarrow.Table:
         ranked = _numbered([rows[name] for name in (*self.key, *self.order_by)])
         order = compute.sort_indices(ranked, [(name, "ascending") for name in ranked.schema.names])
-        ranked = ranked.take(order).append_column("at", _positions(len(rows)))
-        keys = ranked.schema.names[: len(self.key)]
-        last = ranked.take(ranked.group_by(keys).aggregate([("at", "max")])["at_max"])
-        tied = ranked.join(last, ranked.schema.names[:-1], join_type="inner", right_suffix="_last")
-        tied = tied.filter(compute.not_equal(tied["at"], tied["at_last"]))
-        self._refuse_conflicts(*(rows.take(order.take(tied[name])) for name in ("at", "at_last")))
-        return rows.take(order.take(last["at"]))
+        ranked = ranked.take(order).append_column("at", positions(len(rows)))
+        groups = ranked.group_by(ranked.schema.names[: len(self.key)], use_threads=False)
+        return rows.take(order.take(groups.aggregate([("at", "max")])["at_max"]))
 
     def _refuse_conflicts(self, some: pyarrow.Table, others: pyarrow.Table) -> None:
-        if some.equals(others):
+        unequal = [name for name in some.column_names if not some[name].equals(others[name])]
+        if not unequal:
             return
+        some, others = (each.select([*self.key, *unequal]) for each in (some, others))
         for ours, theirs in zip(_dicts(some), _dicts(others), strict=True):
             if repr(ours) != repr(theirs):  # NaN is not equal to itself
                 key = ", ".join(f"{name}={ours[name]!r}" for name in self.key)
@@ -173,58 +196,66 @@ class Mode:
                 tie = f"with the same {self.order_by[0]!r}" if self.order_by else tie
                 raise BadRowsError(f"the key {key} has different rows {tie}")
 
-    def matches(self, stored: pyarrow.Table, rows: pyarrow.Table) -> pyarrow.Table:
-        """Return the positions of rows with equal keys, in the columns "stored" and "new".
-
-        With `by`, each stored row of a group is paired with the number of that group instead.
-        """
-        old, new = (_numbered([each[n] for n in self.key or self.by]) for each in (stored, rows))
-        if self.by:
-            # A join never matches NULL, so the values are replaced with numbers.
-            known = [compute.unique(values) for values in new.columns]
-            old, new = (
-                _numbered(list(map(compute.index_in, each.columns, known)))
-                for each in (old.cast(new.schema), new)
-            )
-            new = new.group_by(new.schema.names).aggregate([])
-        keys = new.schema.names
-        old = old.cast(new.schema).append_column("stored", _positions(len(old)))
-        new = new.append_column("new", _positions(len(new)))
-        return old.join(new, keys, join_type="inner").select(["stored", "new"])
-
-    def merge(
-        self, stored: pyarrow.Table, rows: pyarrow.Table, pairs: pyarrow.Table
-    ) -> pyarrow.Table:
-        """Return the stored rows after applying their `matches`. Other columns stay as they are."""
-        if self.by:
-            return without(stored, pairs["stored"])
-        for name in self.order_by:
-            older = compute.less(rows[name].take(pairs["new"]), stored[name].take(pairs["stored"]))
-            pairs = pairs.filter(compute.invert(older.fill_null(False)))
-        untouched = without(stored, pairs["stored"])
+    def updated(self, old: pyarrow.Table, new: pyarrow.Table) -> pyarrow.Table:
+        """Apply each new row to the stored one at its position. Other columns stay as they are."""
         for name in self.delete:
-            pairs = pairs.filter(compute.invert(rows[name].take(pairs["new"])))
-        old, new = stored.take(pairs["stored"]), rows.take(pairs["new"])
+            old = old.filter(compute.invert(new[name]))
+        new = self.inserted(new)
         changed = {name: new[name] for name in new.schema.names}
         for name in self.add:
             ours, theirs = _wide(new[name]), _wide(old[name])
             total = compute.coalesce(compute.add(ours, theirs), ours, theirs)
-            changed[name] = _narrow(total, stored.schema.field(name))
-        columns = [changed.get(name, old[name]) for name in stored.schema.names]
-        updated = pyarrow.table(columns, schema=stored.schema)
-        return pyarrow.concat_tables([untouched, updated])
+            changed[name] = _narrow(total, old.schema.field(name))
+        columns = [changed.get(name, old[name]) for name in old.schema.names]
+        return pyarrow.table(columns, schema=old.schema)
 
-    def inserted(self, rows: pyarrow.Table, matched: pyarrow.ChunkedArray) -> pyarrow.Table:
-        """Return the rows to add after `merge`, given the "new" positions of all `matches`."""
-        rows = rows if self.by else without(rows, matched)
+    def inserted(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return the rows that do not delete, without that column."""
         for name in self.delete:
             rows = rows.filter(compute.invert(rows[name])).drop_columns(name)
         return rows
 
 
-def without(rows: pyarrow.Table, positions: pyarrow.ChunkedArray) -> pyarrow.Table:
+def matches(key: Sequence[str], stored: pyarrow.Table, rows: pyarrow.Table) -> pyarrow.Table:
+    """Return the positions of rows with equal keys, in the columns "stored" and "new"."""
+    old, new = (_numbered([each[name] for name in key]) for each in (stored, rows))
+    old = old.cast(new.schema)
+    if any(values.null_count for values in new.columns):
+        # A join never matches NULL, so the values are replaced with numbers.
+        known = [compute.unique(values) for values in new.columns]
+        old, new = (_numbered(list(map(compute.index_in, t.columns, known))) for t in (old, new))
+    keys = new.schema.names
+    old = old.append_column("stored", positions(len(old)))
+    new = new.append_column("new", positions(len(new)))
+    return old.join(new, keys, join_type="inner", use_threads=False).select(["stored", "new"])
+
+
+def distinct(keys: pyarrow.Table) -> pyarrow.Table:
+    """Return each row of a table of any size once."""
+    fewer = map_slices(_distinct, keys, row_bytes=ROW_BYTES)
+    pieces = by_key(keys.column_names, fewer, row_bytes=ROW_BYTES)
+    return Spill(_distinct(piece) for (piece,) in pieces).table()
+
+
+def _distinct(keys: pyarrow.Table) -> pyarrow.Table:
+    numbered = _numbered(keys.columns)
+    found = numbered.group_by(numbered.column_names, use_threads=False).aggregate([])
+    return pyarrow.table(found.columns, schema=keys.schema)
+
+
+def _folded(
+    reduce: Callable[[pyarrow.Table], pyarrow.Table], parts: Iterable[pyarrow.Table]
+) -> pyarrow.Table:
+    """Reduce each part together with the result so far, so that even floats add up in order."""
+    result: list[pyarrow.Table] = []
+    for part in parts:
+        result = [reduce(pyarrow.concat_tables([*result, part]))]
+    return result[0]
+
+
+def without(rows: pyarrow.Table, places: pyarrow.ChunkedArray) -> pyarrow.Table:
     """Return the rows that are not at these positions."""
-    return rows.filter(compute.invert(compute.is_in(_positions(len(rows)), positions)))
+    return rows.filter(compute.invert(compute.is_in(positions(len(rows)), places)))
 
 
 def _sum_type(kind: pyarrow.DataType) -> pyarrow.DataType | None:
@@ -238,7 +269,7 @@ def _sum_type(kind: pyarrow.DataType) -> pyarrow.DataType | None:
 def _wide(values: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
     """Arrow's sums wrap around silently, so exact numbers get room that no sum can exhaust."""
     if types.is_floating(values.type):
-        return values
+        return values.cast("float64")
     scale = values.type.scale if types.is_decimal(values.type) else 0
     return values.cast(pyarrow.decimal256(DECIMAL_DIGITS_MAX + 20, scale))
 
@@ -255,10 +286,6 @@ def _narrow(sums: pyarrow.ChunkedArray, field: pyarrow.Field) -> pyarrow.Chunked
 def _numbered(columns: Sequence[pyarrow.ChunkedArray]) -> pyarrow.Table:
     """Name columns by position. Users' names could clash with ours, or be taken for paths."""
     return pyarrow.table({f"c{number}": values for number, values in enumerate(columns)})
-
-
-def _positions(count: int) -> pyarrow.Array:
-    return compute.cumulative_sum(pyarrow.repeat(pyarrow.scalar(1, pyarrow.int64()), count), -1)
 
 
 def _dicts(rows: pyarrow.Table) -> Iterator[dict[str, object]]:

@@ -31,7 +31,7 @@ from lake_sink.columns import (
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableUnsuitable
 from lake_sink.ledger import Entry
 from lake_sink.table import Change, Table
-from lake_sink.tasks import TaskError, write_files, write_in_tasks
+from lake_sink.tasks import TaskError, write_in_tasks
 from windowlog.access.spark_batches import collected
 from windowlog.changes import BadChanges
 from windowlog.contracts import SinkContext
@@ -282,9 +282,10 @@ class Run:
             rows = collected(frame)
             checked = table.mode.collected(rows, columns)
             return Change(rows=checked if len(rows) else None, row_count=len(rows))
+        results: Sequence[tuple[Sequence[Any], int]]
         if in_driver or isinstance(frame, pyarrow.Table):
-            rows = conform(collected(frame), columns)
-            results = self.patiently(lambda: list(write_files(write, [rows])))
+            rows = collected(frame)
+            results = [(self.patiently(lambda: table.written(table.conformed(rows))), len(rows))]
         else:
             results = write_in_tasks(frame, write, columns)
         self._unsent = files = [file for some, _ in results for file in some]

@@ -21,17 +21,17 @@ from lake_sink.modes import Mode
 from lake_sink.sink import name_parts
 from lake_sink.table import Change, Table
 from lake_sink.tasks import marked_error
+from windowlog.access.pieces import slices
 from windowlog.access.spark import is_connect, session_setting
-from windowlog.access.spark_batches import consume_batches
-from windowlog.access.spark_casts import convertible, quoted
+from windowlog.access.spark_batches import collected
+from windowlog.access.spark_casts import quoted
+from windowlog.access.spark_frames import as_frame
 from windowlog.access.spark_versions import (
     spark_schema,
     stored_on_executors,
     to_arrow,
-    to_dataframe,
     to_nullable,
 )
-from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
 from windowlog.redaction import redacted
@@ -91,12 +91,10 @@ class SparkTable(Table):
         rows = self._spark.table(self._name).select(*map(quoted, names))
         if keys is not None:
             rows = spark_rows.with_any_key(rows, keys, self._frame(keys))
-        rows = convertible(rows)
-        schema = to_arrow(rows.limit(0)).schema
-        yield from consume_batches(rows, schema, lambda some: Spill(map(pyarrow.table, some)))
+        yield from filter(len, slices(collected(rows)))
 
     def _frame(self, rows: pyarrow.Table) -> Any:
-        return to_dataframe(self._spark, rows, to_nullable(spark_schema(rows.schema)))
+        return as_frame(self._spark, rows, to_nullable(spark_schema(rows.schema)))
 
     # ------------------------------------------------------------------------
     # Columns

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
 import pyarrow
 
+from lake_sink import parquet
 from lake_sink.columns import conform
 from lake_sink.ledger import Entry, ledger_key
 from lake_sink.modes import Mode
+from lake_sink.tasks import write_files
+from windowlog.access.pieces import slices
+from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
 from windowlog.wiring import Held
 
 # Writes rows that have the table's columns into new data files, and describes each file.
 FileWriter: TypeAlias = Callable[[pyarrow.Table], Sequence[Any]]
-# Stored rows are read in pieces of about this size, which bounds the driver's memory.
-PIECE_BYTES = 32 * 2**20
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,14 +126,7 @@ class Table(ABC):
         self, columns: pyarrow.Schema, keys: pyarrow.Table | None = None
     ) -> Iterator[pyarrow.Table]:
         """Like `read`, but in exactly these of the table's columns, and with few large pieces."""
-        waiting, size_bytes = [], 0
-        for rows in self.read(columns.names, keys):
-            waiting.append(conform(rows, columns))
-            if (size_bytes := size_bytes + waiting[-1].nbytes) >= PIECE_BYTES:
-                yield pyarrow.concat_tables(waiting)
-                waiting, size_bytes = [], 0
-        if waiting:
-            yield pyarrow.concat_tables(waiting)
+        return parquet.gathered(conform(rows, columns) for rows in self.read(columns.names, keys))
 
     @abstractmethod
     def create(self, columns: pyarrow.Schema) -> None:
@@ -147,6 +143,24 @@ class Table(ABC):
     @abstractmethod
     def file_writer(self) -> FileWriter | None:
         """Return a writer that also works in Spark's tasks, or None if `commit` must get rows."""
+
+    def written(self, pieces: Iterable[pyarrow.Table]) -> list[Any]:
+        """Write files in the driver. After a failure, those already written are deleted."""
+        write = self.file_writer()
+        assert write is not None
+        files: list[Any] = []
+        try:
+            for some, _ in write_files(write, pieces, Spill.add):
+                files += some
+        except Exception:
+            with suppress(Exception):
+                self.discard(files)
+            raise
+        return files
+
+    def conformed(self, rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
+        """Yield the rows in pieces that have the table's columns."""
+        return (conform(some, self.columns) for some in slices(rows))
 
     def staged(self, frame: Any, schema: pyarrow.Schema) -> Change:
         """Return the change for a DataFrame with these columns. Needs `writes_frames`."""

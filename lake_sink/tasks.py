@@ -15,16 +15,18 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from lake_sink.columns import BadRowsError, BadTypeError, conform
+from windowlog.access.pieces import slices
 from windowlog.access.shipping import shipped
 from windowlog.access.spark import without_jvm_logs
 from windowlog.access.spark_versions import with_offsets
+from windowlog.access.spill import Spill
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
     from lake_sink.table import FileWriter
 
-# Rows of this size in memory go into one data file. A task needs about twice as much memory.
+# Rows of this decoded size go into one data file. A task holds them, and the driver spills.
 FILE_BYTES = 256 * 2**20
 # Spark returns a task's error only as text.
 _FAILURE = re.compile(r"<lake_sink (type|rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
@@ -41,19 +43,17 @@ class TaskError(Exception):
 
 
 def write_files(
-    write: FileWriter, pieces: Iterable[pyarrow.Table]
+    write: FileWriter, pieces: Iterable[pyarrow.Table], keep: Callable[[Spill, pyarrow.Table], None]
 ) -> Iterator[tuple[Sequence[Any], int]]:
     """Join or split the pieces into files of a good size. Yield files with their row count."""
-    waiting: list[pyarrow.RecordBatch] = []
-    size_bytes = 0
-    for batch in (batch for piece in pieces for batch in piece.to_batches(100_000) if len(batch)):
-        waiting.append(batch)
-        size_bytes += batch.nbytes
-        if size_bytes >= FILE_BYTES:
-            yield write(pyarrow.Table.from_batches(waiting)), sum(map(len, waiting))
-            waiting, size_bytes = [], 0
-    if waiting:
-        yield write(pyarrow.Table.from_batches(waiting)), sum(map(len, waiting))
+    waiting = Spill()
+    for rows in (rows for piece in pieces for rows in slices(piece) if len(rows)):
+        keep(waiting, rows)
+        if waiting.size_bytes >= FILE_BYTES:
+            yield write(waiting.table()), waiting.row_count
+            waiting = Spill()
+    if waiting.row_count:
+        yield write(waiting.table()), waiting.row_count
 
 
 def write_in_tasks(
@@ -97,7 +97,7 @@ def _task(
         for batch in map(with_offsets, batches)
     )
     pieces = (_reporting(conform, rows, columns) for rows in tables)
-    for result in write_files(partial(_reporting, write), pieces):
+    for result in write_files(partial(_reporting, write), pieces, Spill.add_last):
         yield pyarrow.record_batch({"result": [pickle.dumps(result)]})
 
 

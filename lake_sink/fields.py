@@ -1,4 +1,4 @@
-"""Finds the columns of an Iceberg table in rows that have other names, types or fields.
+"""Finds the columns of a table in rows that have other names, types or fields.
 
 Iceberg identifies a field by its id, so that files stay valid when the table's columns change.
 This also runs in Spark's tasks.
@@ -87,6 +87,22 @@ class ById:
         keys = self._values(keys, _named("key", mapping)[1], kind.key_type)
         items = self._values(items, _named("value", mapping)[1], kind.item_type)
         return pyarrow.MapArray.from_arrays(lists.offsets, keys, items, mask=lists.is_null())
+
+
+class ByName(ById):
+    """The same rules for the files of a Delta table, whose fields have only names."""
+
+    def names(self, given: pyarrow.Schema, columns: pyarrow.Schema) -> list[str]:
+        """Return the names of the given columns that `table` needs."""
+        wanted = {name.lower() for name in columns.names}
+        return [name for name in given.names if name.lower() in wanted]
+
+    def _fields(
+        self, given: Any, arrays: Sequence[pyarrow.Array], count: int, wanted: Any, mapping: Any
+    ) -> list[pyarrow.Array]:
+        known = {each.name.lower(): values for each, values in zip(given, arrays, strict=True)}
+        absent = pyarrow.nulls(count)
+        return [self._values(known.get(f.name.lower(), absent), None, f.type) for f in wanted]
 
 
 def _identify(column: pyarrow.Field, mapping: Any) -> tuple[int | None, Any]:
