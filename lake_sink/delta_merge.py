@@ -1,4 +1,4 @@
-"""Has deltalake merge a window's rows into a table."""
+"""Has deltalake merge a window's rows into a table whose features merge.py does not know."""
 
 from __future__ import annotations
 

@@ -208,6 +208,9 @@ class _InBucket(io.RawIOBase):
         self._bucket, self._key, self._size = bucket, key, size
         self._at = 0
 
+    def readable(self) -> bool:
+        return True
+
     def seek(self, offset: int, whence: int = 0) -> int:
         self._at = offset + (0, self._at, self._size)[whence]
         return self._at

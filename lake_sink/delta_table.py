@@ -47,7 +47,7 @@ from lake_sink.modes import Mode
 from lake_sink.table import Change, FileWriter, Table
 from windowlog.access.object_store import ObjectPlace
 from windowlog.access.object_store_in_tasks import reason_of
-from windowlog.access.pieces import piece_bytes
+from windowlog.access.pieces import map_slices, piece_bytes, slices
 from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
@@ -457,17 +457,24 @@ class Delta(Table):
         assert self.columns is not None
         columns, mode = self.columns, self.mode.spelled_as_in(self.columns)
         assert change.rows is not None
-        merges = self.merges(change)
-        rows = change.rows if merges else fit_lengths(_with_nulls(change.rows, columns), columns)
+        rows, before = change.rows, self._file_uris(table)
+        merges = self.merges(change) and bool(before)
+        if not merges:
+            rows = map_slices(mode.inserted, rows) if self.merges(change) else rows
+            rows = fit_lengths(_with_nulls(rows, columns), columns)
         check_partition_values(rows, table.metadata().partition_columns)
-        before = self._file_uris(table)
         how = {**how, "writer_properties": _writer_properties(columns)}
         try:
             if merges:
                 merge = delta_merge.upsert if mode.key else delta_merge.replace_groups
                 merge(table, columns, rows, mode, how)
-            else:
-                write_deltalake(table, rows, mode=save_mode, **how)
+            elif len(rows):
+                # deltalake queues a number of batches, and holds a whole file.
+                parts = slices(rows, 1 + piece_bytes() // 16)
+                batches = (batch for part in parts for batch in part.to_batches())
+                source = pyarrow.Table.from_batches(batches)
+                size = 2 * piece_bytes()
+                write_deltalake(table, source, mode=save_mode, target_file_size=size, **how)
         except Exception as error:
             reason = reason_of(error, {})
             rules = expressions(columns, table.metadata().configuration)

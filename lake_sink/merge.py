@@ -95,7 +95,9 @@ def _unmatched(
             for name in mode.order_by:
                 older = compute.less(new[name].take(pairs["new"]), old[name].take(pairs["stored"]))
                 pairs = pairs.filter(compute.invert(older.fill_null(False)))
-            hits.add(new.take(pairs["new"]).append_column(_PLACE, old[_PLACE].take(pairs["stored"])))
+            hits.add(
+                new.take(pairs["new"]).append_column(_PLACE, old[_PLACE].take(pairs["stored"]))
+            )
         yield without(new, pyarrow.chunked_array(matched))
 
 

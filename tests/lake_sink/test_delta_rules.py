@@ -8,7 +8,7 @@ import pytest
 from deltalake import CommitProperties, DeltaTable, Transaction, write_deltalake
 from pyarrow import parquet
 
-from lake_sink import DeltaSink, overwrite
+from lake_sink import DeltaSink, overwrite, upsert
 from lake_sink.delta_table import Delta
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableUnsuitable
 from windowed import write_once
@@ -55,6 +55,24 @@ def test_lengths_hold_at_any_depth_and_only_trailing_spaces_are_cut(delta, optio
     delta.write(rows("left out", "é", "EUR  ", None)[1:], **options)
     found = [row[1] and (row[1]["free"], row[1]["codes"]) for row in delta.rows()]
     assert found == [("any text", [("k", ["é  "])]), ("any text", [("k", ["EUR"])]), None]
+
+
+@pytest.mark.parametrize("folder", ["a b", "50%25", "x+y=z", "Zürich"])
+def test_a_merge_removes_a_file_by_its_spelling_in_the_log(delta, folder):
+    rows = pyarrow.table({"id": [1, 2], "p": [folder] * 2})
+    write_deltalake(delta.url, rows, partition_by="p")
+    delta.write({"id": [1], "p": ["new"]}, **UPSERT)
+    [added], [removed] = actions(delta, "add", delta.version() - 1), actions(delta, "remove")
+    assert (removed["path"], removed["dataChange"]) == (added["path"], True)
+    assert delta.rows() == [(1, "new"), (2, folder)]
+
+
+def test_deletes_add_nothing_to_an_empty_table_with_a_constraint(delta):
+    delta.create(pyarrow.schema({"id": "int64"}))
+    constrain(delta, "id > 0")
+    for flags in ([True, True], [True, False]):
+        delta.write({"id": [0, 1], "gone": flags}, mode=upsert("id", delete="gone"))
+    assert delta.rows() == [(1,)]
 
 
 def test_a_char_key_matches_with_and_without_padding(delta):
