@@ -62,8 +62,9 @@ def test_a_merge_removes_a_file_by_its_spelling_in_the_log(delta, folder):
     rows = pyarrow.table({"id": [1, 2], "p": [folder] * 2})
     write_deltalake(delta.url, rows, partition_by="p")
     delta.write({"id": [1], "p": ["new"]}, **UPSERT)
-    [added], [removed] = actions(delta, "add", delta.version() - 1), actions(delta, "remove")
-    assert (removed["path"], removed["dataChange"]) == (added["path"], True)
+    added = [file["path"] for n in range(delta.version()) for file in actions(delta, "add", n)]
+    [removed] = actions(delta, "remove")
+    assert (removed["path"], removed["dataChange"]) == (added[-1], True)
     assert delta.rows() == [(1, "new"), (2, folder)]
 
 
