@@ -629,7 +629,7 @@ def _removal(file: StoredFile) -> RemoveAction:
         data_change=True,
         deletion_timestamp=int(time.time() * 1000),
         size=file.size,
-        partition_values=file.partition,
+        partition_values=dict(file.partition),
     )
 
 
