@@ -130,6 +130,7 @@ def with_keys(
     key = keys.column_names
 
     def matching(rows: pyarrow.Table, wanted: pyarrow.Table) -> Iterator[pyarrow.Table]:
+        """Compare by slices, because one key can have any number of rows."""
         for some in slices(rows, row_bytes=ROW_BYTES):
             if len(found := matches(key, some, wanted)["stored"]):
                 yield some.take(found)

@@ -36,6 +36,7 @@ def read(file: parquet.ParquetFile, names: Sequence[str] | None = None) -> Itera
     """Yield these columns, or all, in pieces."""
 
     def batches() -> Iterator[pyarrow.Table]:
+        """Size each batch by the one before it, and by the average of its row group."""
         for number in range(file.num_row_groups):
             group = file.metadata.row_group(number)
             usual = group.total_byte_size // max(1, group.num_rows)
