@@ -44,7 +44,8 @@ from lake_sink.errors import NeedsSpark, SharedWithSpark, TableUnavailable, Tabl
 from lake_sink.ledger import FOLDER, Entry
 from lake_sink.merge import merged
 from lake_sink.modes import Mode
-from lake_sink.table import Change, FileWriter, Table
+from lake_sink.table import Change, Table
+from lake_sink.tasks import FileWriter
 from windowlog.access.object_store import ObjectPlace
 from windowlog.access.object_store_in_tasks import reason_of
 from windowlog.access.pieces import map_slices, piece_bytes, slices

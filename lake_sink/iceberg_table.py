@@ -33,7 +33,8 @@ from lake_sink.iceberg_rows import StoredRows
 from lake_sink.iceberg_snapshots import NextSnapshot, needs_spark
 from lake_sink.ledger import KEY, Entry
 from lake_sink.modes import Mode
-from lake_sink.table import Change, FileWriter, Table
+from lake_sink.table import Change, Table
+from lake_sink.tasks import FileWriter
 from windowlog.access import object_store
 from windowlog.contracts import SinkContext
 from windowlog.conversion import inner_types

@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar
 
 import pyarrow
 
@@ -14,15 +14,12 @@ from lake_sink import parquet
 from lake_sink.columns import conform
 from lake_sink.ledger import Entry, ledger_key
 from lake_sink.modes import Mode
-from lake_sink.tasks import write_files
+from lake_sink.tasks import FileWriter, write_files
 from windowlog.access.pieces import slices
 from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
 from windowlog.wiring import Held
-
-# Writes rows that have the table's columns into new data files, and describes each file.
-FileWriter: TypeAlias = Callable[[pyarrow.Table], Sequence[Any]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import pickle
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 
@@ -24,8 +24,8 @@ from windowlog.access.spill import Spill
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from lake_sink.table import FileWriter
-
+# Writes rows that have the table's columns into new data files, and describes each file.
+FileWriter: TypeAlias = Callable[[pyarrow.Table], Sequence[Any]]
 # Rows of this decoded size go into one data file. A task holds them, and the driver spills.
 FILE_BYTES = 256 * 2**20
 # Spark returns a task's error only as text.
