@@ -215,11 +215,11 @@ class ChangeInput(Input):
         """Record the rows. Return None if they are not worth a window."""
         end, parts, records, size_bytes = planner.end, [], 0, 0
         for name, rows in planner.rows.tables.items():
-            if rows.spill.row_count:
-                recorded = self._opened.recorder.record(rows.spill.table())
+            if rows.row_count:
+                recorded = self._opened.recorder.record(rows.all())
                 parts.append(Part(_frame_name(name), {"rows": recorded}))
-                records += rows.spill.row_count
-                size_bytes += rows.spill.size_bytes
+                records += rows.row_count
+                size_bytes += rows.size_bytes
                 self._warn_transform(name, rows)
         moved_bytes = (end.lsn or 0) - (before.lsn or 0)
         has_moved = before.lsn is None or moved_bytes >= (1 if planner.is_cut else _IDLE_BYTES)

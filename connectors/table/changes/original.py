@@ -36,9 +36,11 @@ def original_of(
         return
     copier.use(table)
     server.copy_slot(held.slot, slot)
+    copier.may_disconnect = False
     try:
         yield Original(table.schema, key, partial(_rows, copier), changed)
     finally:
+        copier.may_disconnect = True
         # Behind a pooler, the server's session outlives the connection.
         for what, statement in server.removals(slot, None).items():
             server.execute(f"drop {what}", statement)
@@ -64,11 +66,12 @@ def _changed(
     def read(connection: sql.Connection) -> Spill:
         if server.slot(connection, slot) is None:
             raise server.refused("the connection was lost meanwhile", "Run the command again.")
-        rows = TableRows(keys, copier)
+        spill = Spill()
+        rows = TableRows(keys, copier, spill)
         window = WindowRows({"keys": rows}, held.lsn or 0, 0, bytes_left=2**63)
         messages = window.counted(peek(connection, slot, held.publication, up_to, None))
         window.take(parsed(messages), lambda _: True, connection)
         window.flush()
-        return rows.spill
+        return spill
 
     return iter(server.ask_slot(f"read slot {slot}", read))

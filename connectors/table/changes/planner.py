@@ -19,6 +19,7 @@ from connectors.table.changes.position import Copying, Followed, Position
 from connectors.table.changes.rows import TableRows, WindowRows
 from connectors.table.changes.server import Server, peek
 from connectors.table.settings import Settings
+from windowlog.access.spill import Spill
 
 # The server decodes this many messages before it sends the first.
 _MESSAGES_MAX = 200_000
@@ -47,7 +48,8 @@ class Planner:
 
     def _no_rows(self) -> WindowRows:
         start = self._start
-        tables = {name: TableRows(start.tables[name], each) for name, each in self._copiers.items()}
+        spill = Spill()
+        tables = {n: TableRows(start.tables[n], each, spill) for n, each in self._copiers.items()}
         return WindowRows(tables, start.lsn or 0, start.sequence, self._limits.max_bytes)
 
     @property
@@ -78,10 +80,13 @@ class Planner:
             return
         # In a preview, the slot may begin with messages that have been read.
         is_at_start = slot.confirmed_lsn == start.lsn
-        limit = min(self._limits.max_rows, _MESSAGES_MAX) if is_at_start else None
+        # Otherwise the server would decode a whole backlog of wide rows for each window.
+        enough = 2 * self._server.filling_count or _MESSAGES_MAX
+        limit = min(self._limits.max_rows, _MESSAGES_MAX, enough) if is_at_start else None
         messages = rows.counted(peek(connection, start.slot, start.publication, up_to, limit))
         has_all = rows.take(parsed(messages), is_visible, connection)
         rows.flush()
+        self._server.filling_count = rows.message_count if rows.bytes_left <= 0 else 0
         # A slot that was moved just before the peek would have left changes out, without an error.
         self._server.check_slot(connection, start.slot, start.lsn)
         self.is_cut = not has_all or (limit is not None and rows.message_count >= limit)
@@ -95,10 +100,10 @@ class Planner:
             if row_count >= self._limits.max_rows or size_bytes >= self._limits.max_bytes // 2:
                 return
             if self._tables[name].copying is not None and (not waits or self._may_copy(name)):
-                before = rows.spill.row_count, rows.spill.size_bytes
+                before = rows.row_count, rows.size_bytes
                 self._tables[name] = self._copy(rows, self._tables[name])
-                row_count += rows.spill.row_count - before[0]
-                size_bytes += rows.spill.size_bytes - before[1]
+                row_count += rows.row_count - before[0]
+                size_bytes += rows.size_bytes - before[1]
 
     def _may_copy(self, name: str) -> bool:
         table = self._tables[name]

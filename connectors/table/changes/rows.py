@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Any
 
 import pyarrow
@@ -13,6 +14,7 @@ from connectors.table.changes.pgoutput import UNCHANGED, Begin, Change, Commit, 
 from connectors.table.changes.position import Followed
 from connectors.table.databases.base import INSTANT, Column
 from connectors.table.databases.postgresql import decoded
+from windowlog.access.pieces import slices
 from windowlog.access.spill import Spill
 from windowlog.changes import with_change_columns
 
@@ -21,15 +23,18 @@ _PENDING_VALUES, _PENDING_BYTES = 200_000, 8 * 2**20
 
 
 class TableRows:
-    """The rows of one table's frame.
+    """The rows of one table's frame. A window's tables share one `spill`, and so one budget.
 
     Attributes:
         unchanged: The columns of which some row lacks a value.
     """
 
-    def __init__(self, table: Followed, copier: Copier) -> None:
+    def __init__(self, table: Followed, copier: Copier, spill: Spill) -> None:
         assert table.definition is not None
-        self.table, self.copier, self.spill = table, copier, Spill()
+        self.table, self.copier, self._spill = table, copier, spill
+        self.row_count = self.size_bytes = 0
+        # For each of this table's pieces, how many rows precede it in the spill.
+        self._starts: set[int] = set()
         self.names: list[str] = table.schema.names
         self.key_at = [self.names.index(name) for name in table.definition.key]
         self.unchanged: set[str] = set()
@@ -49,8 +54,21 @@ class TableRows:
         """Append rows that were read from the table at this time."""
         self.flush()
         same = "copy", position, pyarrow.scalar(time_us, INSTANT)
-        more = (pyarrow.repeat(value, len(rows)) for value in same)
-        self.spill.add_last(with_change_columns(rows, self._key, *more, None))
+        for some in slices(rows):
+            more = (pyarrow.repeat(value, len(some)) for value in same)
+            self._keep(with_change_columns(some, self._key, *more, None))
+
+    def _keep(self, rows: pyarrow.Table) -> None:
+        self._starts.add(self._spill.row_count)
+        self._spill.add(rows)
+        self.row_count += len(rows)
+        self.size_bytes += rows.nbytes
+
+    def all(self) -> pyarrow.Table:
+        """Return the flushed rows, of which there must be some."""
+        pieces = self._spill.tables()
+        placed = zip(accumulate(map(len, pieces), initial=0), pieces, strict=False)
+        return pyarrow.concat_tables(rows for start, rows in placed if start in self._starts)
 
     def flush(self) -> None:
         """Convert the pending changes to Arrow."""
@@ -60,7 +78,7 @@ class TableRows:
             texts = zip(*values, strict=True)
             arrays = list(map(self._array, self.table.schema, texts))
             rows = pyarrow.table(arrays, schema=self.table.schema)
-            self.spill.add(with_change_columns(rows, self._key, *more))
+            self._keep(with_change_columns(rows, self._key, *more))
 
     def _array(self, field: pyarrow.Field, texts: Sequence[str | None]) -> pyarrow.Array:
         try:
@@ -166,6 +184,7 @@ class WindowRows:
                 # A later change deletes or moves it. Until then, the sink may lack it.
                 self.unsettled.add(name)
                 return
+            self._pending_bytes += sum(map(len, filter(None, new)))
         self._emit(rows, new or old or [None] * len(rows.names), operation)
 
     def _emit(self, rows: TableRows, values: Values, operation: str) -> None:

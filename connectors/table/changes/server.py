@@ -49,14 +49,16 @@ _PUBLICATION = sql.text("SELECT true FROM pg_publication WHERE pubname = :name")
 _CLOCK = sql.text("SELECT extract(epoch FROM clock_timestamp()) * 1000000")
 _NEW_XID = sql.text("SELECT pg_current_xact_id()::text")
 _OLDEST_XID = sql.text("SELECT pg_snapshot_xmin(pg_current_snapshot())::text")
+# FETCH counts rows. A NULL follows a message for each 2 KiB of it, so that it also limits bytes.
 _PEEK = (
-    "DECLARE changes CURSOR FOR SELECT data FROM pg_logical_slot_peek_binary_changes("
-    "'{slot}', '{end}', {limit}, 'proto_version', '1', 'publication_names', '{publication}')"
+    "DECLARE changes NO SCROLL CURSOR FOR SELECT CASE n WHEN 0 THEN data END FROM (SELECT data,"
+    " generate_series(0, length(data) / 2048) AS n FROM pg_logical_slot_peek_binary_changes("
+    "'{slot}', '{end}', {limit}, 'proto_version', '1', 'publication_names', '{publication}')) AS m"
 )
+_FETCH = "FETCH 5000 FROM changes"
 _IN_USE = Trouble(True, "Stop the other program that reads this slot, or raise lock_wait_s.")
 _STILL_OPEN = Trouble(True, "Run again when it has ended, or raise lock_wait_s.")
 _NO_FREE_SLOT = Trouble(False, "Drop a slot that nobody reads, or raise max_replication_slots.")
-_FIRST_FETCH, _FETCH_MAX, _FETCH_BYTES = 100, 20_000, 4 * 2**20
 _VERSION_MIN = 14
 _XIDS = 2**32
 _POLL_S = 0.01
@@ -75,11 +77,13 @@ class Server(Link):
 
     Attributes:
         role: The user, as SQL. It is known after the first request, and so is the `version`.
+        filling_count: How many messages filled the last window, or 0 if it had room for more.
     """
 
     def __init__(self, engine: sql.Engine, wait_s: float) -> None:
         super().__init__(engine, wait_s, self._check)
         self.role, self.version = "", 0
+        self.filling_count = 0
         self._grant: Callable[[], str] | None = None
 
     def _check(self, connection: sql.Connection) -> None:
@@ -317,9 +321,6 @@ def peek(
     """Yield the messages up to `lsn`, or up to the first commit after `limit` of them."""
     names = {"slot": slot, "publication": publication}
     connection.exec_driver_sql(_PEEK.format(end=lsn_text(lsn), limit=limit or "NULL", **names))
-    count = _FIRST_FETCH
     rows: Any
-    while rows := connection.exec_driver_sql(f"FETCH {count} FROM changes").scalars().all():
-        yield from map(bytes, rows)
-        fitting = _FETCH_BYTES * len(rows) // sum(map(len, rows))
-        count = max(1, min(fitting, count * 8, _FETCH_MAX))
+    while rows := connection.exec_driver_sql(_FETCH).scalars().all():
+        yield from map(bytes, filter(None, rows))

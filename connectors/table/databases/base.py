@@ -7,9 +7,11 @@ import operator
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from itertools import chain
 from typing import Any, TypeVar
 
 import pyarrow
@@ -19,6 +21,8 @@ import sqlalchemy as sql
 from connectors.table.errors import NullInOrder, OrderUnsuitable, ValueUnsupported
 from connectors.table.link import Link
 from connectors.table.settings import Limit, Settings, Value
+from windowlog.access.pieces import slices
+from windowlog.access.spill import Spill
 from windowlog.errors import BadArgument, Choice
 
 TEXT = pyarrow.string()
@@ -29,6 +33,10 @@ DECIMAL_DIGITS_MAX = 38
 # A window is fetched in several statements. The first is small, to learn the width of the rows.
 _FIRST_ROWS = 1000
 _STATEMENT_BYTES = 16 * 2**20
+# A statement's rows are converted to Arrow in pieces of about this size.
+PIECE_BYTES = 2**21
+# The width of rows is unknown until the driver has returned them, so it is asked for few.
+ROWS_AT_ONCE = 32
 # SQLite refuses an expression that is more than 1,000 levels deep.
 _DELETED_AT_ONCE = 200
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
@@ -75,6 +83,27 @@ class Transactions:
     passed: dict[str, str] = field(default_factory=dict)
 
 
+class Enough(Exception):
+    """Ends a statement whose rows are wider than expected. The link then drops its connection."""
+
+
+@dataclass(slots=True)
+class Fetched:
+    """The first rows of a statement, up to the piece that exceeds `bytes_left`."""
+
+    bytes_left: int
+    may_disconnect: bool
+    pieces: list[pyarrow.Table] = field(default_factory=list)
+
+    def add(self, rows: pyarrow.Table) -> None:
+        """Keep the next rows if they are wanted. Otherwise raise Enough, or discard them."""
+        if self.bytes_left >= 0:
+            self.pieces.append(rows)
+            self.bytes_left -= rows.nbytes
+        elif self.may_disconnect and len(rows):
+            raise Enough
+
+
 class Source(ABC):
     """A table or query in one database. Its columns are looked up again after each window.
 
@@ -84,6 +113,7 @@ class Source(ABC):
         has_null_keys: A column of the primary key can be NULL.
         may_round: `fetch` may round the values of a column whose type changes during a run.
         reads_ahead: Another thread may use the connection while the sinks work.
+        may_disconnect: The session has nothing that a new one would lack.
         quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
         setters: The SQL by which the database sets the cursor, or "" if the catalog shows none.
         reuses_ids: A new row can get the cursor of a deleted last row.
@@ -94,6 +124,7 @@ class Source(ABC):
     has_null_keys = False
     may_round = True
     reads_ahead = False
+    may_disconnect = True
     quotes: bool | None = True
 
     def __init__(self, engine: sql.Engine, settings: Settings) -> None:
@@ -108,6 +139,7 @@ class Source(ABC):
         self.link = Link(engine, settings.lock_wait_s, self.set_up)
         self.setters = ""
         self.reuses_ids = False
+        self._row_bytes = 1
         self._columns: dict[str, Column] = {}
         self._unlisted: list[str] = []
         self._order: list[str] = []
@@ -169,10 +201,28 @@ class Source(ABC):
         return sql.bindparam(None, parsed(column.type, value), type_=sql.types.NullType())
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
-    ) -> pyarrow.Table:
-        """Run a statement that selects these columns."""
-        rows = connection.execute(select).all()
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+    ) -> None:
+        """Run a statement that selects these columns, and add its rows in at least one piece."""
+        with self.streamed(connection, select) as result:
+            rows: list[Any] = []
+            size_bytes = 0
+            for some in result.partitions(ROWS_AT_ONCE):
+                rows += some
+                size_bytes += sum(map(operator.length_hint, chain.from_iterable(some)))
+                if size_bytes + 8 * len(rows) * len(columns) >= PIECE_BYTES:
+                    into.add(self._table(rows, columns))
+                    rows = []
+                    size_bytes = 0
+        into.add(self._table(rows, columns))
+
+    def streamed(self, connection: sql.Connection, select: Select) -> AbstractContextManager[Any]:
+        """Return a result whose rows the driver fetches on demand, if it can."""
+        # A cursor in the server needs a transaction.
+        streams = getattr(connection.connection.driver_connection, "autocommit", None) is not True
+        return connection.execute(select, execution_options={"stream_results": streams})
+
+    def _table(self, rows: Sequence[Any], columns: Sequence[Column]) -> pyarrow.Table:
         by_column = zip(*rows, strict=True) if rows else [()] * len(columns)
         arrays = []
         for column, values in zip(columns, by_column, strict=True):
@@ -342,14 +392,27 @@ class Source(ABC):
 
         return self.link.run(f"read {self.settings.source}", attempt)
 
-    def _rows(self, limits: Sequence[Limit], count: int, *, last: bool = False) -> pyarrow.Table:
-        """Return the first rows within the limits, or the cursor and key of the last ones."""
+    def _rows(
+        self, limits: Sequence[Limit], count: int, bytes_max: int = 2**62, *, last: bool = False
+    ) -> pyarrow.Table:
+        """Return the first rows within the limits, or the cursor and key of the last ones.
+
+        Fetching stops soon after `bytes_max`.
+        """
         columns = [self.columns[name] for name in (self.order if last else self.columns)]
         order = [self.column(name).desc() if last else self.column(name) for name in self.order]
         # Unique labels keep ORDER BY on the table's columns, not on their casts.
         labelled = (self.selected(each).label(f"value_{at}") for at, each in enumerate(columns))
         select = sql.select(*labelled).where(*self._where(limits)).order_by(*order).limit(count)
-        rows = self._read(lambda connection: self.fetch(connection, select, columns))
+        pieces: list[pyarrow.Table] = []
+
+        def attempt(connection: sql.Connection) -> None:
+            pieces.clear()
+            self.fetch(connection, select, columns, Fetched(bytes_max, self.may_disconnect, pieces))
+
+        with suppress(Enough):
+            self._read(attempt)
+        rows = pyarrow.concat_tables(pieces)
         for name in self.order:
             if rows[name].null_count:
                 raise self._null(name)
@@ -393,26 +456,28 @@ class Source(ABC):
         return rows
 
     def _window(self, start: Sequence[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
-        pieces: list[pyarrow.Table] = []
-        rows_left, bytes_left = self.settings.max_rows, self.settings.max_bytes
-        count = min(_FIRST_ROWS, rows_left)
-        while count > 0 and (rows := self._rows([*start, *ends], count)):
-            width = max(1, -(-rows.nbytes // len(rows)))
-            if rows.nbytes > bytes_left and (pieces or len(rows) > 1):
-                count = max(bytes_left // width, 0 if pieces else 1)
-                continue
+        kept = Spill()
+        max_rows, max_bytes = self.settings.max_rows, self.settings.max_bytes
+        rows_left = min(_FIRST_ROWS, max_rows)
+        while rows_left and (bytes_left := max_bytes - kept.size_bytes) > max_bytes // 8:
+            # Without the margins, slightly wider rows would have to be fetched twice.
+            fitting = min(_STATEMENT_BYTES, bytes_left * 9 // 10) // self._row_bytes
+            bytes_max = min(2 * _STATEMENT_BYTES, bytes_left)
+            count = min(rows_left, max(1, fitting))
+            if not (found := self._rows([*start, *ends], count, bytes_max)):
+                break
+            self._row_bytes = max(1, -(-found.nbytes // len(found)))
+            rows = next(slices(found, bytes_left))
+            if rows.nbytes > bytes_left and kept.row_count:
+                break
             last = self.position_of(rows)
             self._check_cut(last, start)
-            pieces.append(rows)
-            if len(rows) < count:
+            kept.add(rows)
+            if len(found) < count and found.nbytes <= bytes_max:
                 break
             start = [Limit(">", last)]
-            rows_left, bytes_left = rows_left - len(rows), bytes_left - rows.nbytes
-            # Without the margin, slightly wider rows would have to be fetched twice.
-            fitting = min(_STATEMENT_BYTES, bytes_left * 9 // 10) // width
-            is_full = bytes_left < self.settings.max_bytes // 8
-            count = 0 if is_full else min(rows_left, max(1, fitting))
-        return pyarrow.concat_tables(pieces) if pieces else None
+            rows_left = max_rows - kept.row_count
+        return kept.table() if kept.row_count else None
 
     def _follow_columns(self, connection: sql.Connection) -> bool:
         """Take on new columns and return whether there are any. Refuse a type that has changed."""

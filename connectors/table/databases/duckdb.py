@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pyarrow
-import pyarrow.compute
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
@@ -19,6 +19,7 @@ from connectors.table.databases.base import (
     TEXT,
     Column,
     Expression,
+    Fetched,
     Select,
     Source,
     schema_of,
@@ -91,14 +92,27 @@ class DuckDb(Source):
         return sql.cast(sql.bindparam(None, plain, _Native("")), _Native(column.native))
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
-    ) -> pyarrow.Table:
-        """Take DuckDB's Arrow table."""
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+    ) -> None:
+        """Measure the rows first, because DuckDB sorts all that are selected in this process."""
+        sizes: list[Expression] = [
+            sql.func.octet_length(self.column(each.name))
+            if arrow.is_binary(each.type)
+            else sql.func.strlen(sql.cast(self.column(each.name), _Native("VARCHAR")))
+            for each in columns
+            if not (arrow.is_primitive(each.type) or arrow.is_decimal(each.type))
+        ]
+        if sizes:
+            size = sql.func.list_sum(sql.func.list_value(0, *sizes)).cast(_Native("BIGINT"))
+            found = _execute(connection, select.with_only_columns(size)).to_arrow_table()
+            is_over = compute.greater(compute.cumulative_sum(found[0]), into.bytes_left)
+            if (at := compute.index(is_over, value=True).as_py()) >= 0:
+                select = select.limit(at + 1)
         rows = _execute(connection, select).to_arrow_table()
         for column, values in zip(columns, rows.columns, strict=True):
             if not all(map(_has_real_times, values.chunks)):
                 raise self.unsupported(column, "it is infinite, or not in the years 1 to 9999")
-        return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
+        into.add(rows.rename_columns([each.name for each in columns]).cast(schema_of(columns)))
 
     def close(self) -> None:
         """Also delete the doublewrite file if it is no longer needed."""
@@ -132,7 +146,7 @@ def _has_real_times(values: pyarrow.Array) -> bool:
     if arrow.is_date(values.type) or arrow.is_timestamp(values.type):
         plain = pyarrow.timestamp(values.type.unit) if arrow.is_timestamp(values.type) else None
         try:
-            pyarrow.compute.min_max(values.view(plain) if plain else values).as_py()
+            compute.min_max(values.view(plain) if plain else values).as_py()
         except (OverflowError, ValueError):
             return False
     return True

@@ -15,6 +15,7 @@ import sqlalchemy as sql
 from connectors.table.databases.base import (
     INSTANT,
     LOCAL_TIME,
+    ROWS_AT_ONCE,
     TEXT,
     Column,
     Expression,
@@ -50,9 +51,11 @@ class Generic(Source):
             found = sql.inspect(connection).get_columns(name, schema or None)
             columns = {each["name"]: _declared(each["name"], each["type"]) for each in found}
             return [columns[self._spelled(each, columns)] for each in names or columns]
-        result = connection.execute(self.select(names).limit(_SAMPLE_ROWS))
-        labels, rows = list(result.keys()), result.all()
-        return list(map(_inferred, labels, zip(*rows, strict=True)))
+        first: dict[int, Any] = {}
+        with self.streamed(connection, self.select(names).limit(_SAMPLE_ROWS)) as result:
+            for row in result.yield_per(ROWS_AT_ONCE):
+                first |= {at: value for at, value in enumerate(row) if first.get(at) is None}
+            return list(map(_inferred, result.keys(), first.values()))
 
     def bound(self, column: Column, value: Value) -> Expression:
         """Pass a decimal as a number, even if it arrives as text."""
@@ -88,8 +91,7 @@ def _declared(name: str, declared: Any) -> Column:
     return Column(name, INSTANT if is_instant else _TYPES.get(python, TEXT))
 
 
-def _inferred(name: str, values: Sequence[Any]) -> Column:
-    first = next((value for value in values if value is not None), "")
+def _inferred(name: str, first: Any) -> Column:
     is_instant = isinstance(first, datetime) and first.tzinfo is not None
     kind = INSTANT if is_instant else _TYPES.get(type(first), TEXT)
     return Column(name, kind, type(first).__name__)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -15,6 +16,7 @@ from connectors.table.databases.base import (
     TEXT,
     Column,
     Expression,
+    Select,
     Source,
     decimal_or_text,
     parsed,
@@ -131,6 +133,16 @@ class MySql(Source):
             value = parsed(pyarrow.decimal128(1), value)
             return sql.bindparam(None, value, type_=sql.types.NullType())
         return super().bound(column, value)
+
+    @contextmanager
+    def streamed(self, connection: sql.Connection, select: Select) -> Iterator[Any]:
+        """After an error the link disconnects, so the driver need not read the remaining rows."""
+        with super().streamed(connection, select) as result:
+            unread = result.cursor._result
+            try:
+                yield result
+            finally:
+                unread.unbuffered_active = False
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Name a zero date, which the driver returns as text."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import io
 import operator
 import re
 import selectors
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pyarrow
@@ -20,9 +21,11 @@ from connectors.table.databases import postgresql_catalog as catalog
 from connectors.table.databases.base import (
     INSTANT,
     LOCAL_TIME,
+    PIECE_BYTES,
     TEXT,
     Column,
     Expression,
+    Fetched,
     Select,
     Source,
     Transactions,
@@ -60,9 +63,9 @@ _SET_BACK = sql.text(
 )
 # Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
 _FIRST_LINE = b"-\n"
-_PIECE_BYTES = 2**21
 _ELEMENT = re.compile(r'"((?:[^"\\]|\\.)*)"|([^,]+)', re.DOTALL)
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_Parse = Callable[[bytearray], None]
 _SIGNS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
 
 
@@ -177,18 +180,25 @@ class PostgreSql(Source):
         return found
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
-    ) -> pyarrow.Table:
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+    ) -> None:
         """Have the server send CSV, and let Arrow parse it."""
         compiled = select.compile(connection)
         statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
         driver: Any = connection.connection.driver_connection
         copy = _copy_psycopg2 if connection.dialect.driver == "psycopg2" else _copy_psycopg
-        # The server is the slowest part, so it must not wait while a piece is parsed.
+        parsing: list[Future[pyarrow.Table]] = []
+
+        def parse(piece: bytearray) -> None:
+            # The server is the slowest part, so it must not wait while a piece is parsed.
+            parsing.append(parser.submit(self._parse, memoryview(piece), columns))
+            if len(parsing) > 2:
+                into.add(parsing.pop(0).result())
+
         with ThreadPool(1) as parser:
-            pieces = copy(driver, statement, compiled.params)
-            tables = [parser.submit(self._parse, memoryview(each), columns) for each in pieces]
-        return pyarrow.concat_tables(each.result() for each in tables)
+            copy(driver, statement, compiled.params, parse)
+        for each in parsing:
+            into.add(each.result())
 
     def _parse(self, data: memoryview, columns: Sequence[Column]) -> pyarrow.Table:
         if len(data) == len(_FIRST_LINE):
@@ -222,8 +232,8 @@ class _Untyped(sql.types.UserDefinedType[str]):
     cache_ok = True
 
 
-def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
-    """Yield pieces of whole rows. psycopg's own loop costs several times as much for each row."""
+def _copy_psycopg(driver: Any, statement: str, values: object, parse: _Parse) -> None:
+    """Pass on pieces of whole rows. psycopg's own loop costs several times as much per row."""
     import psycopg
 
     line = driver.pgconn
@@ -239,8 +249,8 @@ def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytea
                 size, row = take(1)
             if size < 0:
                 result = line.get_result()
-            elif len(piece) >= _PIECE_BYTES:
-                yield piece
+            elif len(piece) >= PIECE_BYTES:
+                parse(piece)
                 piece = bytearray(_FIRST_LINE)
             else:
                 socket.select()
@@ -250,14 +260,22 @@ def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytea
         raise error if error.sqlstate else psycopg.OperationalError(str(error))
     while line.get_result() is not None:
         pass
-    yield piece
+    parse(piece)
 
 
-def _copy_psycopg2(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
-    file = io.BytesIO()
+def _copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -> None:
+    piece = bytearray(_FIRST_LINE)
+
+    def write(row: bytes) -> None:
+        nonlocal piece
+        piece += row
+        if len(piece) >= PIECE_BYTES:
+            parse(piece)
+            piece = bytearray(_FIRST_LINE)
+
     with driver.cursor() as cursor:
-        cursor.copy_expert(cursor.mogrify(statement, values), file)
-    yield bytearray(_FIRST_LINE) + file.getbuffer()
+        cursor.copy_expert(cursor.mogrify(statement, values), SimpleNamespace(write=write))
+    parse(piece)
 
 
 def _precision_and_scale(cursor: Any, at: int) -> tuple[int | None, int | None]:

@@ -12,7 +12,7 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import TEXT, Column, Select, Source, is_computed
+from connectors.table.databases.base import TEXT, Column, Fetched, Select, Source, is_computed
 from connectors.table.settings import Value
 from windowlog.errors import BadArgument
 
@@ -130,11 +130,11 @@ class Sqlite(Source):
             )
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
-    ) -> pyarrow.Table:
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+    ) -> None:
         """Name the column of a text that the driver cannot decode."""
         try:
-            return super().fetch(connection, select, columns)
+            super().fetch(connection, select, columns, into)
         except sql.exc.OperationalError as error:
             if found := _NOT_UTF8.match(str(error.orig)):
                 reason = "it is not UTF-8, and can only be read with a cast to BLOB"

@@ -10,6 +10,8 @@ import psycopg
 import pytest
 
 from connectors import TableInput
+from connectors.table.databases import by_url
+from connectors.table.databases.base import Fetched
 from connectors.table.errors import (
     NullInOrder,
     OrderUnsuitable,
@@ -240,3 +242,25 @@ def test_a_wait_for_a_locked_table_is_told(postgresql_url, tmp_path, monkeypatch
         copy.run()
     assert copy.rows == [{"id": 1}]
     assert told[0].endswith("another session holds a lock).")
+
+
+@pytest.mark.parametrize("driver", ["own", "other"])
+def test_fetching_stops_at_the_budget_when_rows_get_wider(url, tmp_path, monkeypatch, driver):
+    ask(url, ORDERS, "INSERT INTO orders VALUES " + ", ".join(f"({n}, 1, '')" for n in range(2200)))
+    ask(url, f"UPDATE orders SET state = '{'x' * 20_000}' WHERE id >= 1200")
+    if driver == "other":
+        url = url.replace("postgresql:", "postgresql+psycopg2:")
+        monkeypatch.delitem(by_url._BY_DRIVER, "pymysql")
+    add, statements = Fetched.add, []
+
+    def measured(fetched, rows):
+        statements.extend([] if fetched.pieces else [0])
+        statements[-1] += rows.nbytes
+        add(fetched, rows)
+
+    monkeypatch.setattr(Fetched, "add", measured)
+    rows = Copy(url, tmp_path, max_bytes_per_window=4_000_000).run()
+    assert ids(rows) == list(range(2200))
+    assert [len(row["state"]) for row in rows] == [0] * 1200 + [20_000] * 1000
+    assert max(statements) < 12_000_000
+    assert sum(statements) < 50_000_000
