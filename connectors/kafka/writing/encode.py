@@ -14,6 +14,7 @@ from pyarrow import types
 
 from connectors.kafka.registry.avro_schemas import id_header
 from connectors.kafka.writing.producers import Record
+from windowlog.access.pieces import piece_bytes, slices
 from windowlog.access.spill import Spill
 
 # For "key" and "value", the function that encodes a column. Without one it is sent as it is.
@@ -24,9 +25,9 @@ METADATA = ("key", "headers", "topic", "partition", "timestamp")
 _ONLY_METADATA = {*METADATA} - {"topic"}
 # The columns in which KafkaInput and FileInput say where a value came from.
 _KAFKA_ORIGIN, _FILE_ORIGIN = {"topic", "offset", "timestamptype"}, {"path", "offset"}
-# Records become Python objects in pieces of at most this size. Each is acknowledged before the
+# Records become Python objects in pieces of at most so many. Each is acknowledged before the
 # next is sent, which bounds the clients' memory. librdkafka's queue holds 100,000.
-PIECE_RECORDS, PIECE_BYTES = 50_000, 16 * 2**20
+PIECE_RECORDS = 50_000
 # What a batch of one record takes besides key, value and headers, and what each header adds.
 _FRAMING_BYTES, _HEADER_BYTES = 82, 10
 
@@ -183,7 +184,7 @@ class Encoder:
                 self._measure(piece, records)
                 both = [*waiting, piece]
                 count, size_bytes = sum(map(len, both)), sum(each.nbytes for each in both)
-                if waiting and (count > PIECE_RECORDS or size_bytes > PIECE_BYTES):
+                if waiting and (count > PIECE_RECORDS or size_bytes > piece_bytes()):
                     records.pieces.add(pyarrow.Table.from_batches(waiting))
                     waiting = []
                 waiting.append(piece)
@@ -253,11 +254,12 @@ def _misfit(role: str, kind: pyarrow.DataType) -> str | None:
 
 
 def _sliced(rows: pyarrow.RecordBatch) -> Iterator[pyarrow.RecordBatch]:
-    count = max(1, min(PIECE_RECORDS, len(rows) * PIECE_BYTES // (rows.nbytes or 1)))
-    for start in range(0, len(rows), count):
-        # A slice of a nested column still has all the items of the others, and a copy has not.
-        positions = range(start, min(start + count, len(rows)))
-        yield rows if len(positions) == len(rows) else rows.take(pyarrow.array(positions))
+    # Encoding makes many copies, and JSON repeats the names in each row.
+    name_bytes = sum(map(len, rows.schema.names))
+    for some in slices(pyarrow.table(rows), piece_bytes() // 4, row_bytes=name_bytes):
+        for part in filter(len, some.to_batches(PIECE_RECORDS)):
+            # A slice of a nested column still has all the items of the others, and a copy has not.
+            yield rows if len(part) == len(rows) else part.take(pyarrow.array(range(len(part))))
 
 
 def _cast(role: str, values: pyarrow.Array) -> pyarrow.Array:
