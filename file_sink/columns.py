@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 import pyarrow
@@ -23,6 +24,7 @@ from file_sink.publishing import data_files
 from file_sink.settings import ANY, COUNTED, FAIL, WARN, other_lines
 from file_sink.spark_types import becomes_text, has_nanoseconds, readable_column, readable_type
 from file_sink.writers import TIMESTAMP_TYPE, misread_in_orc
+from windowlog.access.pieces import map_slices
 from windowlog.access.spark_casts import cast_frame
 from windowlog.access.spark_versions import RAISED
 from windowlog.conversion import cast_array, leaves, normalized
@@ -350,9 +352,15 @@ class Conforming:
     def _table(
         self, table: pyarrow.Table, target: pyarrow.Schema, findings: Mapping[str, str]
     ) -> pyarrow.Table:
-        kinds = _kinds(target)
-        if list(_kinds(table.schema).items()) == list(kinds.items()):
+        if list(_kinds(table.schema).items()) == list(_kinds(target).items()):
             return table
+        # A missing column takes space too.
+        return map_slices(partial(self._cast, target, findings), table, row_bytes=8 * len(target))
+
+    def _cast(
+        self, target: pyarrow.Schema, findings: Mapping[str, str], table: pyarrow.Table
+    ) -> pyarrow.Table:
+        kinds = _kinds(target)
         cast = {n: cast_array(table[n], kinds.get(n, pyarrow.null())) for n in table.column_names}
         if lost := [findings[name] for name, column in cast.items() if column is None]:
             raise self._refused(lost)

@@ -7,11 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    import pyarrow
-
+from typing import Any
 
 # ----------------------------------------------------------------------------
 # Paths, which never end with a slash
@@ -177,20 +173,6 @@ def newest_published(layout: str, names: Iterable[str]) -> int:
 NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__"
 # What Hive and Spark write as %XX in a folder's name.
 _ESCAPED = frozenset("\"#%'*/:=?\\{[]^\x7f") | frozenset(map(chr, range(1, 32)))
-
-
-def split_by_partition(
-    table: pyarrow.Table, columns: Sequence[str]
-) -> list[tuple[str, pyarrow.Table]]:
-    """Return (folder, rows without the partition columns) pairs, sorted by folder."""
-    if not columns:
-        return [("", table)]
-    rows: dict[str, list[int]] = {}
-    values = zip(*(table.column(name).to_pylist() for name in columns), strict=True)
-    for at, row in enumerate(values):
-        rows.setdefault(partition_folder(columns, row), []).append(at)
-    data = table.drop_columns(list(columns))
-    return [(name, data.take(rows[name])) for name in sorted(rows)]
 
 
 def partition_folder(columns: Sequence[str], values: Sequence[Any]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import io
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
@@ -15,6 +15,7 @@ from file_sink.layout import folders_of, join_path, parent_of, published_file
 from file_sink.settings import FORMATS, LINES, other_lines
 from file_sink.tree import ExchangingTree, walk
 from file_sink.writers import misread_in_orc
+from windowlog.access.pieces import piece_bytes
 from windowlog.conversion import leaves
 from windowlog.errors import BadArgument, KitError, RecordExists, RecordNotFound, StorageFailed
 
@@ -175,7 +176,7 @@ class ParquetJoiner:
         with writer:
             for path in paths:
                 with self._opens(path) as source:
-                    for piece in _file(source).iter_batches(_ROWS_AT_ONCE):
+                    for piece in parquet_batches(source):
                         check()
                         some.append(piece)
                         size += piece.nbytes
@@ -184,6 +185,15 @@ class ParquetJoiner:
                             some, size = [], 0
             if some:
                 writer.write_table(pyarrow.Table.from_batches(some))
+
+
+def parquet_batches(stream: BinaryIO) -> Iterator[Any]:
+    """Yield a file's rows in batches, each from one row group and about a piece in size."""
+    file = _file(stream)
+    for at in range(file.num_row_groups):
+        group = file.metadata.row_group(at)
+        fitting = group.num_rows * piece_bytes() // max(1, group.total_byte_size)
+        yield from file.iter_batches(max(1, min(fitting, _ROWS_AT_ONCE)), [at])
 
 
 def _file(stream: BinaryIO) -> Any:

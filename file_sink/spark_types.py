@@ -7,6 +7,7 @@ from uuid import UUID
 import pyarrow
 from pyarrow import compute, types
 
+from windowlog.access.pieces import map_slices
 from windowlog.conversion import Changed, convert, inner_types, shape_of, unchanged
 from windowlog.schema import is_uuid
 
@@ -60,8 +61,14 @@ def becomes_text(kind: pyarrow.DataType) -> bool:
 def readable_column(column: pyarrow.ChunkedArray, file_format: str) -> pyarrow.ChunkedArray:
     """Return the column in its `readable_type`, or as it is if that would change a value."""
     target = readable_type(column.type, file_format)
+
+    def converted(some: pyarrow.Table) -> pyarrow.Table:
+        return pyarrow.table([convert(some[0], target, _converted)], [""])
+
     try:
-        return column if target == column.type else convert(column, target, _converted)
+        rows = pyarrow.table([column], [""])
+        # A UUID passes through Python.
+        return column if target == column.type else map_slices(converted, rows, row_bytes=100)[0]
     except (Changed, pyarrow.ArrowException):
         return column
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from os import PathLike
@@ -18,12 +18,16 @@ from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import FILES
 from file_sink.manifests import Staged as Written
 from file_sink.object_tree import ObjectTree
+from file_sink.rollup_files import parquet_batches
 from file_sink.settings import Settings, checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import Tree, walk
 from windowlog.access.object_store import is_object_url
 from windowlog.access.spark import session_setting
+from windowlog.access.spark_batches import collected
+from windowlog.access.spark_frames import as_frame
 from windowlog.access.spark_versions import parse_with_spark, to_arrow, to_dataframe
+from windowlog.access.spill import Spill
 from windowlog.access.threads import ThreadPool
 from windowlog.access.urls import naming_argument, shown_place
 from windowlog.arguments import known_arguments
@@ -334,7 +338,7 @@ class StateFiles:
         if self._context.spark is not None:
             self._columns.check_session(self._path, cast("Any", frame))
             if isinstance(self._tree, ObjectTree):
-                frame = to_arrow(frame)
+                frame = collected(frame)
         self._make_ready()
         written = self._staging.write(frame, window_id)
         if not written.rows:
@@ -365,10 +369,10 @@ class StateFiles:
         files = [layout.join_path(self._path, folder, name) for name in names]
         spark = self._context.spark
         if spark is None:
-            return Staged(folder, self._columns.cast(_table(self._tree, files)))
+            return Staged(folder, Spill(map(self._columns.cast, _read(self._tree, files))).table())
         schema = self._without_rows().schema
         if isinstance(self._tree, ObjectTree):
-            return Staged(folder, to_dataframe(spark, _table(self._tree, files), schema))
+            return Staged(folder, as_frame(spark, Spill(_read(self._tree, files)).table(), schema))
         reader = spark.read.schema(schema).options(**_READING)
         return Staged(
             folder, reader.parquet(*(_escape_glob(self._tree.spark_path(f)) for f in files))
@@ -447,16 +451,10 @@ def _escape_glob(path: str) -> str:
     return re.sub(r"([\\{}\[\]*?])", r"\\\1", path)
 
 
-def _table(tree: Tree, files: list[str]) -> pyarrow.Table:
-    """Read Parquet files into one table, in the given order."""
-    import pyarrow.parquet
-
-    tables = []
+def _read(tree: Tree, files: list[str]) -> Iterator[pyarrow.Table]:
     for path in files:
         with tree.open(path) as stream:
-            # Spark's INT96 covers years that would overflow as nanoseconds.
-            tables.append(pyarrow.parquet.read_table(stream, coerce_int96_timestamp_unit="us"))
-    return pyarrow.concat_tables(tables)
+            yield from map(pyarrow.table, parquet_batches(stream))
 
 
 # ----------------------------------------------------------------------------
@@ -492,7 +490,7 @@ class FileState(StateStore):
     checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
     before the first state is written. See docs/state.md.
 
-    On an object store, the driver writes and reads the files, so the state must fit in its memory.
+    On an object store, the driver writes and reads the files, through its temporary folder.
 
     Args:
         path: A local folder, a folder that the driver and all executors have mounted, an HDFS

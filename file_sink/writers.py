@@ -6,22 +6,29 @@ import base64
 import json
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import urlsplit
 
+import pyarrow
+from pyarrow import compute, types
+
 from file_sink import layout
 from file_sink.errors import FolderUnsuitable, FormatUnavailable, FrameUnsuitable
 from file_sink.layout import file_name, join_path, parent_of
+from file_sink.tree import LocalTree
+from windowlog.access.pieces import by_key, map_slices, slices
+from windowlog.access.row_numbers import numbered
 from windowlog.access.spark import session_setting
 from windowlog.access.spark_casts import quoted
 from windowlog.access.spark_versions import for_file_writer, scala_module, try_cast
+from windowlog.access.spill import Spill
 from windowlog.errors import KitError, StorageFailed
 
 if TYPE_CHECKING:
-    import pyarrow
     from pyspark.sql import Column, DataFrame
 
     from file_sink.settings import Settings
@@ -47,20 +54,18 @@ def rows_of(part: pyarrow.RecordBatch) -> list[dict[str, Any]]:
 
 
 def _has_maps(kind: pyarrow.DataType) -> bool:
-    import pyarrow.types as arrow
 
     inner = (kind.field(at).type for at in range(kind.num_fields))
-    return arrow.is_map(kind) or (arrow.is_nested(kind) and any(map(_has_maps, inner)))
+    return types.is_map(kind) or (types.is_nested(kind) and any(map(_has_maps, inner)))
 
 
 def _with_pairs(value: Any, kind: pyarrow.DataType) -> Any:
-    import pyarrow.types as arrow
 
     if value is None or not _has_maps(kind):
         return value
-    if arrow.is_map(kind):
+    if types.is_map(kind):
         return Pairs((key, _with_pairs(item, kind.item_type)) for key, item in value)
-    if arrow.is_struct(kind):
+    if types.is_struct(kind):
         return {name: _with_pairs(value[name], kind.field(name).type) for name in value}
     return [_with_pairs(item, kind.value_type) for item in value]
 
@@ -124,12 +129,11 @@ def only_column(settings: Settings, names: Sequence[str]) -> str | None:
 
 def misread_in_orc(rows: pyarrow.Table | pyarrow.RecordBatch) -> list[str]:
     """Return the columns that Spark reads wrongly from an ORC file that pyarrow wrote."""
-    return [name for name in rows.column_names if _is_misread(rows[name])]
+    parts = list(slices(pyarrow.table(rows)))
+    return [name for name in rows.column_names if any(_is_misread(some[name]) for some in parts)]
 
 
 def _is_misread(column: Any) -> bool:
-    import pyarrow
-    from pyarrow import compute, types
 
     kind = column.type
     if types.is_map(kind):
@@ -178,8 +182,11 @@ _DEFAULT = {"parquet": "snappy", "orc": "zstd"}
 _CSV_OPTIONS = ("header", "sep")
 # Readers take a column that starts with "1" for integers, and Spark reads "nan" and "inf" as NULL.
 _CSV_FLOATS = {r"^(-?\d+)$": r"\1.0", "nan": "NaN", "inf": "Infinity"}
-# How many lines are encoded at a time.
-_ROWS_AT_ONCE = 10_000
+# What a value takes as a Python object and as text, besides its own bytes.
+_VALUE_BYTES = 150
+# A writer holds a row group in memory. On HDFS and in a bucket, it holds the whole file.
+GROUP_BYTES = 32 * 2**20
+_FOLDER, _NUMBER = "__windowed_folder", "__windowed_number"
 
 
 def write_table(
@@ -190,17 +197,48 @@ def write_table(
     refuse_blank_rows(table.column(only).null_count if only is not None else 0, only or "")
     codec, ending = _codec(settings, sink)
     write_one = _writer(settings, codec, sink)
-    if settings.sort_by:
-        table = table.sort_by([(column, "ascending") for column in settings.sort_by])
     limit = settings.max_records_per_file or table.num_rows or 1
-    for below, rows in layout.split_by_partition(table, settings.partition_by):
-        for number, start in enumerate(range(0, rows.num_rows, limit)):
+    for below, rows in _by_folder(table, settings):
+        files = [rows.slice(start, limit) for start in range(0, rows.num_rows, limit)]
+        if not isinstance(tree, LocalTree):
+            files = [some for file in files for some in slices(file, GROUP_BYTES)]
+        for number, file in enumerate(files):
             name = file_name(window_id, 0, number, ending)
             path = join_path(folder, below, name)
             if below and not number:
                 tree.make(parent_of(path), durable=False)
             with tree.create(path) as stream:
-                write_one(rows.slice(start, limit), stream)
+                write_one(file, stream)
+
+
+def _by_folder(table: pyarrow.Table, settings: Settings) -> Iterator[tuple[str, pyarrow.Table]]:
+    """Yield each partition's folder, and its sorted rows without the partition columns."""
+    columns = list(settings.partition_by)
+    if not columns:
+        yield "", _sorted(table, settings.sort_by) if settings.sort_by else table
+        return
+    counts = Counter[str]()
+    numbers: dict[str, int] = {}
+
+    def folders(some: pyarrow.Table) -> pyarrow.Table:
+        values = zip(*(column.to_pylist() for column in some.columns), strict=True)
+        names = [layout.partition_folder(columns, row) for row in values]
+        counts.update(names)
+        return pyarrow.table({_FOLDER: [numbers.setdefault(name, len(numbers)) for name in names]})
+
+    found = map_slices(folders, table.select(columns), row_bytes=_VALUE_BYTES * len(columns))
+    table = _sorted(table.append_column(_FOLDER, found[0]), [_FOLDER, *settings.sort_by])
+    start = 0
+    for name in numbers:
+        yield name, table.slice(start, counts[name]).drop_columns([*columns, _FOLDER])
+        start += counts[name]
+
+
+def _sorted(table: pyarrow.Table, columns: Sequence[str]) -> pyarrow.Table:
+    """Sort stably. The rows' numbers let a frequent value span several pieces."""
+    order = [(column, "ascending") for column in columns]
+    pieces = by_key([*columns, _NUMBER], numbered(table, _NUMBER))
+    return Spill(some.drop_columns(_NUMBER).sort_by(order) for (some,) in pieces).table()
 
 
 def check_writable(settings: Settings, sink: str) -> None:
@@ -248,18 +286,21 @@ def _unavailable(settings: Settings, sink: str, reason: str) -> FormatUnavailabl
 def _parquet(rows: pyarrow.Table, stream: BinaryIO, codec: str | None) -> None:
     import pyarrow.parquet
 
-    pyarrow.parquet.write_table(rows, stream, compression=codec)
+    with pyarrow.parquet.ParquetWriter(stream, rows.schema, compression=codec) as writer:
+        for some in slices(rows, GROUP_BYTES):
+            writer.write_table(some)
 
 
 def _orc(rows: pyarrow.Table, stream: BinaryIO, codec: str | None) -> None:
     import pyarrow.orc
 
     compression = "uncompressed" if codec == "none" else codec
-    pyarrow.orc.write_table(rows, stream, compression=compression)
+    with pyarrow.orc.ORCWriter(stream, compression=compression) as writer:
+        for some in slices(rows):
+            writer.write(some)
 
 
 def _text(rows: pyarrow.Table, stream: BinaryIO, codec: str | None, settings: Settings) -> None:
-    import pyarrow
 
     if codec is None:
         _lines(rows, stream, settings)
@@ -268,19 +309,22 @@ def _text(rows: pyarrow.Table, stream: BinaryIO, codec: str | None, settings: Se
         _lines(rows, compressed, settings)
 
 
+def _batches(rows: pyarrow.Table) -> Iterator[pyarrow.RecordBatch]:
+    for some in slices(rows, row_bytes=_VALUE_BYTES * rows.num_columns):
+        yield from some.to_batches()
+
+
 def _lines(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
     if settings.format == "csv":
         _csv(rows, stream, settings)
         return
     as_line = to_json if settings.format == "json" else _text_line
-    for some in rows.to_batches(_ROWS_AT_ONCE):
+    for some in _batches(rows):
         stream.write("".join(f"{as_line(row)}\n" for row in rows_of(some)).encode())
 
 
 def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
     """Write RFC 4180. pyarrow's own writer has no options for how numbers are spelled."""
-    import pyarrow
-    from pyarrow import compute
 
     separator = settings.options.get("sep", ",")
     if len(separator) != 1 or separator.isalnum() or separator in '"\r\n':
@@ -288,15 +332,13 @@ def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
     if settings.is_enabled("header"):
         names = _csv_fields(pyarrow.array(rows.column_names), separator).to_pylist()
         stream.write(f"{separator.join(names)}\n".encode())
-    for some in rows.to_batches(_ROWS_AT_ONCE):
+    for some in _batches(rows):
         fields = (_csv_fields(column, separator).fill_null("") for column in some.columns)
         lines = compute.binary_join_element_wise(*fields, separator).to_pylist()
         stream.write("\n".join([*lines, ""]).encode())
 
 
 def _csv_fields(column: pyarrow.Array, separator: str) -> pyarrow.Array:
-    import pyarrow
-    from pyarrow import compute, types
 
     kind = column.type
     text = column.cast(pyarrow.string())

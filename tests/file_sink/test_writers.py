@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow
+import pyarrow.dataset
 import pyarrow.orc
 import pyarrow.parquet
 import pytest
@@ -279,3 +280,24 @@ def test_too_many_files_are_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyP
     bench.publish(words(("a", 1), ("b", 2)))
     with pytest.raises(TooManyFiles, match="has 3 files, but a manifest lists at most 2"):
         bench.stage(words(("a", 1), ("b", 2), ("c", 3)))
+
+
+@pytest.mark.parametrize("file_format", ["parquet", "orc", "csv", "json"])
+def test_a_large_table_is_converted_sorted_and_written_in_pieces(
+    tmp_path, tiny_budget, monkeypatch, file_format
+):
+    monkeypatch.setattr("file_sink.writers.GROUP_BYTES", 1000)
+    options = {"header": "true"} if file_format == "csv" else None
+    bench = Bench(
+        tmp_path / "out", format=file_format, partition_by="day", sort_by="rank", options=options
+    )
+    rows = [{"day": n * n % 3, "rank": n * 7 % 4 or None, "n": n} for n in range(900)]
+    bench.publish(pyarrow.table({"day": [9], "rank": [1], "n": [0]}))
+    narrow = pyarrow.schema({"n": "uint16", "day": "int64", "rank": "int8"})
+    bench.publish(pyarrow.Table.from_pylist(rows, None if file_format == "json" else narrow))
+    rows.sort(key=lambda row: row["rank"] or 9)
+    for day in (0, 1):
+        (file,) = bench.path.rglob(f"day={day}/*")
+        found = pyarrow.dataset.dataset(file, format=file_format).to_table()
+        assert found["n"].to_pylist() == [row["n"] for row in rows if row["day"] == day]
+        assert file_format != "parquet" or pyarrow.parquet.read_metadata(file).num_row_groups > 3

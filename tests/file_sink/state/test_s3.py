@@ -155,3 +155,10 @@ def test_a_bad_argument_is_refused(path, arguments, message):
     with pytest.raises(BadArgument, match=message) as raised:
         FileState(path, schema=ARROW, **arguments)
     assert "hidden" not in str(raised.value)
+
+
+def test_wide_rows_are_cut_into_objects_by_bytes(s3, on_s3, tiny_budget, monkeypatch):
+    monkeypatch.setattr("file_sink.writers.GROUP_BYTES", 25_000)
+    rows = table_of({letter * 10_000: 1 for letter in "abcde"})
+    assert opened(FileState(on_s3, schema=ARROW)).stage(1, rows).frame == rows
+    assert len(objects(s3, on_s3)) == 3
