@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 # Enough for a broken connection or a short lock. Someone is waiting for the answer.
 PATIENCE_S = 2.0
-# The rows of a DataFrame are tried in the driver, which cannot hold every window.
+# Trying all rows of a large DataFrame would take about as long as writing them.
 ROWS_MAX = 100_000
 
 # ----------------------------------------------------------------------------

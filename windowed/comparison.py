@@ -7,9 +7,13 @@ checksum for each range. If some differ, a second reading keeps the rows of thos
 
 from __future__ import annotations
 
+import fcntl
+import os
 import re
+import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from decimal import Context, Decimal
 from pathlib import Path
@@ -20,6 +24,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from windowlog.access.pieces import slices
 from windowlog.contracts import Original
 from windowlog.conversion import is_bytes, is_number, is_text
 
@@ -30,6 +35,7 @@ _RANGE = "md5_number_lower(to_json(key)) >> 52"  # 4,096 ranges
 _SETTINGS: dict[str, Any] = {"memory_limit": "1GB", "preserve_insertion_order": False}
 # A code such as 007 is no number.
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]\d{1,3})?")
+_FOLDER = "windowed-comparison-"
 _TEXT = pyarrow.large_string()
 # The source's side is 1 and the mirror's -1, so equal rows cancel out.
 _TABLES = """
@@ -77,13 +83,13 @@ def compared(original: Original, mirror: Pieces, examples_max: int) -> Compariso
     sides: dict[int, Pieces] = {-1: mirror, 1: original.rows}
     notation = _Notation(original)
     with (
-        tempfile.TemporaryDirectory(prefix="windowed-compare-") as folder,
+        _temporary_folder() as folder,
         duckdb.connect(Path(folder, "rows.duckdb"), config=_SETTINGS) as database,
     ):
         database.execute(_TABLES)
 
         def read(statement: str, pieces: Pieces, side: int) -> None:
-            for piece in pieces():
+            for piece in (some for rows in pieces() for some in slices(rows)):
                 database.register("piece", notation.texts(piece))
                 database.execute(statement.format(notation.select(side)))
 
@@ -102,6 +108,33 @@ def compared(original: Original, mirror: Pieces, examples_max: int) -> Compariso
         under_way = number("SELECT count(*) FROM unequal WHERE is_under_way")
         rows = database.execute(_EXAMPLES, [examples_max]).fetchall()
     return Comparison(row_count, unequal - under_way, under_way, [Difference(*row) for row in rows])
+
+
+@contextmanager
+def _temporary_folder() -> Iterator[str]:
+    """DuckDB needs files with names, so this first deletes those that killed processes left."""
+    for old in Path(tempfile.gettempdir()).glob(f"{_FOLDER}*"):
+        with suppress(OSError):
+            if any(old.iterdir()):  # The owner of an empty one may be about to lock it.
+                with _locked(old) as is_abandoned:
+                    if is_abandoned:
+                        shutil.rmtree(old)
+    with tempfile.TemporaryDirectory(prefix=_FOLDER) as folder, _locked(Path(folder)):
+        yield folder
+
+
+@contextmanager
+def _locked(folder: Path) -> Iterator[bool]:
+    """Yield whether the lock was taken. Some file systems have none."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    is_locked = False
+    with suppress(OSError):
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        is_locked = True
+    try:
+        yield is_locked
+    finally:
+        os.close(descriptor)
 
 
 class _Notation:

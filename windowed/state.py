@@ -12,10 +12,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
+import pyarrow.compute as compute
 
 from windowed.run_errors import WrongOutputs
 from windowed.spark.frames import frame_kind, is_frame, type_name
 from windowed.spark.serverless import shared_copies, with_copies
+from windowlog.access.pieces import by_key
+from windowlog.access.row_numbers import filtered, numbered, zeros
 from windowlog.access.spark_casts import quoted
 from windowlog.access.spark_versions import RAISED
 from windowlog.arguments import known_arguments
@@ -34,6 +37,8 @@ DUPLICATE_KEY = "windowed: duplicate key in the state"
 _DUPLICATE_PATTERN = re.compile(f"(?:^|{RAISED}){re.escape(DUPLICATE_KEY)}: (.*?[}}])(?:\\s|$)")
 # The prefix of temporary columns, which keeps them apart from the user's.
 TEMP = "__windowed_"
+# What a key takes in a Python set.
+_KEY_BYTES = 200
 
 
 def column_types(frame: Frame) -> dict[str, str]:
@@ -64,7 +69,7 @@ def replace_rows(frame: Frame, key: Sequence[str], columns: Sequence[str]) -> Fr
     """Select `columns`, failing on a duplicate key. Lazy with Spark."""
     if isinstance(frame, pyarrow.Table):
         if key:
-            _unique_keys(frame, key)
+            _refuse_duplicates(frame, key)
     elif key:
         frame = _with_unique_keys(frame, key)
     return _selected(frame, columns)
@@ -136,25 +141,28 @@ def _with_unique_keys(put: DataFrame, key: Sequence[str]) -> DataFrame:
 def _changed_table(
     state: pyarrow.Table, key: Sequence[str], put: Any, delete: Any
 ) -> pyarrow.Table:
-    removed = set(_keys(delete, key)) if delete is not None else set()
     if put is not None:
-        removed.update(_unique_keys(put, key))
-    kept = state.filter(
-        pyarrow.array([k not in removed for k in _keys(state, key)], pyarrow.bool_())
-    )
+        _refuse_duplicates(put, key)
+    marks, is_removed = zeros(len(state))
+    changes = (each.select(key) for each in (put, delete) if each is not None)
+    keys = numbered(state.select(key), TEMP)
+    for stored, *changed in by_key(key, keys, *changes, row_bytes=_KEY_BYTES):
+        removed = {values for each in changed for values in _keys(each, key)}
+        for at, values in zip(stored[TEMP].to_pylist(), _keys(stored, key), strict=True):
+            marks[at] = values in removed
+    marked = state.append_column(TEMP, is_removed)
+    kept = filtered(marked, lambda some: compute.equal(some[TEMP], 0)).drop_columns(TEMP)
     if put is None:
         return kept
     return pyarrow.concat_tables([kept, put.select(state.column_names).cast(state.schema)])
 
 
-def _unique_keys(table: pyarrow.Table, key: Sequence[str]) -> Counter[tuple[Any, ...]]:
-    """Return the keys, or raise ValueError for a duplicate."""
-    counts = Counter(_keys(table, key))
-    duplicate = next((values for values, count in counts.items() if count > 1), None)
-    if duplicate is not None:
-        named = json.dumps(dict(zip(key, map(str, duplicate), strict=True)), ensure_ascii=False)
-        raise ValueError(f"{DUPLICATE_KEY}: {named}")
-    return counts
+def _refuse_duplicates(table: pyarrow.Table, key: Sequence[str]) -> None:
+    for (some,) in by_key(key, table.select(key), row_bytes=_KEY_BYTES):
+        for values, count in Counter(_keys(some, key)).items():
+            if count > 1:
+                named = dict(zip(key, map(str, values), strict=True))
+                raise ValueError(f"{DUPLICATE_KEY}: {json.dumps(named, ensure_ascii=False)}")
 
 
 def _keys(table: pyarrow.Table, key: Sequence[str]) -> Iterable[tuple[Any, ...]]:

@@ -10,7 +10,7 @@ Both are created after their pieces are durable, and before any sink commits (I9
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -18,6 +18,7 @@ from typing import Any
 import pyarrow
 
 from windowlog import codec, records
+from windowlog.access.pieces import slices
 from windowlog.access.spill import Spill
 from windowlog.contracts import Recorder, Storage
 from windowlog.errors import Fenced, RecordingLost, RecordNotFound, RecordTorn
@@ -54,7 +55,8 @@ class Recordings:
         """Store rows durably, and return the names of their pieces."""
         names: list[str] = []
         try:
-            for piece in _pieces(rows):
+            # The margin is for the stream's own headers.
+            for piece in map(_encoded, slices(rows, PIECE_BYTES * 7 // 8)):
                 names.append(records.new_staged_name(window_id, run_id))
                 # The name is unique, so it exists only if the reply to this request was lost.
                 records.create_once(self._rows, names[-1], codec.frame(ROWS_KIND, window_id, piece))
@@ -153,19 +155,12 @@ def _lost(name: str, storage: Storage, error: Exception) -> RecordingLost:
     return RecordingLost(name=name, where=storage.describe(), found=found)
 
 
-def _pieces(rows: pyarrow.Table) -> Iterator[bytes]:
-    """Encode rows as Arrow streams of at most PIECE_BYTES each, unless one row is larger."""
-    if rows.nbytes > PIECE_BYTES and len(rows) > 1:
-        # Rows differ in size, so each slice is checked again. The margin makes that rare.
-        length = max(1, len(rows) * PIECE_BYTES * 7 // (rows.nbytes * 8))
-        for start in range(0, len(rows), length):
-            yield from _pieces(rows.slice(start, length))
-        return
+def _encoded(rows: pyarrow.Table) -> bytes:
     stream = pyarrow.BufferOutputStream()
     options = pyarrow.ipc.IpcWriteOptions(compression="lz4" if rows.nbytes > _PLAIN_BYTES else None)
     with pyarrow.ipc.new_stream(stream, rows.schema, options=options) as writer:
         writer.write_table(rows)
-    yield stream.getvalue().to_pybytes()
+    return bytes(stream.getvalue())
 
 
 class LogRecorder(Recorder):

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.run_errors import DecisionRefused
-from windowed.spark.frames import arrow_schema, cached
+from windowed.spark.frames import cached, known_schema
 from windowed.spark.plans import shared_parts
 from windowed.state import Made, NextState, State
 from windowlog.access.spark_batches import collected
@@ -38,8 +38,6 @@ if TYPE_CHECKING:
 _CHANGES = ("replacement", "put", "delete")
 # In a sink's mark, stands for a ledger entry that is absent. It equals nothing, not even itself.
 NO_MARK = ""
-# By Spark's schema as JSON. Finding one costs a query plan.
-_arrow_schemas: dict[str, pyarrow.Schema] = {}
 
 
 @dataclass(frozen=True)
@@ -117,9 +115,7 @@ class TwoPhases:
             return _Rows(frame, None)
         frame = convertible(frame)
         columns = frame.schema.json()
-        if columns not in _arrow_schemas:
-            _arrow_schemas[columns] = arrow_schema(frame, self._recordings.pipeline)
-        schema = _arrow_schemas[columns]
+        schema = known_schema(frame, self._recordings.pipeline)
         # A frame whose plan was already optimized ignores later caches, but its copy does not.
         return _Rows(collected(frame if alone else frame.alias("recorded"), schema), columns)
 

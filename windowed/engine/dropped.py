@@ -9,7 +9,10 @@ import pyarrow
 import pyarrow.compute as compute
 
 from windowed.run_errors import ChangesDropped
+from windowlog.access.pieces import by_key, map_slices
+from windowlog.access.row_numbers import filtered
 from windowlog.access.spark_batches import collected
+from windowlog.access.spill import Spill
 from windowlog.changes import OPERATION, POSITION
 from windowlog.errors import warn
 
@@ -17,6 +20,8 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
 
 _OF_STORED_ROWS = ("update", "delete", "truncate")
+# What a position takes in one of Arrow's hash tables.
+_HASHED_BYTES = 32
 
 
 class DroppedChanges:
@@ -60,15 +65,29 @@ class DroppedChanges:
         if name in self._warned or any(frame is each for each in outputs.values()):
             return
         columns = known.get(id(frame), frame).select([OPERATION, POSITION])
-        left = collected(columns).filter(compute.field(OPERATION).isin(_OF_STORED_ROWS))
+        left = filtered(
+            collected(columns), lambda _: compute.field(OPERATION).isin(_OF_STORED_ROWS)
+        )
         for output in outputs.values() if len(left) else ():
             if id(output) not in known:
                 known[id(output)] = collected(output)
-            kept = known[id(output)][POSITION].cast(left[POSITION].type)
-            left = left.filter(compute.invert(compute.is_in(left[POSITION], kept)))
+            left = _without(left, known[id(output)])
         if len(left):
             self._warned.add(name)
             warn(_warning(name, list(outputs), left))
+
+
+def _without(changes: pyarrow.Table, output: pyarrow.Table) -> pyarrow.Table:
+    """Return the changes whose position the output lacks."""
+
+    def distinct(some: pyarrow.Table) -> pyarrow.Table:
+        return pyarrow.table({POSITION: some[0].cast(changes[POSITION].type).unique()})
+
+    positions = map_slices(distinct, output.select([POSITION]), row_bytes=_HASHED_BYTES)
+    return Spill(
+        some.filter(compute.invert(compute.is_in(some[POSITION], kept[POSITION])))
+        for some, kept in by_key([POSITION], changes, positions, row_bytes=_HASHED_BYTES)
+    ).table()
 
 
 def _fits(frame: Frame) -> bool:

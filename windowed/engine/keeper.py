@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
+from windowed.spark.frames import known_schema
 from windowed.state import (
     TEMP,
     NextState,
@@ -19,8 +20,9 @@ from windowed.state import (
     explaining_duplicate_keys,
     without_keys,
 )
+from windowlog.access.spark_batches import collected
 from windowlog.access.spark_casts import quoted
-from windowlog.access.spark_versions import to_arrow, to_dataframe, to_nullable
+from windowlog.access.spark_versions import to_dataframe, to_nullable
 from windowlog.errors import Fenced
 
 if TYPE_CHECKING:
@@ -154,7 +156,8 @@ def _collected(
     long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
     # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
     values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)
-    rows = to_arrow(frame.selectExpr(*values, f"{long} AS {TEMP}").limit(DRIVER_ROWS + 1))
+    frame = frame.selectExpr(*values, f"{long} AS {TEMP}").limit(DRIVER_ROWS + 1)
+    rows = collected(frame, known_schema(frame))
     if len(rows) > DRIVER_ROWS or compute.any(rows[TEMP]).as_py():
         return None
     return rows.drop_columns(TEMP).append_column(_DELETED, pyarrow.repeat(deleted, len(rows)))

@@ -117,6 +117,7 @@ def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
 
 _MERGE_CACHED = "spark.sql.optimizer.canChangeCachedPlanOutputPartitioning"
 _setting_turn = threading.Lock()
+_arrow_schemas: dict[str, pyarrow.Schema] = {}
 
 
 def outputs_by_sink(
@@ -321,6 +322,14 @@ def cached(frames: Iterable[Frame]) -> Iterator[None]:
                 _persist(frame)
                 stack.callback(frame.unpersist)
         yield
+
+
+def known_schema(frame: DataFrame, pipeline: str = "") -> pyarrow.Schema:
+    """Return `arrow_schema`, which costs a query plan only the first time for these columns."""
+    columns = frame.schema.json()
+    if columns not in _arrow_schemas:
+        _arrow_schemas[columns] = arrow_schema(frame, pipeline)
+    return _arrow_schemas[columns]
 
 
 def refuses_caches(frame: Any) -> bool:

@@ -7,19 +7,23 @@ takes its place. Where caches are allowed, nothing here has any effect.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+import pyarrow
+
 from windowed.run_errors import NotDeterministic, TooLargeToShare
-from windowed.spark.frames import frames_of, refuses_caches
+from windowed.spark.frames import frames_of, known_schema, refuses_caches
+from windowlog.access.spark_batches import consume_batches
 from windowlog.access.spark_casts import convertible
-from windowlog.access.spark_versions import to_arrow, to_dataframe
+from windowlog.access.spark_versions import to_dataframe
+from windowlog.access.spill import Spill
 from windowlog.errors import warn
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output
 
-# The size is known only once the rows have arrived, so their number is limited too.
+# A local frame is part of its query plan, so client and server both hold it in memory.
 ROWS_MAX = 1_000_000
 BYTES_MAX = 128 * 2**20
 _Outputs = Mapping[str, "Output"]
@@ -63,9 +67,15 @@ def with_copies(outputs: Mapping[str, Any], copies: Mapping[int, Frame]) -> dict
 
 def _fetched(name: str, frame: Any) -> Frame:
     frame = convertible(frame)
-    rows = to_arrow(frame.limit(ROWS_MAX + 1))
-    if len(rows) > ROWS_MAX or rows.nbytes > BYTES_MAX:
-        raise TooLargeToShare(name=name, rows=f"{ROWS_MAX:,}", size=BYTES_MAX // 2**20)
-    # Spark rejects a table that has no batches.
-    rows = rows if len(rows) else rows.schema.empty_table()
+    schema = known_schema(frame, name)
+
+    def limited(batches: Iterator[pyarrow.RecordBatch]) -> pyarrow.Table:
+        kept = Spill()
+        for batch in filter(len, batches):
+            kept.add(pyarrow.table(batch))
+            if kept.row_count > ROWS_MAX or kept.size_bytes > BYTES_MAX:
+                raise TooLargeToShare(name=name, rows=f"{ROWS_MAX:,}", size=BYTES_MAX // 2**20)
+        return kept.table(schema)
+
+    rows = consume_batches(frame.limit(ROWS_MAX + 1), schema, limited)
     return to_dataframe(frame.sparkSession, rows, frame.schema)

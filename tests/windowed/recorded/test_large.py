@@ -71,4 +71,5 @@ def test_rows_go_back_to_spark_in_parts_and_keep_their_order(spark, tmp_path, mo
     file_count, in_parts = written("parts")
     assert in_parts == whole
     assert in_parts["n"].to_pylist() == list(range(600))
-    assert (sizes, file_count) == ([200, 200, 200], 6)
+    assert max(sizes) < 250
+    assert file_count == 2 * len(sizes)

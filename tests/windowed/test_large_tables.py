@@ -1,0 +1,55 @@
+"""The state and the checks give the same answers when their rows are on disk."""
+
+import random
+from types import SimpleNamespace
+
+import pyarrow
+import pytest
+
+from windowed import State
+from windowed.comparison import compared
+from windowed.engine.dropped import DroppedChanges
+from windowed.run_errors import ChangesDropped
+from windowlog.changes import OPERATION, POSITION
+from windowlog.contracts import Original
+
+pytestmark = pytest.mark.usefixtures("tiny_budget")
+
+
+def keyed(keys):
+    return pyarrow.table({"k": keys})
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_change_of_the_state_keeps_the_order_and_finds_distant_duplicates(seed):
+    stored, put, delete = map(random.Random(seed).sample, [[None, *range(400)]] * 3, (300, 90, 90))
+    state = State(keyed(stored), key=["k"])
+    after = state.after(state.change(put=keyed(put), delete=keyed(delete)))
+    assert after["k"].to_pylist() == [key for key in stored if key not in put + delete] + put
+    with pytest.raises(Exception, match=f'"k": "{put[0]}"'):
+        state.after(state.change(put=keyed([*put, put[0]])))
+
+
+def test_dropped_changes_are_counted_across_pieces():
+    changes = pyarrow.table({OPERATION: ["insert", "delete"] * 500, POSITION: range(1000)})
+    output = changes.take([n for n in reversed(range(1000)) if n not in (1, 2, 501, 999)])
+    sink = SimpleNamespace(tables=(), applies_changes=lambda _: True)
+    with pytest.warns(ChangesDropped, match="dropped 3 change"):
+        DroppedChanges({"out": sink}).check({"in": changes}, {"out": output}, {})
+
+
+def test_a_comparison_deletes_abandoned_folders_but_not_one_in_use(tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    abandoned = tmp_path / "windowed-comparison-killed"
+    abandoned.mkdir()
+    (abandoned / "rows.duckdb").touch()
+    rows = keyed(range(600))
+    original = Original(rows.schema, ["k"], lambda: [rows], list)
+
+    def mirror():
+        assert compared(original, original.rows, 1).different == 0
+        assert len(list(tmp_path.iterdir())) == 1
+        yield rows[2:]
+
+    assert compared(original, mirror, 1).different == 2
+    assert not list(tmp_path.iterdir())
