@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import operator
 import re
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
@@ -200,6 +201,10 @@ class Source(ABC):
         """Return a parameter that the database compares with the column in the column's type."""
         return sql.bindparam(None, parsed(column.type, value), type_=sql.types.NullType())
 
+    def narrowed(self, limits: list[Limit], count: int, bytes_max: int) -> list[Limit]:
+        """Return limits that end just past `bytes_max`, if `fetch` cannot stop by itself."""
+        return limits
+
     def fetch(
         self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
     ) -> None:
@@ -393,13 +398,18 @@ class Source(ABC):
         return self.link.run(f"read {self.settings.source}", attempt)
 
     def _rows(
-        self, limits: Sequence[Limit], count: int, bytes_max: int = 2**62, *, last: bool = False
+        self,
+        limits: Sequence[Limit],
+        count: int,
+        bytes_max: int | None = None,
+        *,
+        last: bool = False,
     ) -> pyarrow.Table:
-        """Return the first rows within the limits, or the cursor and key of the last ones.
+        """Return the first or last rows within the limits, and stop soon after `bytes_max`.
 
-        Fetching stops soon after `bytes_max`.
+        Without that, only their cursor and key are read.
         """
-        columns = [self.columns[name] for name in (self.order if last else self.columns)]
+        columns = [self.columns[name] for name in (self.columns if bytes_max else self.order)]
         order = [self.column(name).desc() if last else self.column(name) for name in self.order]
         # Unique labels keep ORDER BY on the table's columns, not on their casts.
         labelled = (self.selected(each).label(f"value_{at}") for at, each in enumerate(columns))
@@ -408,7 +418,8 @@ class Source(ABC):
 
         def attempt(connection: sql.Connection) -> None:
             pieces.clear()
-            self.fetch(connection, select, columns, Fetched(bytes_max, self.may_disconnect, pieces))
+            into = Fetched(bytes_max or sys.maxsize, self.may_disconnect, pieces)
+            self.fetch(connection, select, columns, into)
 
         with suppress(Enough):
             self._read(attempt)
@@ -432,7 +443,7 @@ class Source(ABC):
 
     def row_at(self, values: Sequence[Value]) -> pyarrow.Table:
         """Return the row with this (cursor, key), or no row."""
-        return self._rows([Limit("=", values)], 1)
+        return self._rows([Limit("=", values)], 1, _STATEMENT_BYTES)
 
     def has_values(self, name: str, limits: Sequence[Limit]) -> bool:
         """Return whether a row within the limits has a value in this column."""
@@ -464,7 +475,8 @@ class Source(ABC):
             fitting = min(_STATEMENT_BYTES, bytes_left * 9 // 10) // self._row_bytes
             bytes_max = min(2 * _STATEMENT_BYTES, bytes_left)
             count = min(rows_left, max(1, fitting))
-            if not (found := self._rows([*start, *ends], count, bytes_max)):
+            limits = self.narrowed([*start, *ends], count, bytes_max)
+            if not (found := self._rows(limits, count, bytes_max)):
                 break
             self._row_bytes = max(1, -(-found.nbytes // len(found)))
             rows = next(slices(found, bytes_left))

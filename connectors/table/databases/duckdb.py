@@ -24,7 +24,7 @@ from connectors.table.databases.base import (
     Source,
     schema_of,
 )
-from connectors.table.settings import Value
+from connectors.table.settings import Limit, Value
 from windowlog.access.embedded.duckdb_engines import doublewrite_of
 
 # Spark has no such types, but wider ones.
@@ -42,6 +42,8 @@ _AS_TEXT = re.compile(
     r"\b(U?HUGEINT|U(TINY|SMALL|BIG)INT|UINTEGER|BIGNUM|VARINT|BIT|UUID|ENUM|UNION|VARIANT|GEOMETRY"
     r"|INTERVAL|TIME(?! ZONE)|TIME_NS|TIMESTAMP_(S|MS|NS))\b"
 )
+# Without a last key, DuckDB reads a whole row group. From this width on, finding one saves time.
+_WIDE_ROW_BYTES = 500
 
 
 class DuckDb(Source):
@@ -91,23 +93,35 @@ class DuckDb(Source):
         plain = value if not arrow.is_binary(column.type) else bytes.fromhex(str(value))
         return sql.cast(sql.bindparam(None, plain, _Native("")), _Native(column.native))
 
+    def narrowed(self, limits: list[Limit], count: int, bytes_max: int) -> list[Limit]:
+        """Measure the rows, because DuckDB sorts all that are selected in this process."""
+        sizes: list[Expression] = [
+            sql.func.octet_length(self.column(name))
+            if arrow.is_binary(each.type)
+            else sql.func.strlen(sql.cast(self.column(name), _Native("VARCHAR")))
+            for name, each in self.columns.items()
+            if not (arrow.is_primitive(each.type) or arrow.is_decimal(each.type))
+        ]
+        if not sizes:
+            return limits
+        if self._row_bytes >= _WIDE_ROW_BYTES:
+            limits = self._up_to(limits, count)
+        size = sql.func.list_sum(sql.func.list_value(0, *sizes)).cast(_Native("BIGINT"))
+        order = map(self.column, self.order)
+        select = sql.select(size).where(*self._where(limits)).order_by(*order).limit(count)
+        found = self._read(lambda connection: _execute(connection, select).to_arrow_table())
+        is_over = compute.greater(compute.cumulative_sum(found[0]), bytes_max)
+        at = compute.index(is_over, value=True).as_py()
+        return limits if at < 0 else self._up_to(limits, at + 1)
+
+    def _up_to(self, limits: list[Limit], count: int) -> list[Limit]:
+        keys = self._rows(limits, count)
+        return [*limits, Limit("<=", self.position_of(keys))] if keys else limits
+
     def fetch(
         self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
     ) -> None:
-        """Measure the rows first, because DuckDB sorts all that are selected in this process."""
-        sizes: list[Expression] = [
-            sql.func.octet_length(self.column(each.name))
-            if arrow.is_binary(each.type)
-            else sql.func.strlen(sql.cast(self.column(each.name), _Native("VARCHAR")))
-            for each in columns
-            if not (arrow.is_primitive(each.type) or arrow.is_decimal(each.type))
-        ]
-        if sizes:
-            size = sql.func.list_sum(sql.func.list_value(0, *sizes)).cast(_Native("BIGINT"))
-            found = _execute(connection, select.with_only_columns(size)).to_arrow_table()
-            is_over = compute.greater(compute.cumulative_sum(found[0]), into.bytes_left)
-            if (at := compute.index(is_over, value=True).as_py()) >= 0:
-                select = select.limit(at + 1)
+        """Take DuckDB's Arrow table."""
         rows = _execute(connection, select).to_arrow_table()
         for column, values in zip(columns, rows.columns, strict=True):
             if not all(map(_has_real_times, values.chunks)):
