@@ -50,7 +50,7 @@ def _sink(kind: str, mode: str, place: str, name: str) -> Any:
     if kind == "iceberg":
         from lake_sink import IcebergSink
 
-        return IcebergSink(f"lake.{name}", catalog=_catalog(place), mode=_MODES[mode])
+        return IcebergSink(_catalog(place), table=f"lake.{name}", mode=_MODES[mode])
     return jdbc_sink.JdbcSink(place, table=name, mode=_MODES[mode])
 
 

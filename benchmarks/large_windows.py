@@ -58,7 +58,9 @@ def measure(sizes: Sizes, folder: Path) -> Result:
             Figure(f"{case}, memory for ten times the rows", large_mb / small_mb, "times", 1.25),
             Figure(f"{case}, time for ten times the rows", large["s"] / small["s"], "times", 12),
         ]
-    question = f"What does write_once take for a large frame with rows of {sizes.row_bytes:,} bytes?"
+    question = (
+        f"What does write_once take for a large frame with rows of {sizes.row_bytes:,} bytes?"
+    )
     note = "The targets leave out DuckDB's cache, which is sampled only between statements."
     grid = Grid("time and peak memory", _COLUMNS, rows)
     return Result("large_windows", question, figures, [grid], [note], failures=failures)

@@ -54,13 +54,11 @@ def rows_of(part: pyarrow.RecordBatch) -> list[dict[str, Any]]:
 
 
 def _has_maps(kind: pyarrow.DataType) -> bool:
-
     inner = (kind.field(at).type for at in range(kind.num_fields))
     return types.is_map(kind) or (types.is_nested(kind) and any(map(_has_maps, inner)))
 
 
 def _with_pairs(value: Any, kind: pyarrow.DataType) -> Any:
-
     if value is None or not _has_maps(kind):
         return value
     if types.is_map(kind):
@@ -134,7 +132,6 @@ def misread_in_orc(rows: pyarrow.Table | pyarrow.RecordBatch) -> list[str]:
 
 
 def _is_misread(column: Any) -> bool:
-
     kind = column.type
     if types.is_map(kind):
         return _is_misread(column.cast(pyarrow.list_(kind.field(0))))
@@ -301,7 +298,6 @@ def _orc(rows: pyarrow.Table, stream: BinaryIO, codec: str | None) -> None:
 
 
 def _text(rows: pyarrow.Table, stream: BinaryIO, codec: str | None, settings: Settings) -> None:
-
     if codec is None:
         _lines(rows, stream, settings)
         return
@@ -325,7 +321,6 @@ def _lines(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
 
 def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
     """Write RFC 4180. pyarrow's own writer has no options for how numbers are spelled."""
-
     separator = settings.options.get("sep", ",")
     if len(separator) != 1 or separator.isalnum() or separator in '"\r\n':
         raise ValueError(f"sep={separator!r} is not a single separator character, such as ';'")
@@ -339,7 +334,6 @@ def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
 
 
 def _csv_fields(column: pyarrow.Array, separator: str) -> pyarrow.Array:
-
     kind = column.type
     text = column.cast(pyarrow.string())
     if types.is_timestamp(kind) and kind.tz is not None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
@@ -30,14 +30,10 @@ class SpoolFile:
 
 @dataclass(frozen=True, slots=True)
 class Spool:
-    """Rows that tasks have written to Parquet files.
-
-    `nulls` counts the NULLs of each column that has any.
-    """
+    """Rows that tasks have written to Parquet files."""
 
     files: tuple[SpoolFile, ...]
     schema: pyarrow.Schema
-    nulls: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def num_rows(self) -> int:

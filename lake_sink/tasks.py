@@ -18,7 +18,7 @@ from lake_sink.columns import BadRowsError, BadTypeError, conform
 from windowlog.access.pieces import slices
 from windowlog.access.shipping import shipped
 from windowlog.access.spark import without_jvm_logs
-from windowlog.access.spark_versions import with_offsets
+from windowlog.access.spark_versions import for_python_tasks, with_offsets
 from windowlog.access.spill import Spill
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def write_in_tasks(
     """Do what `write_files` does, in Spark's tasks. Errors of the frame itself pass unchanged."""
     names = frame.columns
     # mapInArrow would take a name with a dot for a path.
-    numbered = frame.toDF(*(f"c{number}" for number in range(len(names))))
+    numbered = for_python_tasks(frame).toDF(*(f"c{number}" for number in range(len(names))))
     task = shipped(partial(_task, write, names, columns))
     with without_jvm_logs():  # the writer contains credentials
         results = numbered.mapInArrow(task, "result binary")

@@ -113,9 +113,8 @@ class Loads:
             return frame
         writer = request.writer
         if self._tables is None:
-            # A spool ends up in the driver too, so it is only worth a folder that the user chose.
-            may_spool = self._load == "auto" and self._is_shared
-            if self._load == "executors" or (may_spool and self._is_large(frame, request)):
+            # A spool ends up in the driver too, so "auto" would gain nothing by one.
+            if self._load == "executors":
                 return self._spooled(frame, request)
         # A function gets its rows in the driver in any case.
         elif writer.kinds and not isinstance(writer.target.mode, OwnFunction):
@@ -163,7 +162,6 @@ class Loads:
 
     def _spooled(self, frame: DataFrame, request: Request) -> Rows:
         window, schema, size = request.window, request.schema, request.writer.rows_per_statement
-        self._last_bytes[str(request.writer.target.name)] = 0  # Its files are compressed.
         with self._explaining(window, (self._remote or self._folders).place):
             folder = self._folders.make(window.log_id, window.id)
             if self._remote is None:
@@ -198,11 +196,11 @@ class Loads:
             if each is not None:
                 each.sweep(log_id, held)
 
-    def drop(self) -> bool:
-        """Delete the staged rows. Return whether there were any spools."""
+    def drop(self) -> None:
+        """Delete the staged rows."""
         if self._tables is not None:
             self._tables.drop()
-        return self._folders.drop()
+        self._folders.drop()
 
     def close(self) -> None:
         """Delete this run's staged rows and close the connections to HDFS."""

@@ -78,7 +78,7 @@ class HdfsStore:
             client.rename(unfinished, f"{self._folder}/{name}")
 
 
-# The size of DuckDB's own row groups, each of which one thread reads.
+# The driver reads one row group at a time.
 _GROUP_ROWS = 122_880
 # Wide rows are flushed earlier. A task needs about twice this much memory.
 _GROUP_BYTES = 32 * 2**20
@@ -95,7 +95,7 @@ _Base: Any = getattr(_spark, "DataSourceArrowWriter", _spark.DataSourceWriter)
 
 @dataclass
 class Written(_spark.WriterCommitMessage):  # type: ignore[misc, name-defined]
-    """What one task attempt wrote: for each file its name, rows, and NULLs by column."""
+    """What one task attempt wrote: for each file its name and number of rows."""
 
     files: list[dict[str, Any]]
 
@@ -173,7 +173,6 @@ class _Files:
     def _start(self) -> None:
         self._name = f"{uuid4()}.parquet"
         self._rows = 0
-        self._nulls: dict[str, int] = {}
 
     def add(self, rows: pyarrow.RecordBatch) -> None:
         """Buffer the rows, and write each row group or file that is full."""
@@ -183,9 +182,6 @@ class _Files:
             self._waiting.append(taken)
             self._waiting_bytes += taken.nbytes
             self._rows += taken.num_rows
-            for name, column in zip(taken.schema.names, taken.columns, strict=True):
-                if column.null_count:
-                    self._nulls[name] = self._nulls.get(name, 0) + column.null_count
             waiting = sum(each.num_rows for each in self._waiting)
             if waiting >= _GROUP_ROWS or self._waiting_bytes >= _GROUP_BYTES:
                 self._flush()
@@ -198,11 +194,8 @@ class _Files:
 
         if self._writer is None:
             self._stream = self._store.create(self._name)
-            # The driver needs statistics only for dates and timestamps. Those of floats omit NaN
-            # and DuckDB trusts them, so a filter in the user's SQL would lose such rows.
-            columns = [field.name for field in self._schema if _needs_statistics(field.type)]
             self._writer = pyarrow.parquet.ParquetWriter(
-                self._stream, self._schema, write_statistics=columns
+                self._stream, self._schema, write_statistics=False
             )
         self._writer.write_table(pyarrow.Table.from_batches(self._waiting, self._schema))
         self._waiting, self._waiting_bytes = [], 0
@@ -215,19 +208,13 @@ class _Files:
         self._writer.close()
         self._store.finish(self._stream, self._name)
         self._writer = self._stream = None
-        self.counted.append({"name": self._name, "rows": self._rows, "nulls": self._nulls})
+        self.counted.append({"name": self._name, "rows": self._rows})
         self._start()
 
     def close(self) -> None:
         """Close an unfinished file after an error. It is never listed in the manifest."""
         if self._stream is not None:
             self._stream.close()
-
-
-def _needs_statistics(kind: pyarrow.DataType) -> bool:
-    import pyarrow.types
-
-    return bool(pyarrow.types.is_date(kind) or pyarrow.types.is_timestamp(kind))
 
 
 def _as_arrow(rows: Iterator[Any], spark_schema: Any) -> Iterator[Any]:

@@ -41,13 +41,10 @@ def take_files(folder: Path, manifest: str, schema: pyarrow.Schema) -> Spool:
         listed = json.loads((folder / manifest).read_text(encoding="utf-8"))
     except FileNotFoundError as error:
         raise Incomplete("the list of its files is missing") from error
-    nulls: dict[str, int] = {}
     for file in listed:
         _check(folder / file["name"], file["rows"], schema)
-        for column, count in file["nulls"].items():
-            nulls[column] = nulls.get(column, 0) + count
     files = tuple(SpoolFile(folder / file["name"], file["rows"]) for file in listed)
-    return Spool(files, schema, nulls)
+    return Spool(files, schema)
 
 
 def _check(path: Path, rows: int, schema: pyarrow.Schema) -> None:

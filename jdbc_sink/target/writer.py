@@ -189,7 +189,7 @@ class Writer:
         """Apply the rows, and return how many the table ignored.
 
         Raises:
-            AmbiguousKey: pyarrow.Table of one key conflict.
+            AmbiguousKey: Rows of one key conflict.
         """
         database, mode = self.target.database, self.target.mode
         if isinstance(mode, OwnFunction):

@@ -170,3 +170,26 @@ def own_function(remote, home, url, kind):
     except StreamingQueryException as error:
         return str(error)
     return None
+
+
+def wide_rows(remote, home, url):
+    """Write 4 MB with a budget of 1 MB. Return the size of the largest result of a query."""
+    from unittest import mock
+
+    from windowlog.access import spark_ranges, spill
+
+    sizes = []
+
+    def measured(frame):
+        sizes.append((rows := frame.toArrow()).nbytes)
+        return rows
+
+    frame = _session(remote).range(1000, numPartitions=1)
+    frame = frame.selectExpr("id", "repeat('x', if(id < 960, 0, 100000)) AS body")
+    sinks = {"out": JdbcSink(url, table="wide", load="driver")}
+    with (
+        mock.patch.object(spill, "MEMORY_BYTES", 10**6),
+        mock.patch.object(spark_ranges, "to_arrow", measured),
+    ):
+        windowed.write_once(frame, "wide", run=1, sinks=sinks)
+    return max(sizes)

@@ -89,6 +89,12 @@ def test_a_repeated_batch_job_writes_nothing(run, tmp_path, assert_written):
     assert_written(lines)
 
 
+def test_the_server_holds_no_result_beyond_the_budget(run, postgresql_url):
+    assert run("wide_rows") <= 10**6
+    found = ask(postgresql_url, "SELECT count(*), count(DISTINCT id), sum(length(body)) FROM wide")
+    assert found == [(1000, 1000, 4_000_000)]
+
+
 def test_recorded_outputs_reach_every_sink(run, tmp_path, postgresql_url, assert_written):
     lines = world.write_lines(tmp_path / "in" / "a.txt", 50)
     run("recorded")

@@ -36,6 +36,15 @@ def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> 
     assert tally.interrupted > 0
 
 
+@pytest.mark.slow
+def test_rows_that_wait_on_disk_survive_kills_and_leave_no_files(tmp_path, monkeypatch):
+    monkeypatch.setattr("windowlog.access.spill.MEMORY_BYTES", 256)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    world = World(tmp_path / "world", plain_gear.new_rng(11), Variant("duckdb", "accumulate"))
+    assert plain_gear.run(world, rounds=4).interrupted > 0
+    assert [path.name for path in tmp_path.iterdir()] == ["world"]
+
+
 @pytest.mark.spark
 def test_a_spark_driver_is_killed_and_another_session_finishes(tmp_path, spark):
     """Tasks stage the rows. The driver and its JVM die inside the database transaction."""

@@ -36,6 +36,7 @@ _Result = TypeVar("_Result")
 
 # Spark copies rows for its tasks, and a window may have several frames.
 HEAP_SHARE = 1 / 8
+_DEFAULT_HEAP_BYTES = 2**30
 # Spark gives a task as many.
 _ATTEMPTS = 4
 _LOST = re.compile(r"Checkpoint block \S+ not found")
@@ -45,9 +46,9 @@ _LENGTH = struct.Struct("!i")
 
 
 def fits_heap(spark: Any, size_bytes: int) -> bool:
-    """Tell whether the JVM has room for so many bytes of rows. True if it cannot be asked."""
+    """Tell whether the JVM has room for so many bytes of rows. True on a managed platform."""
     if is_connect(spark):
-        return True
+        return size_bytes <= _DEFAULT_HEAP_BYTES * HEAP_SHARE or not can_persist(spark)
     try:
         heap_bytes = int(spark._jvm.java.lang.Runtime.getRuntime().maxMemory())
     except import_module("py4j.protocol").Py4JError:  # A managed service may forbid the call.

@@ -138,11 +138,12 @@ class MySql(Source):
     def streamed(self, connection: sql.Connection, select: Select) -> Iterator[Any]:
         """After an error the link disconnects, so the driver need not read the remaining rows."""
         with super().streamed(connection, select) as result:
-            unread = result.cursor._result
+            unread = result.cursor._result if connection.dialect.driver == "pymysql" else None
             try:
                 yield result
             finally:
-                unread.unbuffered_active = False
+                if unread is not None:
+                    unread.unbuffered_active = False
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Name a zero date, which the driver returns as text."""

@@ -1,6 +1,5 @@
 """Rows that real Spark delivers to the driver: appended early, and moved to disk past a limit."""
 
-
 import tempfile
 
 import pytest

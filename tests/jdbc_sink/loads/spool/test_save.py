@@ -39,7 +39,7 @@ def test_tasks_write_what_the_driver_takes(spark: SparkSession, tmp_path: Path) 
     expected = to_arrow(frame)
     spool = save_frame(frame, tmp_path, expected.schema, 100)
     assert spool.read().sort_by("id") == expected.sort_by("id")
-    assert spool.nulls == {"word": 143}  # 0, 7 … 994
+    assert spool.read()["word"].null_count == 143  # 0, 7 … 994
     assert max(file.rows for file in spool.files) == 100
     assert take_files(tmp_path, MANIFEST, expected.schema) == spool
 

@@ -1,0 +1,51 @@
+"""Users' rows reach the driver only through windowlog/access/spark_batches.py."""
+
+import ast
+from collections import Counter
+
+from tests.architecture.source import product
+
+METHODS = {"collect", "toArrow", "toPandas", "toLocalIterator", "to_table_as_iterator"}
+METHODS |= {"_collect_as_arrow", "collectAsArrowToPython", "toArrowBatchRdd"}
+# How many such calls a file may have, by what they fetch.
+ALLOWED = {
+    # The one way itself.
+    "windowlog/access/spark_batches.py": 3,
+    "windowlog/access/spark_ranges.py": 2,
+    "windowlog/access/spark_versions.py": 3,
+    # Empty frames for their schema, and probes.
+    "file_sink/state.py": 2,
+    "lake_sink/spark_table.py": 1,
+    "windowed/engine/keeper.py": 1,
+    "windowed/spark/class_archive.py": 3,
+    "windowed/spark/frames.py": 2,
+    # What tasks report about their work.
+    "connectors/files/reading/executors_source.py": 1,
+    "connectors/kafka/reading/in_tasks.py": 3,
+    "jdbc_sink/loads/staging_tables.py": 1,
+    "lake_sink/tasks.py": 1,
+    # Settings, listings, and the metadata of tables and checkpoints.
+    "file_sink/object_tree.py": 1,
+    "lake_sink/delta.py": 1,
+    "lake_sink/delta_spark.py": 2,
+    "lake_sink/delta_spark_ledger.py": 3,
+    "lake_sink/iceberg_spark.py": 1,
+    "windowed/jobs/checkpoint.py": 1,
+}
+
+
+def collects(node):
+    if isinstance(node, ast.Attribute):
+        return node.attr in METHODS and ast.unparse(node.value) != "gc"
+    return isinstance(node, ast.Name) and node.id == "to_arrow"
+
+
+def test_no_other_code_collects_a_frame():
+    found = Counter(
+        str(source.path)
+        for source in product()
+        if not source.path.is_relative_to("windowed/testing")
+        for node in ast.walk(source.tree)
+        if collects(node)
+    )
+    assert found == ALLOWED, "Use collected() or consume_batches(), which are limited in bytes."
