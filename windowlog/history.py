@@ -223,7 +223,7 @@ def edits(
     old = numbered(stored.select([*key, *TIMES, DIGEST]), ORIGIN, len(new))
     doubts: dict[str, int] = {}
     ranges = by_key(key, new, old, row_bytes=_ROW_BYTES)
-    result = Spill(_edits(found, *pair, tick, doubts) for pair in ranges).table()
+    result = Spill(_edits(found, some, known, tick, doubts) for some, known in ranges).table()
     for text in (text for text in doubts if text not in said):
         said.add(text)
         warn(HistoryInDoubt(f"{where}: the row with {_named(found, doubts[text])} {text}"))

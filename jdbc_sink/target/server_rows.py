@@ -112,7 +112,8 @@ class ServerRows:
         query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
         place = {attempt: number for number, attempt in enumerate(self.attempts)}
         options = {"no_parameters": True, "stream_results": True, "max_row_buffer": 1}
-        order, found = [], Spill()
+        order: list[tuple[int, bytes, int]] = []
+        found = Spill()
         with connection.exec_driver_sql(query, execution_options=options) as result:
             for attempt, original in result:
                 order.append((place[attempt], bytes(original[:_NUMBER_BYTES]), len(order)))
