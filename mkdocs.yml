@@ -90,6 +90,7 @@ nav:
       - Running: running.md
       - Deploying: deploy.md
       - Monitoring: monitoring.md
+      - Memory: memory.md
       - Recovery: recovery.md
       - Redoing windows: redo.md
       - Speed: performance.md

@@ -130,7 +130,7 @@ class JdbcSink(Sink):
             and "overwrite" can be given by name here.
         evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
             "widen" adds them too, and gives narrower columns the frame's types.
-        load: How rows leave Spark. "driver" collects them in memory. "executors" writes them to a
+        load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
             staging table of PostgreSQL or MySQL, or else to `spool`. "auto" (default) chooses by
             the window's size. See docs/sql_loads.md.
         spool: A folder that driver and executors share, or `webhdfs://namenode:9870/spool`.

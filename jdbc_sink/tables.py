@@ -13,10 +13,10 @@ import sqlalchemy as sql
 from jdbc_sink.changes import DERIVED, Transact, check_side_effects
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import TableName, fold
-from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, SpoolFailed, TargetUnsuitable
+from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.loads.choice import Loads, Request
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
-from jdbc_sink.rows import Spool, as_table
+from jdbc_sink.rows import as_table
 from jdbc_sink.target.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.target.rejects import Reject, Staged, check_count, sift_values
 from jdbc_sink.target.server_rows import ServerRows
@@ -26,7 +26,7 @@ from jdbc_sink.values import is_delete
 from windowlog.access.row_numbers import filtered
 from windowlog.access.spark_batches import collected
 from windowlog.access.urls import redacted
-from windowlog.errors import KitError, warn
+from windowlog.errors import warn
 from windowlog.wiring import ROWS_COUNTED_MAX, SinkIdentity
 
 if TYPE_CHECKING:
@@ -367,8 +367,6 @@ class Tables:
             fetched = loads.fetch(
                 frame, Request(self.ready.schemas[key], writer, window, most, early)
             )
-            if isinstance(fetched, Spool):
-                fetched = _read(fetched, writer.target.sink, window)
             # Of a staging table's rows, only those that the tasks refused are left to judge.
             rows = fetched.refused if isinstance(fetched, ServerRows) else fetched
             if letters is not None and writer.refusal(rows) is not None:
@@ -488,16 +486,6 @@ class Tables:
                 # A policy may already hide some of them.
                 found[self.name(key)] = {**seen, "count": max(seen["count"], rows.num_rows)}
         return found
-
-
-def _read(spool: Spool, sink: str, window: Window) -> pyarrow.Table:
-    try:
-        return spool.read()
-    except KitError:
-        raise
-    except (OSError, pyarrow.ArrowInvalid) as error:
-        place = str(spool.files[0].path.parent)
-        raise SpoolFailed(sink=sink, window_id=window.id, place=place, reason=error) from error
 
 
 def _deletes_first(rows: pyarrow.Table, flag: str) -> pyarrow.Table:

@@ -40,7 +40,13 @@ from lake_sink.delta_stored import (
     stored_files,
 )
 from lake_sink.delta_text import fit_lengths, has_lengths, is_padded
-from lake_sink.errors import NeedsSpark, SharedWithSpark, TableUnavailable, TableUnsuitable
+from lake_sink.errors import (
+    MergedInMemory,
+    NeedsSpark,
+    SharedWithSpark,
+    TableUnavailable,
+    TableUnsuitable,
+)
 from lake_sink.ledger import FOLDER, Entry
 from lake_sink.merge import merged
 from lake_sink.modes import Mode
@@ -65,6 +71,8 @@ _NEEDS_LIBRARY = re.compile(
     r"delta\.(constraints\.|invariants|generationExpression|identity\.|columnMapping\.physicalName)"
     r"|CURRENT_DEFAULT"
 )
+# deltalake's merge takes about five times as much memory as its rows.
+MERGED_BYTES_MAX = 128 * 2**20
 # These leave the meaning of a data file alone, as long as no column or file uses them.
 _PLAIN_FEATURES = {"columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint"}
 _PLAIN_FEATURES |= {"vacuumProtocolCheck", "variantType", "variantType-preview"}
@@ -463,6 +471,10 @@ class Delta(Table):
         if not merges:
             rows = map_slices(mode.inserted, rows) if self.merges(change) else rows
             rows = fit_lengths(_with_nulls(rows, columns), columns)
+        else:
+            reached = self._within_reach(table, rows.select(mode.key or mode.by))
+            if rows.nbytes + sum(file.size for file in reached) > MERGED_BYTES_MAX:
+                warn(MergedInMemory.of(self.where))
         check_partition_values(rows, table.metadata().partition_columns)
         how = {**how, "writer_properties": _writer_properties(columns)}
         try:

@@ -93,3 +93,16 @@ class SharedWithSpark(UserWarning):
             " this warning if Spark's log store uses conditional PUTs. To join small files, pass"
             " compact_every=."
         )
+
+
+class MergedInMemory(UserWarning):
+    """A Delta table needs deltalake's own merge, and that gets many rows."""
+
+    @classmethod
+    def of(cls, table: str) -> MergedInMemory:
+        """Build the warning."""
+        return cls(
+            f"{table} has a feature that needs deltalake's own merge, such as a change data feed or"
+            " a constraint. That holds the window and the files between its keys in memory, which"
+            " may run out. Write the table through Spark with Delta's jars; see docs/memory.md."
+        )

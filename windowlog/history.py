@@ -150,6 +150,7 @@ def versions(
     said: set[str] = set()
 
     def of_range(some: pyarrow.Table, keys: pyarrow.Table | None) -> pyarrow.Table:
+        """Return the result for one range of keys."""
         both = _joined(some, stored(keys, found._replace(rows=some).since))
         marked = both.append_column(DIGEST, digests(both.select(compared)))
         new = found._replace(rows=marked[: len(some)])

@@ -165,10 +165,10 @@ class Loads:
         with self._explaining(window, (self._remote or self._folders).place):
             folder = self._folders.make(window.log_id, window.id)
             if self._remote is None:
-                return spool_files.save_frame(frame, folder, schema, size)
+                return spool_files.save_frame(frame, folder, schema, size).read()
             there = self._remote.make(window.log_id, window.id)
             try:
-                return spool_files.save_frame(frame, folder, schema, size, there)
+                return spool_files.save_frame(frame, folder, schema, size, there).read()
             finally:
                 self._remote.drop()
 
@@ -176,7 +176,7 @@ class Loads:
     def _explaining(self, window: Window, place: str) -> Iterator[None]:
         try:
             yield
-        except (Incomplete, OSError) as error:
+        except (Incomplete, OSError, pyarrow.ArrowInvalid) as error:
             # A ConnectionError means that Spark's JVM is gone.
             if isinstance(error, KitError | ConnectionError):
                 raise

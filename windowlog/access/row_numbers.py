@@ -14,7 +14,6 @@ import pyarrow.compute as compute
 
 from windowlog.access import spill
 from windowlog.access.pieces import map_slices, piece_bytes, slices
-from windowlog.errors import StorageFailed
 
 # What a number costs in a Python list, and in Arrow's tables for hashing.
 _NUMBER_BYTES = 120
@@ -41,6 +40,7 @@ def taken(rows: pyarrow.Table, numbers: Any) -> pyarrow.Table:
     starts = [0, *accumulate(map(len, batches))]
 
     def parts(wanted: pyarrow.ChunkedArray) -> Iterator[pyarrow.Table]:
+        """Take these rows, or each half of them if they exceed a piece."""
         distinct, counts = compute.value_counts(wanted).flatten()
         room = piece_bytes() // compute.max(counts).as_py()
         if len(batches) == 1 and rows.nbytes <= room:
@@ -103,8 +103,4 @@ def _mapped_zeros(size: int) -> mmap.mmap | bytearray:
             file.flush()
             return mmap.mmap(file.fileno(), 0)
     except OSError as error:
-        raise StorageFailed(
-            where=f"The temporary folder {tempfile.gettempdir()}",
-            reason=f"it cannot take {size:,} bytes of row numbers ({error})",
-            remedy="Free space there, or set TMPDIR to a larger folder.",
-        ) from error
+        raise spill.no_space(size, error) from error

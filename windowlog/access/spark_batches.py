@@ -40,8 +40,6 @@ _DEFAULT_HEAP_BYTES = 2**30
 # Spark gives a task as many.
 _ATTEMPTS = 4
 _LOST = re.compile(r"Checkpoint block \S+ not found")
-# A smaller block arrives sooner as the result of a call than through a socket of its own.
-_SOCKET_FROM_BYTES = 2**16
 _LENGTH = struct.Struct("!i")
 
 
@@ -228,11 +226,9 @@ def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
 def _streams(block: Any, columns: Any, jvm: _Internals) -> Generator[bytes, None, None]:
     arrays = jvm.as_arrow(block.data(), columns)
     try:
-        if block.bytes() >= _SOCKET_FROM_BYTES:
+        # As the result of a call, more than 8 kB would wait 40 ms for TCP's acknowledgement.
+        if arrays.hasNext():
             yield from _messages(jvm.serve, arrays)
-        else:
-            while arrays.hasNext():
-                yield arrays.next()
     except BaseException:
         # A block stays locked, and Arrow's buffers taken, until both have been read to their end.
         with suppress(Exception):

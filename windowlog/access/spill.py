@@ -9,7 +9,8 @@ import logging
 import mmap
 import tempfile
 import weakref
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache
 from typing import IO
@@ -37,18 +38,20 @@ class Spill:
         self._file: IO[bytes] | None = None
         # Each table is an Arrow stream in the file. These are their offsets and lengths.
         self._places: list[tuple[int, int]] = []
+        self._groups: list[Hashable] = []
         for rows in tables:
             self.add(rows)
 
-    def add_last(self, rows: pyarrow.Table) -> None:
+    def add_last(self, rows: pyarrow.Table, group: Hashable = None) -> None:
         """Append a table whose size the caller has limited. It stays in memory unless more come."""
         self.row_count += len(rows)
         self.size_bytes += rows.nbytes
         self._in_memory.append(rows)
+        self._groups.append(group)
 
-    def add(self, rows: pyarrow.Table) -> None:
+    def add(self, rows: pyarrow.Table, group: Hashable = None) -> None:
         """Append a table. Raises StorageFailed if the temporary folder is full."""
-        self.add_last(rows)
+        self.add_last(rows, group)
         if self._file is None and self.size_bytes > MEMORY_BYTES:
             try:
                 self._file = tempfile.TemporaryFile(prefix="windowed-rows-")  # noqa: SIM115
@@ -65,11 +68,7 @@ class Spill:
                 writer.write_table(rows)
             file.flush()
         except OSError as error:
-            raise StorageFailed(
-                where=f"The temporary folder {tempfile.gettempdir()}",
-                reason=f"it cannot take {self.size_bytes:,} bytes of a window's rows ({error})",
-                remedy="Free space there, or set TMPDIR to a larger folder.",
-            ) from error
+            raise no_space(self.size_bytes, error) from error
         self._places.append((start, file.tell() - start))
 
     def __iter__(self) -> Iterator[pyarrow.Table]:
@@ -91,10 +90,26 @@ class Spill:
         data = pyarrow.py_buffer(mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ))
         return [*(_decoded(data.slice(*place)) for place in self._places), *self._in_memory]
 
+    def batches_of(self, groups: Iterable[Hashable]) -> list[pyarrow.RecordBatch]:
+        """Return the rows that were added to these groups, one group after another."""
+        found = defaultdict(list)
+        for group, rows in zip(self._groups, self.tables(), strict=True):
+            found[group].extend(rows.to_batches())
+        return [batch for group in groups for batch in found.pop(group, ())]
+
     def table(self, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
         """Return `tables`, which have one schema, as one. Pass `schema` if there may be none."""
         tables = self.tables()
         return pyarrow.concat_tables(tables) if tables or schema is None else schema.empty_table()
+
+
+def no_space(size_bytes: int, error: OSError) -> StorageFailed:
+    """Return the error for a temporary file that could not be written."""
+    return StorageFailed(
+        where=f"The temporary folder {tempfile.gettempdir()}",
+        reason=f"it cannot take {size_bytes:,} bytes of a window's rows ({error})",
+        remedy="Free space there, or set TMPDIR to a larger folder.",
+    )
 
 
 @cache

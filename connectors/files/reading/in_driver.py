@@ -113,17 +113,14 @@ def _spilled(ranges: list[_Batches], threads: int) -> list[pyarrow.RecordBatch]:
     """Return all batches in order. The threads share one Spill, and so one budget."""
     spill = Spill()
     turn = threading.Lock()
-    numbers: list[int] = []
 
     def keep(number: int) -> None:
         """Add the batches of one range."""
         with closing(ranges[number]) as batches:
             for batch in batches:
                 with turn:
-                    spill.add(pyarrow.Table.from_batches([batch]))
-                    numbers.append(number)
+                    spill.add(pyarrow.Table.from_batches([batch]), number)
 
     with ThreadPool(max(1, threads), "windowed-decode") as pool:
         list((pool.map if threads > 1 else map)(keep, range(len(ranges))))
-    in_order = sorted(zip(numbers, spill.tables(), strict=True), key=lambda pair: pair[0])
-    return [batch for _, rows in in_order for batch in rows.to_batches()]
+    return spill.batches_of(range(len(ranges)))

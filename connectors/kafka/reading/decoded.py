@@ -22,6 +22,7 @@ from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.local_copy import is_copyable
 from connectors.tasks import Handover, as_dataframe
 from windowlog.access.spark import can_persist, is_connect
+from windowlog.access.spill import Spill
 from windowlog.access.threads import ThreadPool
 
 if TYPE_CHECKING:
@@ -43,17 +44,16 @@ class _InOrder:
 
     def __init__(self, pieces: Iterable[OffsetRange], schema: pyarrow.Schema) -> None:
         self._schema = schema
-        self._found: dict[_Place, list[pyarrow.RecordBatch]] = {
-            (piece.topic, piece.partition): [] for piece in pieces
-        }
+        self._places = [(piece.topic, piece.partition) for piece in pieces]
+        self._found = Spill()
 
     def add(self, place: _Place, batch: pyarrow.RecordBatch) -> None:
         """Append a batch to those of its partition."""
-        self._found[place].append(batch)
+        self._found.add(pyarrow.Table.from_batches([batch]), place)
 
     def table(self) -> pyarrow.Table:
         """Return all rows."""
-        batches = [batch for own in self._found.values() for batch in own]
+        batches = self._found.batches_of(self._places)
         # Spark does not accept a table without batches.
         return pyarrow.Table.from_batches(batches) if batches else self._schema.empty_table()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import accumulate
 from typing import Any
 
 import pyarrow
@@ -33,8 +32,6 @@ class TableRows:
         assert table.definition is not None
         self.table, self.copier, self._spill = table, copier, spill
         self.row_count = self.size_bytes = 0
-        # For each of this table's pieces, how many rows precede it in the spill.
-        self._starts: set[int] = set()
         self.names: list[str] = table.schema.names
         self.key_at = [self.names.index(name) for name in table.definition.key]
         self.unchanged: set[str] = set()
@@ -59,16 +56,13 @@ class TableRows:
             self._keep(with_change_columns(some, self._key, *more, None))
 
     def _keep(self, rows: pyarrow.Table) -> None:
-        self._starts.add(self._spill.row_count)
-        self._spill.add(rows)
+        self._spill.add(rows, id(self))
         self.row_count += len(rows)
         self.size_bytes += rows.nbytes
 
     def all(self) -> pyarrow.Table:
         """Return the flushed rows, of which there must be some."""
-        pieces = self._spill.tables()
-        placed = zip(accumulate(map(len, pieces), initial=0), pieces, strict=False)
-        return pyarrow.concat_tables(rows for start, rows in placed if start in self._starts)
+        return pyarrow.Table.from_batches(self._spill.batches_of([id(self)]))
 
     def flush(self) -> None:
         """Convert the pending changes to Arrow."""
