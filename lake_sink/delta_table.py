@@ -474,7 +474,7 @@ class Delta(Table):
         else:
             reached = self._within_reach(table, rows.select(mode.key or mode.by))
             if rows.nbytes + sum(file.size for file in reached) > MERGED_BYTES_MAX:
-                warn(MergedInMemory.of(self.where))
+                warn(MergedInMemory.of(self._place.name))
         check_partition_values(rows, table.metadata().partition_columns)
         how = {**how, "writer_properties": _writer_properties(columns)}
         try:

@@ -173,7 +173,9 @@ class _Internals:
         self.on_disk = named("storage.StorageLevel").DISK_ONLY()
         self.serve = named("api.python.PythonRDD").serveIterator
         self.execute = named("sql.execution.SQLExecution").withNewExecutionId
-        self.action_name = context._jvm.scala.Some("toArrow")
+        self._union = partial(named("rdd.UnionRDD"), context._jsc.sc())
+        self._some = context._jvm.scala.Some
+        self.action_name = self._some("toArrow")
         # For elements with this tag, Spark always uses Kryo. Java's serializer is slower, and would
         # take a row that the plan reuses for the same row again.
         self.tag = context._jvm.scala.reflect.ClassTag.apply(find("java.lang.String"))
@@ -188,6 +190,10 @@ class _Internals:
             self._flags.append(False)
             self.as_arrow(*nothing).hasNext()
 
+    def tagged(self, rdd: Any) -> Any:
+        """Return a new RDD with the same rows. `retag` takes 5 ms longer, to check a closure."""
+        return self._union(self._some(rdd).toList(), self.tag)
+
     def as_arrow(self, rows: Any, columns: Any) -> Any:
         """Return an iterator of Arrow streams, each with one batch."""
         return self._convert(rows, columns, 0, 1 + piece_bytes() // 4, "UTC", *self._flags)
@@ -199,7 +205,7 @@ def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
     stored: list[Any] = []
 
     def store() -> None:
-        stored.append(query.executedPlan().execute().retag(jvm.tag))
+        stored.append(jvm.tagged(query.executedPlan().execute()))
         stored.append(stored[0].persist(jvm.on_disk).count())
 
     try:

@@ -197,7 +197,7 @@ class DuckDb(Database):
     def large_window(
         self, connection: Connection, row_bytes: int, keyed: Sequence[TableName]
     ) -> Iterator[None]:
-        """Write each row group when it is full, and limit the memory of merges."""
+        """Write each row group when it is full, and limit the memory."""
         driver: Any = connection.connection.driver_connection
         if is_ours := self._owns_settings and memory.is_alone(driver):
             driver.execute(_SPARING)
@@ -205,7 +205,7 @@ class DuckDb(Database):
             connection.execute(_NEEDS_UPDATE, _parameters(table)).first() for table in keyed
         )
         try:
-            with self._limit.applied(driver) if is_ours and keyed else nullcontext():
+            with self._limit.applied(driver) if is_ours else nullcontext():
                 yield
         finally:
             self._replaces_rows = False

@@ -1,4 +1,4 @@
-"""Limits DuckDB's memory while it merges a large window.
+"""Limits DuckDB's memory while it writes a large window.
 
 By default it takes 80% of the machine's memory before it moves anything to disk. A fixed low limit
 would fail the window, because indexes and the old values of updated rows cannot be moved. So the
