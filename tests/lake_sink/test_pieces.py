@@ -11,7 +11,7 @@ from deltalake import DeltaTable
 from pyarrow import parquet
 
 from lake_sink import accumulate, apply_changes, history, overwrite, upsert
-from lake_sink.errors import RowsUnsuitable
+from lake_sink.errors import MergedInMemory, RowsUnsuitable
 from lake_sink.parquet import opened, read
 from lake_sink.table import Table
 
@@ -171,3 +171,13 @@ def test_a_row_group_of_repeated_wide_values_is_read_in_pieces(tmp_path):
     with path.open("rb") as stream:
         counts = list(map(len, read(opened(stream, path.stat().st_size))))
     assert (sum(counts), max(counts[1:])) == (100, 1)
+
+
+def test_only_a_large_merge_that_deltalake_must_hold_warns(delta, monkeypatch):
+    monkeypatch.setattr("lake_sink.delta_table.MERGED_BYTES_MAX", 100)
+    delta.append({"id": [1], "n": [0]})
+    delta.write({"id": [1], "n": [1]}, mode=upsert("id"))
+    DeltaTable(delta.url).alter.add_constraint({"positive": "n > 0"})
+    with pytest.warns(MergedInMemory, match="through Spark"):
+        delta.write({"id": [1], "n": [2]}, mode=upsert("id"))
+    assert stored(delta, "id n") == [(1, 2)]
