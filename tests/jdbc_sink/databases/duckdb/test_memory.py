@@ -62,3 +62,14 @@ def test_temporary_files_of_a_killed_process_are_deleted(job, tmp_path):
     (folder / "duckdb_temp_storage_DEFAULT-0.tmp").touch()
     job.write(1, {"id": [1]})
     assert not folder.exists()
+
+
+@pytest.mark.slow
+def test_duckdb_keeps_the_keys_of_a_replaced_row_group_after_a_kill(job, tmp_path):
+    with duckdb.connect(job.path) as own:
+        own.execute("CREATE TABLE t (id BIGINT PRIMARY KEY); INSERT INTO t FROM range(130000)")
+        own.execute("CHECKPOINT; SET wal_autocheckpoint = '1TB'; UPDATE t SET id = id")
+        for suffix in "", ".wal":
+            shutil.copy(f"{job.path}{suffix}", tmp_path / f"killed{suffix}")
+    with duckdb.connect(tmp_path / "killed") as again:
+        assert again.execute("FROM t WHERE id = 3").fetchall() == [(3,)]
