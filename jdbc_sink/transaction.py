@@ -256,6 +256,8 @@ class Committer:
 
     def _handle_failure(self, window: Window, staged: Staged, error: Exception) -> None:
         """Handle a failure before COMMIT: commit without the rejected rows, or raise."""
+        if isinstance(error.__cause__, KeyboardInterrupt):  # DuckDB wraps it in a RuntimeError.
+            raise KeyboardInterrupt from error
         if self._sifts(error, staged):
             try:
                 sifted = self._sifted(window, staged)

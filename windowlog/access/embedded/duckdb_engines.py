@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -99,9 +100,16 @@ def _with_doublewrite(engine: Engine, copy: Doublewrite | None = None) -> Engine
     copy = _COPIES[engine] = copy or Doublewrite(Path(name))
     sql.event.listen(engine, "do_connect", lambda *_: copy.mend())
     sql.event.listen(engine, "commit", lambda held: copy.keep(held.connection.driver_connection))
+    sql.event.listen(engine, "close", _end_statement)
     sql.event.listen(engine, "close", lambda driver, _: copy.keep_for_close(driver))
     sql.event.listen(engine, "close_detached", copy.keep_for_close)
     return engine
+
+
+def _end_statement(driver: Any, _: object) -> None:
+    """Closing after Ctrl-C in an upsert leaves the file open, and the next connect never ends."""
+    with suppress(Exception):  # Usually there is no transaction.
+        driver.rollback()
 
 
 def _is_service(name: str) -> bool:
@@ -162,7 +170,9 @@ def _duplicating_engine(connection: Any) -> Engine:
         beside.execute(f"USE {place[0]}")
         return beside
 
-    return _connected_by(connect, "duckdb:///:memory:")
+    engine = _connected_by(connect, "duckdb:///:memory:")
+    sql.event.listen(engine, "close", _end_statement)
+    return engine
 
 
 def _connected_by(connect: Callable[[], Any], url: Any) -> Engine:
