@@ -9,11 +9,13 @@ from __future__ import annotations
 import random
 from array import array
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 
 from windowlog.access import spill
+from windowlog.conversion import normalized
 
 # With so many sampled keys for each piece, the pieces' sizes differ by about an eighth.
 _SAMPLES_PER_PIECE = 64
@@ -53,14 +55,14 @@ def slices(
 
 
 def _size(rows: pyarrow.Table | pyarrow.RecordBatch, row_bytes: int) -> int:
-    return int(rows.nbytes + len(rows) * row_bytes)
+    return spill.bytes_of(rows) + len(rows) * row_bytes
 
 
 def _cut(
     batch: pyarrow.RecordBatch, limit: int, row_bytes: int
 ) -> Iterator[tuple[pyarrow.RecordBatch, int]]:
     # Every slice counts a column's whole dictionary, even an empty one.
-    size = _size(batch, row_bytes) - batch.slice(0, 0).nbytes
+    size = _size(batch, row_bytes) - spill.bytes_of(batch.slice(0, 0))
     if size <= limit or len(batch) == 1:
         yield batch, size
         return
@@ -74,6 +76,17 @@ def map_slices(
 ) -> pyarrow.Table:
     """Apply a function to each slice, and return its results, which have one schema, as a table."""
     return spill.Spill(map(change, slices(rows, row_bytes=row_bytes))).table()
+
+
+def take(rows: pyarrow.Table | pyarrow.RecordBatch, numbers: pyarrow.Array) -> Any:
+    """Return `rows.take(numbers)`, which Arrow lacks for views."""
+    columns = []
+    for values in rows.columns:
+        try:
+            columns.append(values.take(numbers))
+        except pyarrow.ArrowNotImplementedError:
+            columns.append(values.cast(normalized(values.type)).take(numbers).cast(values.type))
+    return type(rows).from_arrays(columns, schema=rows.schema)
 
 
 def by_key(
@@ -136,7 +149,7 @@ def _bounds(key: Sequence[str], tables: Sequence[pyarrow.Table], row_bytes: int)
             some = list(slices(piece, step, row_bytes=row_bytes))
             chosen = pyarrow.concat_tables(each.slice(choose(len(each)), 1) for each in some)
             samples.append(_keys(chosen, key).combine_chunks())
-            sizes += [_size(each, row_bytes) - each.slice(0, 0).nbytes for each in some]
+            sizes += [_size(each, row_bytes) - spill.bytes_of(each.slice(0, 0)) for each in some]
     sample = pyarrow.concat_tables([_keys(tables[0].slice(0, 0), key), *samples])
     ends = []
     total = 0
@@ -159,11 +172,11 @@ def _ranges(
         is_row = compute.less(order, len(some))
         places = compute.indices_nonzero(compute.invert(is_row)).to_pylist()
         cuts.append(array("q", [0, *(at - n for n, at in enumerate(places)), len(some)]))
-        runs.add(some.take(order.filter(is_row)))
+        runs.add(take(some, order.filter(is_row)))
     mapped = runs.tables()
     for n in range(len(bounds) + 1):
         pairs = zip(mapped, cuts, strict=True)
         parts = [run[cut[n] : cut[n + 1]] for run, cut in pairs if cut[n] < cut[n + 1]]
         piece = pyarrow.concat_tables(parts or [rows.slice(0, 0)])
         # Many short chunks are slow to work on, but one frequent key can make a piece of any size.
-        yield piece.combine_chunks() if piece.nbytes <= spill.MEMORY_BYTES else piece
+        yield piece.combine_chunks() if spill.bytes_of(piece) <= spill.MEMORY_BYTES else piece

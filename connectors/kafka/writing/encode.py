@@ -14,7 +14,7 @@ from pyarrow import types
 
 from connectors.kafka.registry.avro_schemas import id_header
 from connectors.kafka.writing.producers import Record
-from windowlog.access.pieces import piece_bytes, slices
+from windowlog.access.pieces import piece_bytes, slices, take
 from windowlog.access.spill import Spill
 
 # For "key" and "value", the function that encodes a column. Without one it is sent as it is.
@@ -259,7 +259,7 @@ def _sliced(rows: pyarrow.RecordBatch) -> Iterator[pyarrow.RecordBatch]:
     for some in slices(pyarrow.table(rows), piece_bytes() // 4, row_bytes=name_bytes):
         for part in filter(len, some.to_batches(PIECE_RECORDS)):
             # A slice of a nested column still has all the items of the others, and a copy has not.
-            yield rows if len(part) == len(rows) else part.take(pyarrow.array(range(len(part))))
+            yield rows if len(part) == len(rows) else take(part, pyarrow.array(range(len(part))))
 
 
 def _cast(role: str, values: pyarrow.Array) -> pyarrow.Array:

@@ -35,6 +35,7 @@ from jdbc_sink.rows import batches_of
 from jdbc_sink.values import first_beyond, per_second, sqlite_values, to_json
 from windowlog.access.pieces import piece_bytes
 from windowlog.access.servers import server_engine
+from windowlog.access.spill import bytes_of
 from windowlog.conversion import is_text
 from windowlog.errors import BadArgument
 
@@ -419,7 +420,7 @@ _ISO_DAYS = (-719_162, 2_932_896)
 
 def _as_records(rows: pyarrow.Table) -> str | None:
     """Return the rows as JSON objects of strings, or None if they are too many or not plain."""
-    if len(rows) * rows.num_columns > _RECORD_VALUES_MAX or rows.nbytes > piece_bytes():
+    if len(rows) * rows.num_columns > _RECORD_VALUES_MAX or bytes_of(rows) > piece_bytes():
         return None
     names, columns = rows.column_names, []
     for column in rows.columns:
