@@ -42,7 +42,9 @@ QUICK = Sizes(megabytes=30, cases=("duckdb:upsert", "delta:history"))
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Run each case in a new process, with Spark's default heap of 1 GB."""
-    figures, rows, failures = [], [], []
+    figures = []
+    failures = []
+    rows: list[tuple[str | float, ...]] = []
     for case in sizes.cases:
         try:
             small, large = _run(case, sizes, folder)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -36,8 +36,11 @@ def all_rows(
     values = map(database.read_sql, (quote(connection, each.name) for each in columns), kinds)
     query = f"SELECT {', '.join(values)} FROM {table.quoted(connection)}"
     # The source prints the instants within a range or a composite value in UTC.
-    with database.in_zone(connection, "UTC"):
-        for piece in database.read_pieces(connection, query):
+    with (
+        database.in_zone(connection, "UTC"),
+        closing(database.read_pieces(connection, query)) as pieces,
+    ):
+        for piece in pieces:
             arrays = zip(fields, map(_array, piece, kinds), strict=True)
             spill.add(pyarrow.table({f.name: _unzoned(a, f.type, zone) for f, a in arrays}))
     return spill

@@ -186,7 +186,7 @@ class StagingTables:
         try:
             with without_jvm_logs():
                 receipts = numbered.mapInArrow(function, RECEIPT)
-            return receipts.collect()
+            return list(receipts.collect())
         except Exception as error:
             if found := _TASK_ERROR.search(str(error)):
                 raise self._task_failure(found[1], redacted(found[2]), job, window) from None
