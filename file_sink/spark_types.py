@@ -63,6 +63,7 @@ def readable_column(column: pyarrow.ChunkedArray, file_format: str) -> pyarrow.C
     target = readable_type(column.type, file_format)
 
     def converted(some: pyarrow.Table) -> pyarrow.Table:
+        """Convert one slice."""
         return pyarrow.table([convert(some[0], target, _converted)], [""])
 
     try:

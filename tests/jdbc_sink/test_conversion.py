@@ -2,7 +2,6 @@
 
 import random
 import struct
-from dataclasses import replace
 from datetime import datetime
 from decimal import Decimal
 from itertools import permutations
@@ -16,7 +15,6 @@ from jdbc_sink.errors import TargetUnsuitable
 from tests.jdbc_sink.windows import DATABASES, SERVERS, Bench, ask, everywhere
 from windowlog.access.spark_versions import to_arrow
 from windowlog.conversion import Changed, convert
-from windowlog.values import Part, Plan
 
 NANOSECONDS = pyarrow.timestamp("ns")
 NOON = datetime.fromisoformat("2024-05-06 12:00:00")
@@ -181,16 +179,14 @@ def test_a_converted_number_equals_the_original():
 
 @pytest.mark.spark
 @pytest.mark.parametrize("database", DATABASES)
-def test_records_of_unknown_size_are_spooled_and_converted_there(tmp_path, spark, database):
-    bench = Bench(tmp_path / "x.db", database)
+def test_spooled_rows_are_converted(tmp_path, spark, database):
+    bench = Bench(tmp_path / "x.db", database, load="executors")
     bench.ask("CREATE TABLE words (n DOUBLE, note TEXT)")
     frame = spark.range(0, 3, 1, 1).selectExpr("id AS n", "null AS note")
     bench.prepare(to_arrow(frame))
     window = bench.story.window()
-    for size_bytes, spooled in ((5000, False), (None, True)):
-        plan = Plan((Part("p", {}),), 1, size_bytes, 500)
-        bench.sink.stage(replace(window, plans={"rows": plan}), frame)
-        assert any(tmp_path.rglob("*.parquet")) == spooled
+    bench.sink.stage(window, frame)
+    assert any(tmp_path.rglob("*.parquet"))
     bench.sink.hold(window)
     assert bench.ask("SELECT * FROM words") == [(0.0, None), (1.0, None), (2.0, None)]
 

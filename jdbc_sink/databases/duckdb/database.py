@@ -38,6 +38,7 @@ from jdbc_sink.errors import TransactionOpen
 from windowlog.access.embedded.duckdb_engines import NEEDS_DEFAULT, doublewrite_of, duckdb_engine
 from windowlog.access.embedded.duckdb_recovery import sync_folder
 from windowlog.access.pieces import piece_bytes, slices
+from windowlog.arguments import known_arguments
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
@@ -82,6 +83,7 @@ class DuckDb(Database):
     concurrent_ddl = False
     remedies = _REMEDIES
 
+    @known_arguments
     def __init__(self) -> None:
         self._limit = memory.Limit()
         # The sink opens the file itself, and the user has given no settings.
