@@ -482,12 +482,8 @@ class Delta(Table):
                 merge = delta_merge.upsert if mode.key else delta_merge.replace_groups
                 merge(table, columns, rows, mode, how)
             elif len(rows):
-                # deltalake queues a number of batches, and holds a whole file.
-                parts = slices(rows, 1 + piece_bytes() // 16)
-                batches = (batch for part in parts for batch in part.to_batches())
-                source = pyarrow.Table.from_batches(batches)
-                size = 2 * piece_bytes()
-                write_deltalake(table, source, mode=save_mode, target_file_size=size, **how)
+                size = 2 * piece_bytes()  # deltalake holds a whole file.
+                write_deltalake(table, _short(rows), mode=save_mode, target_file_size=size, **how)
         except Exception as error:
             reason = reason_of(error, {})
             rules = expressions(columns, table.metadata().configuration)
@@ -634,6 +630,12 @@ class Delta(Table):
         """Drop the table and its connections."""
         self._table = None
         self._ledger.close()
+
+
+def _short(rows: pyarrow.Table) -> pyarrow.Table:
+    """Cut the batches, because deltalake queues a fixed number of them."""
+    parts = slices(rows, 1 + piece_bytes() // 16)
+    return pyarrow.Table.from_batches(batch for part in parts for batch in part.to_batches())
 
 
 def _removal(file: StoredFile) -> RemoveAction:
