@@ -73,6 +73,7 @@ _REMEDIES = (
 )
 
 
+@known_arguments
 class DuckDb(Database):
     """A DuckDB database in a file, in memory, or behind the user's own connection."""
 
@@ -83,7 +84,6 @@ class DuckDb(Database):
     concurrent_ddl = False
     remedies = _REMEDIES
 
-    @known_arguments
     def __init__(self) -> None:
         self._limit = memory.Limit()
         # The sink opens the file itself, and the user has given no settings.
