@@ -171,10 +171,11 @@ def insert_window_sql(terms: Terms, column: str) -> str:
 # Rows are first combined within the window, then merged with the stored rows.
 
 
-def repeated_key_sql(terms: Terms, keys: Sequence[str]) -> str:
-    """Build a query that returns a row if any key occurs twice."""
+def repeated_key_sql(terms: Terms, keys: Sequence[str], order_by: str | None = None) -> str:
+    """Build a query that returns a row if any key occurs twice with the same `order_by`."""
+    group = terms.names(keys) + (f", {terms.ordered('', order_by)}" if order_by else "")
     return terms.database.first_row_sql(
-        f"SELECT 1 FROM {terms.source} GROUP BY {terms.names(keys)} HAVING count(*) > 1"
+        f"SELECT 1 FROM {terms.source} GROUP BY {group} HAVING count(*) > 1"
     )
 
 

@@ -344,6 +344,10 @@ class Writer:
             return True
         if execute(connection, repeated_key_sql(terms, mode.key)).first() is None:
             return False
+        # Only ties can conflict. Ruling them out spares the database a sort of whole rows.
+        ties = repeated_key_sql(terms, mode.key, mode.order_by)
+        if mode.order_by and execute(connection, ties).first() is None:
+            return True
         for query in ambiguity_queries:
             found = execute(connection, query).first()
             if found is not None:
