@@ -14,13 +14,15 @@ import os
 import re
 import struct
 from collections.abc import Callable, Generator, Iterator
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import lru_cache, partial
 from importlib import import_module
+from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
 import pyarrow
 
+from windowlog.access import spark_leftovers
 from windowlog.access.pieces import piece_bytes
 from windowlog.access.spark import can_persist, is_connect, session_setting
 from windowlog.access.spark_casts import convertible
@@ -169,6 +171,8 @@ class _Internals:
         lookup = java.invoke.MethodHandles.publicLookup()
         getter = lookup.findVirtual(find("org.apache.spark.SparkEnv"), "blockManager", result)
         self.manager = getter.invokeWithArguments([context._jsc.sc().env()])
+        self.folders = list(map(Path, self.manager.diskBlockManager().localDirsString()))
+        spark_leftovers.sweep(self.folders)
         self.block = named("storage.RDDBlockId")
         self.on_disk = named("storage.StorageLevel").DISK_ONLY()
         self.serve = named("api.python.PythonRDD").serveIterator
@@ -202,19 +206,22 @@ class _Internals:
 def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
     query = frame._jdf.queryExecution()
     columns = frame._jdf.schema()
-    stored: list[Any] = []
+    stored: list[int] = []
+    stack = ExitStack()
 
     def store() -> None:
-        stored.append(jvm.tagged(query.executedPlan().execute()))
-        stored.append(stored[0].persist(jvm.on_disk).count())
+        """Run the job, and note the RDD's id and its counts of partitions and rows."""
+        rdd = jvm.tagged(query.executedPlan().execute())
+        number = rdd.id()
+        stack.enter_context(spark_leftovers.kept(jvm.folders, number, lambda: rdd.unpersist(False)))
+        stored.extend([number, rdd.getNumPartitions(), rdd.persist(jvm.on_disk).count()])
 
-    try:
+    with stack:
         gateway = frame.sparkSession._sc._gateway
         import_module("pyspark.java_gateway").ensure_callback_server_started(gateway)
         _Action(store).run(partial(jvm.execute, query, jvm.action_name))
-        rdd, missing = stored
-        number = rdd.id()
-        for partition in range(rdd.getNumPartitions() if missing else 0):
+        number, partitions, missing = stored
+        for partition in range(partitions if missing else 0):
             if (found := jvm.manager.get(jvm.block(number, partition), jvm.tag)).isEmpty():
                 raise _BlockLost
             with closing(_streams(found.get(), columns, jvm)) as streams:
@@ -224,9 +231,6 @@ def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
                     yield batch
         if missing:
             raise ConnectionError(f"{missing:,} of the rows that Spark computed did not arrive.")
-    finally:
-        with suppress(Exception):  # The JVM may be gone, and the first error says more.
-            stored[0].unpersist(False)
 
 
 def _streams(block: Any, columns: Any, jvm: _Internals) -> Generator[bytes, None, None]:

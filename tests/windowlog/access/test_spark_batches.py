@@ -1,5 +1,6 @@
 """A frame's rows reach the driver as `toArrow` gives them, but not as the results of tasks."""
 
+import shutil
 import time
 
 import pyarrow
@@ -11,8 +12,9 @@ from pyspark.sql import functions as f
 from tests.machine import on_spark_4, task_error
 from windowed.spark.frames import arrow_schema
 from windowlog.access import spark_batches
-from windowlog.access.spark_batches import _internals, consume_batches
+from windowlog.access.spark_batches import _Internals, _internals, consume_batches
 from windowlog.access.spark_versions import to_arrow
+from windowlog.errors import StorageFailed
 
 pytestmark = pytest.mark.spark
 
@@ -117,3 +119,41 @@ def test_the_blocks_are_deleted_if_the_consumer_gives_up(session):
             return
         time.sleep(0.05)
     pytest.fail("the block is still there")
+
+
+def test_blocks_that_are_lost_again_and_again_give_an_error(session):
+    def lose_one(batches):
+        next(batches)
+        _internals(session._sc).manager.removeBlock(newest_block(session, 1), True)
+        return list(batches)
+
+    with pytest.raises(StorageFailed, match="lost a window's rows 4 times"):
+        fetched(session.range(12, numPartitions=2), lose_one)
+
+
+def test_javas_words_for_a_full_disk_give_an_error_with_sparks_folder(session, either_way):
+    failure = "cast(raise_error('java.io.IOException: No space left on device') AS int) AS n"
+    with pytest.raises(StorageFailed, match="TMPDIR") as caught:
+        fetched(session.range(1).selectExpr(failure))
+    assert session.conf.get("spark.local.dir") in str(caught.value)
+
+
+def test_a_new_session_deletes_only_the_blocks_that_a_killed_one_was_reading(session):
+    [folder] = _internals(session._sc).folders
+    killed = folder.with_name("blockmgr-killed")
+
+    def start_another(batches):
+        first = next(batches)
+        own = newest_block(session, 0).name().removesuffix("0")
+        # A kill leaves the same files, without their locks.
+        for file in [*folder.glob(f"*/{own}*"), *folder.glob("windowed-*")]:
+            (copy := killed / file.relative_to(folder)).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(file, copy)
+        next(killed.glob(f"*/{own}*")).with_name("rdd_999999_0").touch()
+        _Internals(session._sc)
+        assert len(list(folder.glob(f"*/{own}*"))) == 2
+        return [first, *batches]
+
+    assert len(fetched(session.range(12, numPartitions=2), start_another)) == 12
+    assert [file.name for file in killed.rglob("*rdd*")] == ["rdd_999999_0"]
+    assert not list(folder.glob("windowed-*"))
