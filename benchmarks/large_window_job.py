@@ -8,13 +8,19 @@ from __future__ import annotations
 
 import json
 import sys
+import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
+from unittest.mock import patch
 
+import duckdb
 import sqlalchemy
 
 import jdbc_sink
 from benchmarks.memory import watched
+from jdbc_sink.databases.duckdb import memory
 from windowed import local_session, write_once
 from windowlog.access.servers import server_engine
 
@@ -93,25 +99,43 @@ def _frame(numbers: Any, mode: str, keys: int, row_bytes: int) -> Any:
     return rows.selectExpr("*", body, *(_CHANGE if mode == "apply_changes" else ()))
 
 
+@contextmanager
+def _duckdb_caches() -> Iterator[list[int]]:
+    """Sample DuckDB's cache on a second connection, which the sink must not take for a user's."""
+    samples = [0]
+    over = threading.Event()
+    threads: list[threading.Thread] = []
+
+    def watch(connection: Any) -> None:
+        query = "SELECT sum(memory_usage_bytes) FROM duckdb_memory()"
+        with suppress(duckdb.ConnectionException), connection:  # It closes with the sink's.
+            while not over.wait(0.1):
+                samples.append(memory.ask(connection, query))
+
+    def is_alone(driver: Any) -> bool:
+        if not any(thread.is_alive() for thread in threads):
+            threads.append(threading.Thread(target=watch, args=[driver.duplicate()], daemon=True))
+            threads[-1].start()
+        return bool(memory.ask(driver, "FROM duckdb_connection_count()") == 2)
+
+    with patch.object(memory, "is_alone", is_alone):
+        yield samples
+    over.set()
+    for thread in threads:
+        thread.join()
+
+
 def main(kind: str, mode: str, place: str, megabytes: int, row_bytes: int) -> None:
     """Print a line of JSON for each of the two sizes."""
-    spark, caches = local_session(), [0]
-
-    def note_cache(connection: Any, *_: Any) -> None:
-        query = "SELECT sum(memory_usage_bytes) FROM duckdb_memory()"
-        caches.extend(connection.connection.driver_connection.execute(query).fetchall()[0])
-
-    for event in ("before_cursor_execute", "commit") if kind == "duckdb" else ():
-        sqlalchemy.event.listen(sqlalchemy.Engine, event, note_cache)
+    spark = local_session()
     row_bytes = 8 * (2 + len(_TERMS)) if mode == "accumulate" else row_bytes
     for size_mb in (megabytes, 10 * megabytes):
         keys, name = size_mb * 10**6 // row_bytes // 2, f"rows_{size_mb}"
         stored, numbers = spark.range(-keys, 0, 10), spark.range(2 * keys)
         sinks = {"out": _sink(kind, mode, place, name)}
         write_once(_frame(stored, mode, keys, row_bytes), name, run=1, sinks=sinks)
-        caches[:] = [0]
         start_s = time.perf_counter()
-        with watched() as peaks:
+        with watched() as peaks, _duckdb_caches() as caches:
             write_once(_frame(numbers, mode, keys, row_bytes), name, run=2, sinks=sinks)
         used = {"mb": size_mb, "s": time.perf_counter() - start_s, "python_mb": peaks.own_mb}
         used |= {"cache_mb": max(caches) / 1e6, "mapped_mb": peaks.mapped_mb}

@@ -63,7 +63,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     question = (
         f"What does write_once take for a large frame with rows of {sizes.row_bytes:,} bytes?"
     )
-    note = "The targets leave out DuckDB's cache, which is sampled only between statements."
+    note = "The targets leave out the peak of DuckDB's cache, as duckdb_memory() reports it."
     grid = Grid("time and peak memory", _COLUMNS, rows)
     return Result("large_windows", question, figures, [grid], [note], failures=failures)
 
