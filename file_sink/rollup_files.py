@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import io
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
@@ -15,7 +15,7 @@ from file_sink.layout import folders_of, join_path, parent_of, published_file
 from file_sink.settings import FORMATS, LINES, other_lines
 from file_sink.tree import ExchangingTree, walk
 from file_sink.writers import misread_in_orc
-from windowlog.access.pieces import piece_bytes
+from windowlog.access import parquet
 from windowlog.conversion import leaves
 from windowlog.errors import BadArgument, KitError, RecordExists, RecordNotFound, StorageFailed
 
@@ -143,8 +143,6 @@ def _unpacked(stream: BinaryIO, packed: bool) -> AbstractContextManager[Any]:
 
 # Bytes buffered for one row group. This is about Spark's average, and bounds the memory used.
 _PARQUET_PIECE_BYTES = 2**26
-# The most rows that are read in one batch.
-_ROWS_AT_ONCE = 2**16
 
 
 class ParquetJoiner:
@@ -157,7 +155,7 @@ class ParquetJoiner:
     def inspect(self, path: str) -> Inspected:
         """Read the footer. Raises NotJoinable if pyarrow would store a column differently."""
         with self._opens(path) as stream:
-            file = _file(stream)
+            file = parquet.opened(stream)
             kind = _kind(file)
             if kind not in self._faithful:
                 self._faithful[kind] = _is_faithful(file)
@@ -170,37 +168,21 @@ class ParquetJoiner:
         import pyarrow
 
         with self._opens(paths[0]) as first:
-            writer = _writer(_file(first), stream)
+            writer = _writer(parquet.opened(first), stream)
         some: list[Any] = []
         size = 0
         with writer:
             for path in paths:
                 with self._opens(path) as source:
-                    for piece in parquet_batches(source):
+                    for piece in parquet.read(parquet.opened(source)):
                         check()
                         some.append(piece)
                         size += piece.nbytes
                         if size > _PARQUET_PIECE_BYTES:
-                            writer.write_table(pyarrow.Table.from_batches(some))
+                            writer.write_table(pyarrow.concat_tables(some))
                             some, size = [], 0
             if some:
-                writer.write_table(pyarrow.Table.from_batches(some))
-
-
-def parquet_batches(stream: BinaryIO) -> Iterator[Any]:
-    """Yield a file's rows in batches, each from one row group and about a piece in size."""
-    file = _file(stream)
-    for at in range(file.num_row_groups):
-        group = file.metadata.row_group(at)
-        fitting = group.num_rows * piece_bytes() // max(1, group.total_byte_size)
-        yield from file.iter_batches(max(1, min(fitting, _ROWS_AT_ONCE)), [at])
-
-
-def _file(stream: BinaryIO) -> Any:
-    import pyarrow.parquet
-
-    # Spark's INT96 covers years that would overflow as nanoseconds.
-    return pyarrow.parquet.ParquetFile(stream, coerce_int96_timestamp_unit="us")
+                writer.write_table(pyarrow.concat_tables(some))
 
 
 def _kind(file: Any) -> object:
@@ -237,7 +219,7 @@ def _is_faithful(file: Any) -> bool:
     written = io.BytesIO()
     with _writer(file, written) as writer:
         writer.write_table(file.schema_arrow.empty_table())
-    return bool(_file(written).schema.equals(file.schema))
+    return bool(parquet.opened(written).schema.equals(file.schema))
 
 
 # ----------------------------------------------------------------------------

@@ -18,10 +18,10 @@ from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import FILES
 from file_sink.manifests import Staged as Written
 from file_sink.object_tree import ObjectTree
-from file_sink.rollup_files import parquet_batches
 from file_sink.settings import Settings, checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import Tree, walk
+from windowlog.access import parquet
 from windowlog.access.object_store import is_object_url
 from windowlog.access.spark import session_setting
 from windowlog.access.spark_batches import collected
@@ -454,7 +454,7 @@ def _escape_glob(path: str) -> str:
 def _read(tree: Tree, files: list[str]) -> Iterator[pyarrow.Table]:
     for path in files:
         with tree.open(path) as stream:
-            yield from map(pyarrow.table, parquet_batches(stream))
+            yield from parquet.read(parquet.opened(stream))
 
 
 # ----------------------------------------------------------------------------

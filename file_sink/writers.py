@@ -20,12 +20,11 @@ from file_sink import layout
 from file_sink.errors import FolderUnsuitable, FormatUnavailable, FrameUnsuitable
 from file_sink.layout import file_name, join_path, parent_of
 from file_sink.tree import LocalTree
-from windowlog.access.pieces import by_key, map_slices, slices
-from windowlog.access.row_numbers import numbered
+from windowlog.access.pieces import map_slices, slices
+from windowlog.access.row_numbers import sorted_by
 from windowlog.access.spark import session_setting
 from windowlog.access.spark_casts import quoted
 from windowlog.access.spark_versions import for_file_writer, scala_module, try_cast
-from windowlog.access.spill import Spill
 from windowlog.errors import KitError, StorageFailed
 
 if TYPE_CHECKING:
@@ -183,7 +182,7 @@ _CSV_FLOATS = {r"^(-?\d+)$": r"\1.0", "nan": "NaN", "inf": "Infinity"}
 _VALUE_BYTES = 150
 # A writer holds a row group in memory. On HDFS and in a bucket, it holds the whole file.
 GROUP_BYTES = 32 * 2**20
-_FOLDER, _NUMBER = "__windowed_folder", "__windowed_number"
+_FOLDER = "__windowed_folder"
 
 
 def write_table(
@@ -212,7 +211,7 @@ def _by_folder(table: pyarrow.Table, settings: Settings) -> Iterator[tuple[str, 
     """Yield each partition's folder, and its sorted rows without the partition columns."""
     columns = list(settings.partition_by)
     if not columns:
-        yield "", _sorted(table, settings.sort_by) if settings.sort_by else table
+        yield "", sorted_by(table, settings.sort_by) if settings.sort_by else table
         return
     counts = Counter[str]()
     numbers: dict[str, int] = {}
@@ -224,18 +223,11 @@ def _by_folder(table: pyarrow.Table, settings: Settings) -> Iterator[tuple[str, 
         return pyarrow.table({_FOLDER: [numbers.setdefault(name, len(numbers)) for name in names]})
 
     found = map_slices(folders, table.select(columns), row_bytes=_VALUE_BYTES * len(columns))
-    table = _sorted(table.append_column(_FOLDER, found[0]), [_FOLDER, *settings.sort_by])
+    table = sorted_by(table.append_column(_FOLDER, found[0]), [_FOLDER, *settings.sort_by])
     start = 0
     for name in numbers:
         yield name, table.slice(start, counts[name]).drop_columns([*columns, _FOLDER])
         start += counts[name]
-
-
-def _sorted(table: pyarrow.Table, columns: Sequence[str]) -> pyarrow.Table:
-    """Sort stably. The rows' numbers let a frequent value span several pieces."""
-    order = [(column, "ascending") for column in columns]
-    pieces = by_key([*columns, _NUMBER], numbered(table, _NUMBER))
-    return Spill(some.drop_columns(_NUMBER).sort_by(order) for (some,) in pieces).table()
 
 
 def check_writable(settings: Settings, sink: str) -> None:

@@ -17,12 +17,11 @@ import pyarrow.compute as compute
 from lake_sink.columns import GENERATED, conformed, find_field
 from lake_sink.delta_text import fit_lengths
 from lake_sink.merge import with_keys
-from lake_sink.modes import Mode, distinct, matches, without
-from lake_sink.parquet import ROW_BYTES, positions
+from lake_sink.modes import Mode, matches, without
 from lake_sink.table import Change, Table
 from windowlog import changes, history
-from windowlog.access.pieces import by_key, map_slices, piece_bytes
-from windowlog.access.row_numbers import filtered, taken
+from windowlog.access.pieces import ROW_BYTES, by_key, distinct, map_slices, piece_bytes
+from windowlog.access.row_numbers import filtered, positions, taken
 from windowlog.access.spill import Spill
 from windowlog.changes import DELETED
 from windowlog.history import VALID_FROM, VALID_TO

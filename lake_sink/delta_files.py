@@ -22,10 +22,9 @@ import pyarrow.compute as compute
 from pyarrow import types
 from pyarrow.parquet import ParquetWriter
 
-from lake_sink import parquet
 from lake_sink.columns import BadRowsError
 from lake_sink.delta_text import fit_lengths
-from windowlog.access import spill
+from windowlog.access import parquet, spill
 from windowlog.access.object_store_in_tasks import open_store, reason_of
 
 # Delta's own defaults for statistics. They are repeated for every file in each checkpoint.

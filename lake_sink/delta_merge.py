@@ -1,4 +1,7 @@
-"""Has deltalake merge a window's rows into a table whose features merge.py does not know."""
+"""Has deltalake merge a window's rows into a table whose features merge.py does not know.
+
+Its `max_spill_size` does not help: the join cannot spill, and fails at that size.
+"""
 
 from __future__ import annotations
 

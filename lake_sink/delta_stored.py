@@ -20,11 +20,11 @@ from deltalake import DeltaTable
 from pyarrow import types
 from pyarrow.parquet import ParquetFile
 
-from lake_sink import parquet
 from lake_sink.delta_files import partition_texts
 from lake_sink.delta_text import is_padded
 from lake_sink.fields import ByName
 from lake_sink.merge import DataFiles
+from windowlog.access import parquet
 from windowlog.access.object_store import ObjectPlace
 
 # Files below this size are joined, into files of at most twice this size.

@@ -26,7 +26,7 @@ from deltalake import (
 from deltalake.exceptions import CommitFailedError, TableNotFoundError
 from deltalake.transaction import AddAction, RemoveAction
 
-from lake_sink import delta_merge, delta_stored, parquet
+from lake_sink import delta_merge, delta_stored
 from lake_sink.columns import GENERATED, BadRowsError, conform, conformed, evolved, find_field
 from lake_sink.delta_features import expressions, missing_features
 from lake_sink.delta_files import DeltaFiles, can_partition, check_partition_values
@@ -52,9 +52,11 @@ from lake_sink.merge import merged
 from lake_sink.modes import Mode
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileWriter
+from windowlog.access import parquet
 from windowlog.access.object_store import ObjectPlace
 from windowlog.access.object_store_in_tasks import reason_of
 from windowlog.access.pieces import map_slices, piece_bytes, slices
+from windowlog.access.spark_casts import quoted
 from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
@@ -474,7 +476,8 @@ class Delta(Table):
         else:
             reached = self._within_reach(table, rows.select(mode.key or mode.by))
             if rows.nbytes + sum(file.size for file in reached) > MERGED_BYTES_MAX:
-                warn(MergedInMemory.of(self._place.name))
+                path = re.sub("^s3:", "s3a:", self._place.url)
+                warn(MergedInMemory.of(self._place.name, f"delta.{quoted(path)}"))
         check_partition_values(rows, table.metadata().partition_columns)
         how = {**how, "writer_properties": _writer_properties(columns)}
         try:

@@ -99,10 +99,11 @@ class MergedInMemory(UserWarning):
     """A Delta table needs deltalake's own merge, and that gets many rows."""
 
     @classmethod
-    def of(cls, table: str) -> MergedInMemory:
-        """Build the warning."""
+    def of(cls, table: str, in_spark: str) -> MergedInMemory:
+        """Build the warning. `in_spark` is the table's name in Spark SQL."""
         return cls(
             f"{table} has a feature that needs deltalake's own merge, such as a change data feed or"
             " a constraint. That holds the window and the files between its keys in memory, which"
-            " may run out. Write the table through Spark with Delta's jars; see docs/memory.md."
+            " may run out. To merge through Spark, start the session with Delta's jars, and pass"
+            f" table={in_spark!r} in place of the path and the options for creating or reaching it."
         )

@@ -22,10 +22,10 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from lake_sink import parquet
 from lake_sink.columns import stored_type
 from lake_sink.fields import ById
 from lake_sink.tasks import FILE_BYTES
+from windowlog.access import parquet
 from windowlog.access.pieces import map_slices, slices
 
 # The value of the property py-io-impl that makes a catalog use `arrow_io`.

@@ -18,13 +18,13 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestEn
 from pyiceberg.table import Table
 from pyiceberg.table.delete_file_index import DeleteFileIndex
 
-from lake_sink import parquet
 from lake_sink.columns import conform
 from lake_sink.fields import ById, id_of
 from lake_sink.iceberg_files import FULL, plain
 from lake_sink.iceberg_snapshots import NextSnapshot, needs_spark
 from lake_sink.merge import DataFiles, merged
 from lake_sink.modes import Mode, without
+from windowlog.access import parquet
 from windowlog.conversion import Changed
 
 # From this size on, opening a file takes little time compared with reading it.

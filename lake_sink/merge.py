@@ -19,9 +19,9 @@ import pyarrow
 import pyarrow.compute as compute
 
 from lake_sink.columns import conform
-from lake_sink.modes import Mode, distinct, matches, without
-from lake_sink.parquet import ROW_BYTES, gathered, positions
-from windowlog.access.pieces import by_key, piece_bytes, slices
+from lake_sink.modes import Mode, matches, without
+from windowlog.access.pieces import ROW_BYTES, by_key, distinct, gathered, piece_bytes, slices
+from windowlog.access.row_numbers import positions, sorted_by
 from windowlog.access.spill import Spill
 
 _PLACE = "_windowed_place"
@@ -62,7 +62,7 @@ def merged(
         if mode.key:
             yield conform(mode.inserted(some), columns)
     if hits.row_count:
-        changes = _in_order(hits.table())
+        changes = sorted_by(hits.table(), [_PLACE])
         del old, hits  # frees their files
         for file, (start, end) in zip(files, pairwise(ends), strict=True):
             if count := len(_between(changes, start, end)):
@@ -111,11 +111,6 @@ def _changed(
         for new in slices(own) if mode.key and len(own) else ():
             yield mode.updated(old.take(compute.subtract(new[_PLACE], start)), new)
         start += len(old)
-
-
-def _in_order(rows: pyarrow.Table) -> pyarrow.Table:
-    """Sort rows by their places."""
-    return Spill(some.sort_by(_PLACE) for (some,) in by_key([_PLACE], rows, row_bytes=8)).table()
 
 
 def _between(rows: pyarrow.Table, start: int, end: int) -> pyarrow.Table:

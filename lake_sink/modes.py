@@ -19,8 +19,8 @@ from lake_sink.columns import (
     find_field,
     stored_type,
 )
-from lake_sink.parquet import ROW_BYTES, positions
-from windowlog.access.pieces import by_key, map_slices, slices
+from windowlog.access.pieces import ROW_BYTES, by_key, distinct, map_slices, slices
+from windowlog.access.row_numbers import positions
 from windowlog.access.spill import Spill
 from windowlog.errors import BadArgument
 from windowlog.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
@@ -155,7 +155,7 @@ class Mode:
     def _reduced(self, rows: pyarrow.Table) -> pyarrow.Table:
         """These rows have few keys, but one key can have any number of rows."""
         parts = list(slices(rows, row_bytes=ROW_BYTES))
-        if len(_folded(_distinct, (part.select(self.key) for part in parts))) == len(rows):
+        if len(_folded(distinct, (part.select(self.key) for part in parts))) == len(rows):
             return rows
         if self.add:
             terms = ([*p.select(self.key), *map(_wide, p.select(self.add))] for p in parts)
@@ -228,19 +228,6 @@ def matches(key: Sequence[str], stored: pyarrow.Table, rows: pyarrow.Table) -> p
     old = old.append_column("stored", positions(len(old)))
     new = new.append_column("new", positions(len(new)))
     return old.join(new, keys, join_type="inner", use_threads=False).select(["stored", "new"])
-
-
-def distinct(keys: pyarrow.Table) -> pyarrow.Table:
-    """Return each row of a table of any size once."""
-    fewer = map_slices(_distinct, keys, row_bytes=ROW_BYTES)
-    pieces = by_key(keys.column_names, fewer, row_bytes=ROW_BYTES)
-    return Spill(_distinct(piece) for (piece,) in pieces).table()
-
-
-def _distinct(keys: pyarrow.Table) -> pyarrow.Table:
-    numbered = _numbered(keys.columns)
-    found = numbered.group_by(numbered.column_names, use_threads=False).aggregate([])
-    return pyarrow.table(found.columns, schema=keys.schema)
 
 
 def _folded(

@@ -10,12 +10,11 @@ from typing import Any, ClassVar
 
 import pyarrow
 
-from lake_sink import parquet
 from lake_sink.columns import conform
 from lake_sink.ledger import Entry, ledger_key
 from lake_sink.modes import Mode
 from lake_sink.tasks import FileWriter, write_files
-from windowlog.access.pieces import slices
+from windowlog.access.pieces import gathered, slices
 from windowlog.access.spill import Spill
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
@@ -123,7 +122,7 @@ class Table(ABC):
         self, columns: pyarrow.Schema, keys: pyarrow.Table | None = None
     ) -> Iterator[pyarrow.Table]:
         """Like `read`, but in exactly these of the table's columns, and with few large pieces."""
-        return parquet.gathered(conform(rows, columns) for rows in self.read(columns.names, keys))
+        return gathered(conform(rows, columns) for rows in self.read(columns.names, keys))
 
     @abstractmethod
     def create(self, columns: pyarrow.Schema) -> None:

@@ -23,11 +23,9 @@ from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.generic.types import plain_type
 from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
 from jdbc_sink.rows import batches_of
-from jdbc_sink.statements import RANK
 from jdbc_sink.values import is_delete
-from windowlog.access.pieces import by_key, map_slices, piece_bytes
-from windowlog.access.row_numbers import numbered
-from windowlog.access.spill import Spill
+from windowlog.access.pieces import map_slices, piece_bytes
+from windowlog.access.row_numbers import sorted_by
 from windowlog.history import CONFIRMED_AT, VALID_FROM, VALID_TO
 
 if TYPE_CHECKING:
@@ -267,9 +265,7 @@ def _sorted(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
     schema = pyarrow.schema((field.name, plain_type(field.type)) for field in rows.schema)
     if schema.types != rows.schema.types:
         rows = map_slices(lambda some: some.cast(schema), rows)
-    # With their numbers, even the rows of one key can be cut.
-    ranges, order = by_key([*key, RANK], numbered(rows, RANK)), [(n, "ascending") for n in key]
-    return Spill(some.drop_columns(RANK).sort_by(order) for (some,) in ranges).table()
+    return sorted_by(rows, key)
 
 
 def _combined(

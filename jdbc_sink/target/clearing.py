@@ -16,9 +16,7 @@ from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import group_deletion, null_columns_sql
 from jdbc_sink.target.server_rows import ServerRows
-from jdbc_sink.values import VALUE_BYTES
-from windowlog.access.pieces import by_key, map_slices
-from windowlog.access.spill import Spill
+from windowlog.access.pieces import distinct
 from windowlog.errors import warn
 from windowlog.wiring import StoredRows
 
@@ -68,7 +66,7 @@ class Clearing:
         connection, target = self.connection, self.target
         if isinstance(target.database, Generic):
             assert not isinstance(rows, ServerRows)
-            target.database.delete_groups(connection, target.name, _distinct(rows, by))
+            target.database.delete_groups(connection, target.name, distinct(rows.select(by)))
             return
         with self._groups(rows, by) as source:
             kinds = {column: self.kinds[column] for column in by}
@@ -84,7 +82,7 @@ class Clearing:
         if isinstance(rows, ServerRows):
             yield rows.source(self.connection)
             return
-        with self.target.database.source(self.connection, _distinct(rows, by)) as source:
+        with self.target.database.source(self.connection, distinct(rows.select(by))) as source:
             yield source
 
     def _refuse_hidden_rows(self) -> None:
@@ -224,19 +222,6 @@ def stored_window(
 
 def _matches(deletion: Deletion) -> str:
     return f"({deletion.rows}) gone JOIN {deletion.table} AS target ON {deletion.condition}"
-
-
-def _distinct(rows: pyarrow.Table, columns: Sequence[str]) -> pyarrow.Table:
-    # Arrow would read a name that starts with a dot as a path.
-    numbers = [str(number) for number in range(len(columns))]
-
-    def groups(table: pyarrow.Table) -> pyarrow.Table:
-        grouped = table.rename_columns(numbers).unify_dictionaries().group_by(numbers)
-        return grouped.aggregate([]).select(numbers)
-
-    fewer = map_slices(groups, rows.select(columns), row_bytes=VALUE_BYTES)
-    ranges = by_key(numbers, fewer, row_bytes=VALUE_BYTES)
-    return Spill(groups(some) for (some,) in ranges).table().rename_columns(list(columns))
 
 
 def _are_same_rows(written: Fingerprint, found: Fingerprint) -> bool:

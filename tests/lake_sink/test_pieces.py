@@ -12,8 +12,8 @@ from pyarrow import parquet
 
 from lake_sink import accumulate, apply_changes, history, overwrite, upsert
 from lake_sink.errors import MergedInMemory, RowsUnsuitable
-from lake_sink.parquet import opened, read
 from lake_sink.table import Table
+from windowlog.access.parquet import opened, read
 
 pytestmark = pytest.mark.usefixtures("tiny_budget")
 KEY = ["a", "b"]
@@ -160,7 +160,7 @@ def test_distant_keys_change_only_their_files_in_one_commit(delta, values):
 
 
 def test_a_file_in_a_bucket_is_read_by_ranges(lake_on_s3, monkeypatch):
-    monkeypatch.setattr("lake_sink.parquet._REQUEST_BYTES", 1000)
+    monkeypatch.setattr("windowlog.access.parquet._REQUEST_BYTES", 1000)
     for ids in (range(600), [1]):
         write(lake_on_s3, "id n", [(n, 1) for n in ids], accumulate("id", add="n"))
     assert stored(lake_on_s3, "id n") == [(n, 1 + (n == 1)) for n in range(600)]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import pyarrow
@@ -19,6 +19,8 @@ from windowlog.conversion import normalized
 
 # With so many sampled keys for each piece, the pieces' sizes differ by about an eighth.
 _SAMPLES_PER_PIECE = 64
+# Besides its values, a row takes about so much memory while it is grouped or joined.
+ROW_BYTES = 64
 
 
 def piece_bytes() -> int:
@@ -71,6 +73,19 @@ def _cut(
         yield from _cut(batch.slice(start, length), limit, row_bytes)
 
 
+def gathered(tables: Iterable[pyarrow.Table]) -> Iterator[pyarrow.Table]:
+    """Join small tables, because each piece takes some time whatever its size."""
+    waiting, size_bytes = [], 0
+    for rows in tables:
+        waiting.append(rows)
+        size_bytes += _size(rows, ROW_BYTES)
+        if 2 * size_bytes >= piece_bytes():
+            yield pyarrow.concat_tables(waiting)
+            waiting, size_bytes = [], 0
+    if waiting:
+        yield pyarrow.concat_tables(waiting)
+
+
 def map_slices(
     change: Callable[[pyarrow.Table], pyarrow.Table], rows: pyarrow.Table, *, row_bytes: int = 0
 ) -> pyarrow.Table:
@@ -108,6 +123,23 @@ def by_key(
     for pieces in zip(*(_ranges(rows, key, bounds) for rows in tables), strict=True):
         if any(map(len, pieces)):
             yield pieces
+
+
+def distinct(rows: pyarrow.Table) -> pyarrow.Table:
+    """Return each row once."""
+
+    def groups(some: pyarrow.Table) -> pyarrow.Table:
+        """Arrow would take a name that starts with a dot for a path."""
+        numbers = list(map(str, range(some.num_columns)))
+        renamed = some.rename_columns(numbers).unify_dictionaries()
+        grouped = renamed.group_by(numbers, use_threads=False)
+        return pyarrow.table(grouped.aggregate([]).columns, schema=some.schema)
+
+    if _size(rows, ROW_BYTES) <= piece_bytes():
+        return groups(rows)
+    fewer = map_slices(groups, rows, row_bytes=ROW_BYTES)
+    ranges = by_key(rows.column_names, fewer, row_bytes=ROW_BYTES)
+    return spill.Spill(groups(some) for (some,) in ranges).table()
 
 
 def _is_sortable(kind: pyarrow.DataType) -> bool:

@@ -1,11 +1,11 @@
-"""Numbers, filters and picks the rows of a table of any size, without copying all of it."""
+"""Numbers, sorts, filters and picks the rows of a table of any size, without copying all of it."""
 
 from __future__ import annotations
 
 import mmap
 import tempfile
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import Any
 
@@ -13,20 +13,31 @@ import pyarrow
 import pyarrow.compute as compute
 
 from windowlog.access import spill
-from windowlog.access.pieces import map_slices, piece_bytes, slices
+from windowlog.access.pieces import by_key, map_slices, piece_bytes, slices
 
 # What a number costs in a Python list, and in Arrow's tables for hashing.
 _NUMBER_BYTES = 120
+_NUMBER = "__windowed_number"
+
+
+def positions(count: int, start: int = 0) -> pyarrow.Array:
+    """Return so many consecutive numbers, in memory."""
+    return compute.cumulative_sum(pyarrow.repeat(pyarrow.scalar(1, "int64"), count), start - 1)
 
 
 def numbered(rows: pyarrow.Table, name: str, first: int = 0) -> pyarrow.Table:
     """Add a column that counts the rows."""
     numbers = spill.Spill()
     for some in slices(pyarrow.table({name: pyarrow.nulls(len(rows))}), row_bytes=8):
-        start = first + numbers.row_count - 1
-        counted = compute.cumulative_sum(pyarrow.repeat(1, len(some)), start=start)
-        numbers.add(pyarrow.table({name: counted}))
+        numbers.add(pyarrow.table({name: positions(len(some), first + numbers.row_count)}))
     return rows.append_column(name, numbers.table()[0])
+
+
+def sorted_by(rows: pyarrow.Table, columns: Sequence[str]) -> pyarrow.Table:
+    """Sort stably. The rows' numbers let a frequent value span several pieces."""
+    order = [(column, "ascending") for column in columns]
+    ranges = by_key([*columns, _NUMBER], numbered(rows, _NUMBER))
+    return spill.Spill(some.drop_columns(_NUMBER).sort_by(order) for (some,) in ranges).table()
 
 
 def filtered(rows: pyarrow.Table, mask: Callable[[pyarrow.Table], Any]) -> pyarrow.Table:

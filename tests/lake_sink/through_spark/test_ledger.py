@@ -2,6 +2,7 @@
 
 import gc
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 
 from benchmarks import lake_spark
 from lake_sink import DeltaSink, IcebergSink, accumulate
-from lake_sink.errors import HistoryExpired, TableRolledBack, TableUnsuitable
+from lake_sink.errors import HistoryExpired, MergedInMemory, TableRolledBack, TableUnsuitable
 from lake_sink.spark_table import SparkTable
 from windowed import Pipeline, exactly_once, write_once
 from windowed.testing import RowsInput
@@ -182,6 +183,19 @@ def test_a_delta_path_goes_on_through_spark_when_it_gains_a_feature(delta, tmp_p
     once(DeltaSink(path), 2, "b")
     assert once(DeltaSink(path), 1, "again").skipped == ("out",)
     assert delta.rows() == [("a", 1), ("b", 1)]
+
+
+def test_the_name_in_the_warning_of_a_large_merge_continues_the_job(delta, tmp_path, monkeypatch):
+    monkeypatch.setattr("lake_sink.delta_table.MERGED_BYTES_MAX", 1)
+    path = tmp_path / "or ders"
+    sink = DeltaSink(path, properties={"delta.enableChangeDataFeed": "true"}, **SUMS)
+    once(sink, 1, "a")
+    with pytest.warns(MergedInMemory) as caught:
+        once(sink, 2, "a")
+    delta.name = re.search("table='(.+)' in place", str(caught.pop(MergedInMemory).message))[1]
+    for run in (2, 3):
+        once(delta.sink(**SUMS), run, "a")
+    assert delta.rows() == [("a", 3)]
 
 
 def test_a_delta_driver_with_the_library_is_fenced_by_one_with_spark(delta, tmp_path):

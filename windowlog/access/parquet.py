@@ -1,27 +1,27 @@
-"""Reads and groups the rows of data files in pieces. This also runs in Spark's tasks."""
+"""Reads and groups the rows of sinks' data files in pieces. This also runs in Spark's tasks."""
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 from pyarrow import parquet
 
-from windowlog.access.pieces import piece_bytes, slices
+from windowlog.access.pieces import ROW_BYTES, gathered, piece_bytes, slices
+from windowlog.access.row_numbers import positions
 from windowlog.access.spill import Spill
 
 # One request to a bucket reads so much of a column, or a whole file of this size.
 _REQUEST_BYTES = 4 * 2**20
 # A file does not say how large the values of a dictionary become. So the first batch is short.
 _FIRST_ROWS, _BATCH_ROWS_MAX = 32, 8192
-# Besides its values, a row takes about so much memory while it is grouped or joined.
-ROW_BYTES = 64
 
 
-def opened(stream: Any, size_bytes: int) -> parquet.ParquetFile:
+def opened(stream: Any, size_bytes: float = math.inf) -> parquet.ParquetFile:
     """Open a Parquet file. As nanoseconds, far INT96 times would wrap around."""
     is_small = size_bytes <= _REQUEST_BYTES
     return parquet.ParquetFile(
@@ -46,19 +46,6 @@ def read(file: parquet.ParquetFile, names: Sequence[str] | None = None) -> Itera
                 file.reader.set_batch_size(min(_BATCH_ROWS_MAX, 1 + piece_bytes() // 2 // width))
 
     return gathered(batches())
-
-
-def gathered(tables: Iterable[pyarrow.Table]) -> Iterator[pyarrow.Table]:
-    """Join small tables, because each piece takes some time whatever its size."""
-    waiting, size_bytes = [], 0
-    for rows in tables:
-        waiting.append(rows)
-        size_bytes += rows.nbytes + len(rows) * ROW_BYTES
-        if 2 * size_bytes >= piece_bytes():
-            yield pyarrow.concat_tables(waiting)
-            waiting, size_bytes = [], 0
-    if waiting:
-        yield pyarrow.concat_tables(waiting)
 
 
 def row_groups(rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
@@ -89,8 +76,3 @@ def partitions(
     tables = runs.tables()
     for values, parts in spans.items():
         yield values, pyarrow.concat_tables(tables[n].slice(*span) for n, *span in parts)
-
-
-def positions(count: int, start: int = 0) -> pyarrow.Array:
-    """Return so many consecutive numbers."""
-    return compute.cumulative_sum(pyarrow.repeat(pyarrow.scalar(1, "int64"), count), start - 1)
