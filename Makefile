@@ -40,7 +40,7 @@ help:
 	@echo "make oldest                run the core tests with the lowest dependency versions that setup.cfg allows"
 	@echo "make newest-python         install every extra on Python 3.14, from conda-forge, and run some tests there"
 	@echo "make thin-client           run the Spark Connect tests with only pyspark-client and the platform wheel"
-	@echo "make lake-spark            run the tests of lake sinks that write through Delta's and Iceberg's jars"
+	@echo "make lake-spark            run the main tests of lake sinks that write through Delta's and Iceberg's jars"
 	@echo "make spark-versions        run the core tests on each supported PySpark, or on some: SPARK='3.5 4.3'"
 	@echo "make server-versions       run the database tests on the oldest and newest PostgreSQL and MySQL, from conda-forge"
 	@echo "make mysql                 run the tests of TableInput on MySQL 8.4, from conda-forge"

@@ -9,9 +9,9 @@ from tests import parts, spark_versions
 from tests.parts import Part
 
 PYTEST = ("-m", "pytest", "-q", f"--timeout={parts.PART_S_MAX}")
-# These must agree with .ci/run.
-SPARK_IN_CI = ("3.5", "4.0", "4.3")
-CLIENT_TESTS_IN_CI = "to_every_sink or replayed"
+# This must agree with .ci/run.
+SPARK_IN_CI = ("3.5",)
+LAKE_SHARES = 4
 # CI keeps files in memory. These tests depend on the file system's inodes, locks, links or times.
 ON_DISK = (
     "connectors/files/filesystems/",
@@ -56,8 +56,13 @@ def _other_versions():
     for version in spark_versions.VERSIONS:
         if version not in SPARK_IN_CI and not metadata.version("pyspark").startswith(version):
             yield Part(f"spark-{version}", ["-m", "tests.spark_versions", "--spark", version])
-    yield Part("thin-client", ["-m", "tests.thin_client", "-k", f"not ({CLIENT_TESTS_IN_CI})"])
-    yield Part("newest-python", ["-m", "tests.newest_python", "--long"])
+    yield Part("thin-client", ["-m", "tests.thin_client"])
+    yield Part("newest-python/short", ["-m", "tests.newest_python"])
+    yield Part("newest-python/long", ["-m", "tests.newest_python", "--long"])
+    lake = ["-m", "tests.lake_sink.through_spark"]
+    yield Part("lake-spark/connect", [*lake, "--connect"])
+    for share in range(1, LAKE_SHARES + 1):
+        yield Part(f"lake-spark/{share}", [*lake, f"--share={share}/{LAKE_SHARES}"])
     python = spark_versions.python_of("3.5")
     for name, files in parts.file_groups(files_max=20).items():
         arguments = [*spark_versions.PYTEST, "-m", "spark and not soak", *files]

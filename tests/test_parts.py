@@ -87,8 +87,7 @@ def test_the_long_run_has_its_kills():
 
 def test_soak_leaves_out_only_what_ci_runs():
     script = (parts.ROOT / ".ci/run").read_text()
-    assert all(f" spark-{version} " in script for version in soak.SPARK_IN_CI)
-    assert f'CLIENT_TESTS="{soak.CLIENT_TESTS_IN_CI}"' in script
+    assert all(f"spark-{version}" in script.split() for version in soak.SPARK_IN_CI)
 
 
 def test_the_selected_folders_have_tests():

@@ -1,7 +1,8 @@
 """Run the tests of sinks that write through Spark, in a session with Delta's and Iceberg's jars.
 
-They need a process of their own, because Iceberg has no jars for the newest Spark. Delta's tests
-then run again on Spark Connect. Arguments go to pytest, and select the classic session only.
+They need a process of their own, because Iceberg has no jars for the newest Spark. Without
+arguments, a selection runs. `--connect` runs some of Delta's on Spark Connect, and other
+arguments go to pytest. `make soak` runs them all.
 """
 
 import os
@@ -12,6 +13,11 @@ from tests.spark_versions import run_tests
 
 HERE = os.path.dirname(__file__)
 ON_CONNECT = "second_driver or paused or own_insert or clean_up or stream or merge_as_in or flag"
+# A test takes about ten seconds. These have each mode, fencing, replays and a change of back end.
+SELECTION = """
+merge_as_in widest_decimals overwrite_by_groups every_kind_of_change late_version paused
+stream_that_repeats goes_on_through_spark large_merge rollback_stops
+"""
 
 
 def passes(kind, arguments):
@@ -23,10 +29,10 @@ def passes(kind, arguments):
 
 if __name__ == "__main__":
     os.environ.pop("SPARK_HOME", None)
-    runs = [(os.environ.get("LAKE_SPARK", "classic"), sys.argv[1:])]
-    if not sys.argv[1:]:
+    kind = os.environ.get("LAKE_SPARK", "classic")
+    arguments = sys.argv[1:] or ["-k", " or ".join(SELECTION.split())]
+    if arguments == ["--connect"]:
+        kind = "connect"
         # After a deadlock, all later tests would hang too. This method prints the stacks and exits.
-        limit = ["--timeout=400", "--timeout-method=thread"]
-        runs.append(("connect", [*limit, "-k", f"delta and ({ON_CONNECT})"]))
-    results = [passes(*run) for run in runs]
-    sys.exit(0 if all(results) else 1)
+        arguments = ["--timeout=400", "--timeout-method=thread", "-k", f"delta and ({ON_CONNECT})"]
+    sys.exit(0 if passes(kind, arguments) else 1)
