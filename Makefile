@@ -15,6 +15,8 @@ PARTS :=
 # Tests often wait for servers, so three workers keep two cores busy. tests/conftest.py sets the order.
 WORKERS ?= 3
 PARALLEL := -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+# The time of every test goes to .run/test.xml or .run/test-rest.xml, and the longest are shown.
+TIMES = --durations=10 --junitxml=.run/$@.xml
 # The Python for new environments: make PYTHON=/path/to/python3.12 test. .ci/make_venv chooses the default.
 export PYTHON ?=
 
@@ -72,10 +74,10 @@ mirror: .venv/ready
 	@$(BIN)/python -m samples.mirror.demo
 
 test: .venv/ready
-	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) -m "not soak and not (server or slow)"
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) $(TIMES) -m "not soak and not (server or slow)"
 
 test-rest: .venv/ready
-	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) -m "not soak and (server or slow)"
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL) $(TIMES) -m "not soak and (server or slow)"
 
 test-all: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL)
