@@ -35,7 +35,7 @@ from windowlog.sink_place import SinkPlace
 from windowlog.spark.versions import to_arrow, to_dataframe
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.window import Window
-from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
+from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetColumns, TargetState
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
 
@@ -73,6 +73,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "SourceChanged",
     "State",
     "Summary",
+    "TargetColumns",
     "TargetState",
     "Window",
     "WindowLog",

@@ -40,10 +40,11 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar, Self, TypeAlias
 
 from windowlog.caller import caller, words
 from windowlog.redaction import as_argument, in_message, redacted
+from windowlog.words import Fix
 
 # The placeholder in suggested commands until the pipeline's import path is known.
 PIPELINE = "MODULE:PIPELINE"
@@ -67,6 +68,7 @@ class KitError(Exception):
         passing: Whether the error is transient, so that `forever()` retries.
         values: The values in the message, by name.
         choices: What the user can do, as (description, command) pairs.
+        fixes: The arguments that the message advises, best first, for `copy` to print as commands.
 
     Example:
         >>> error = RecordNotFound(name="window 7", where="/state")
@@ -76,6 +78,7 @@ class KitError(Exception):
 
     code: ClassVar[str] = "WL0"
     passing: ClassVar[bool] = False
+    fixes: tuple[Fix, ...] = ()
 
     def __init__(self, *, choices: Sequence[Choice] = (), **values: object) -> None:
         self.values = values = {name: in_message(value) for name, value in values.items()}
@@ -97,6 +100,11 @@ class KitError(Exception):
         # Docstrings are gone under `python -OO`: the values alone must then say enough.
         return type(self).__doc__ or " ".join(f"{name}: {{{name}}}." for name in self.values)
 
+    def fixed_by(self, *fixes: Fix) -> Self:
+        """Attach the arguments that the message advises, and return this error."""
+        self.fixes = fixes
+        return self
+
     def call_pipeline(self, locator: str, note: str) -> None:
         """Replace MODULE:PIPELINE with `locator` and append `note`. Only the first call counts."""
         if self._called is None:
@@ -108,7 +116,8 @@ class KitError(Exception):
 
     def __reduce__(self) -> tuple[object, ...]:
         # The text is kept, because whoever unpickles the error has other terms.
-        return _rebuild, (type(self), self.values, self.choices, self._called), {"args": self.args}
+        kept = {"args": self.args, "fixes": self.fixes}
+        return _rebuild, (type(self), self.values, self.choices, self._called), kept
 
 
 def _rebuild(

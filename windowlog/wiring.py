@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from windowlog.arguments import known_arguments
 from windowlog.values import Json
+
+if TYPE_CHECKING:
+    import pyarrow
 
 # A sink may stop counting a target's rows here, so that a start does not read a whole table.
 ROWS_COUNTED_MAX = 10_000
@@ -81,6 +84,21 @@ class TargetState:
     def may_have_rows(self) -> bool:
         """Whether the target or a part of it exists."""
         return self.exists or bool(self.missing)
+
+
+@known_arguments
+@dataclass(frozen=True, slots=True)
+class TargetColumns:
+    """What an input that would guess its columns may know of the target of a copy.
+
+    Attributes:
+        types: The target's present columns, with the type that each takes unchanged. It is empty
+            if the target does not exist, and lacks a column for which no one type is right.
+        follows: True if the target gets new columns and wider types when the rows have them.
+    """
+
+    types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
+    follows: bool = False
 
 
 @known_arguments

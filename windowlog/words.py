@@ -7,8 +7,24 @@ Neither has a log to replay, or the commands. The user of `copy` knows flags.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from string import Formatter
 from typing import Any
+
+
+@dataclass(frozen=True)
+class Fix:
+    """Arguments with which the same job would go on. `copy` prints them as a whole command.
+
+    Attributes:
+        why: What they do, as a short clause such as "read the file as Windows text".
+        source: The input's arguments. A dot names one entry of a dict, as in `options.header`.
+        target: The sink's arguments.
+    """
+
+    why: str
+    source: Mapping[str, object] = field(default_factory=dict)
+    target: Mapping[str, object] = field(default_factory=dict)
 
 
 class Words:
@@ -58,6 +74,14 @@ class Words:
     def argument(self, name: str) -> str:
         """Name an argument as the user has passed it."""
         return name
+
+    def passing(self, fix: Fix) -> str:
+        """Spell the arguments of a fix for a warning, as in `options={'header': False}`."""
+        spelled = []
+        for path, value in (*fix.source.items(), *fix.target.items()):
+            name, _, entry = path.partition(".")
+            spelled.append(f"{name}={({entry: value} if entry else value)!r}")
+        return " and ".join(spelled)
 
     def fill(self, template: str, values: Mapping[str, object]) -> str:
         """Fill a template with these terms and with values, which are inserted as they are."""

@@ -8,12 +8,14 @@ class for each interface and ability.
 
 from windowlog.contracts.abilities import (
     InfersSchema,
+    KnowsColumns,
     MirrorsChanges,
     ReadsBatches,
     RedoesRuns,
     ReplacesWindows,
     RollsUp,
     StagesBatches,
+    StartsOver,
 )
 from windowlog.contracts.base import Batches, Frame, Output, RollUp, Schema, required
 from windowlog.contracts.input import Input, InputContext, Memory, Original, Recorder
@@ -30,7 +32,15 @@ from windowlog.findings import Findings
 from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
-from windowlog.wiring import Held, InputIdentity, RowCounts, SinkIdentity, StoredRows, TargetState
+from windowlog.wiring import (
+    Held,
+    InputIdentity,
+    RowCounts,
+    SinkIdentity,
+    StoredRows,
+    TargetColumns,
+    TargetState,
+)
 
 __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Batches",
@@ -44,6 +54,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "InputContext",
     "InputIdentity",
     "Json",
+    "KnowsColumns",
     "Lag",
     "Memory",
     "MirrorsChanges",
@@ -67,10 +78,12 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Skip",
     "Staged",
     "StagesBatches",
+    "StartsOver",
     "StateContext",
     "StateStore",
     "Storage",
     "StoredRows",
+    "TargetColumns",
     "TargetState",
     "Window",
     "bypassed_hold",

@@ -14,7 +14,7 @@ from windowlog.contracts.base import Batches, RollUp, required, required_methods
 from windowlog.contracts.defaults import InputDefaults, SinkDefaults
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
-from windowlog.wiring import StoredRows
+from windowlog.wiring import StoredRows, TargetColumns
 
 if TYPE_CHECKING:
     import pyarrow
@@ -117,6 +117,28 @@ class RollsUp(Ability):
     @required
     def roll_up(self) -> RollUp | None:
         """Propose joining published files, for the command `rollup`. None if the sink cannot."""
+
+
+class KnowsColumns(Ability):
+    """A sink that tells the input of a copy which types its target has."""
+
+    @required
+    def target_columns(self, table: str | None) -> TargetColumns:
+        """Describe one of `tables`, or the sole target. Changes nothing."""
+
+
+class StartsOver(Ability):
+    """A sink whose target can be cleared, so that a pipeline begins again."""
+
+    @required
+    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+        """Say what starting over would delete, with the function that does it. Changes nothing.
+
+        The function removes a target that this sink has created, and empties any other. With
+        `keeps_rows`, it only removes a target that this sink has created and that has no rows. It
+        leaves the ledger to `adopt`, which may then start a new log at window 1. It works whatever
+        the ledger holds, and can be repeated after a kill. None means that the sink cannot do it.
+        """
 
 
 class ReadsBatches(Ability):

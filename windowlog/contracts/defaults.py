@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from windowlog.contracts.base import Batches, RollUp
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
-from windowlog.wiring import StoredRows
+from windowlog.wiring import StoredRows, TargetColumns
 
 if TYPE_CHECKING:
     import pyarrow
@@ -55,6 +55,14 @@ class SinkDefaults:
 
     def roll_up(self) -> RollUp | None:
         """Offer no files to join. See `RollsUp`."""
+        return None
+
+    def target_columns(self, table: str | None) -> TargetColumns:
+        """Know nothing of the target. See `KnowsColumns`."""
+        return TargetColumns()
+
+    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+        """Refuse to clear the target. See `StartsOver`."""
         return None
 
 

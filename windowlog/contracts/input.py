@@ -18,7 +18,7 @@ from windowlog.contracts.base import (
 from windowlog.contracts.defaults import InputDefaults
 from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
-from windowlog.wiring import InputIdentity
+from windowlog.wiring import InputIdentity, TargetColumns
 
 if TYPE_CHECKING:
     import pyarrow
@@ -45,6 +45,8 @@ class Input(InputDefaults, Interface):
         limits_deliveries: True if the source drops a record that was fetched too often. It may be
             set in `bounds`. A run plans such an input only once the other inputs have a plan and
             the sinks a ledger, so that their failures leave it untouched.
+        is_full: True if each window that has parts holds all that the source has, as a table
+            without a cursor does. Such a window needs no earlier one.
         named_frames: The names of its frames, if it has several or its own names for them.
             `read_frames` is then called in place of `read`.
     """
@@ -54,6 +56,7 @@ class Input(InputDefaults, Interface):
     is_recorded: bool = False
     is_consumed: bool = False
     limits_deliveries: bool = False
+    is_full: bool = False
     named_frames: Sequence[str] = ()
 
     @required
@@ -352,6 +355,8 @@ class InputContext:
         pipeline: The pipeline's name. With `log_id`, it can name what the input owns at its source.
         log_id: The id of the window log. It is durable before a plan if `limits_deliveries`.
         is_copy: True in a run without a transform.
+        target: `target()` describes where a copy writes this input's rows, and may ask a database.
+            With a transform, it knows nothing.
     """
 
     spark: SparkSession | None
@@ -365,6 +370,7 @@ class InputContext:
     pipeline: str = field(default="", kw_only=True)
     log_id: str = field(default="", kw_only=True)
     is_copy: bool = field(default=False, kw_only=True)
+    target: Callable[[], TargetColumns] = field(default=TargetColumns, kw_only=True)
 
 
 @known_arguments

@@ -33,7 +33,8 @@ class Sink(SinkDefaults, Interface):
     `abandon`. `committed` follows when all sinks hold the window.
 
     Define the methods from `identity` to `close`. The others are optional, as are the abilities
-    `RedoesRuns`, `ReplacesWindows`, `MirrorsChanges`, `StagesBatches` and `RollsUp`.
+    `RedoesRuns`, `ReplacesWindows`, `MirrorsChanges`, `StagesBatches`, `RollsUp`, `KnowsColumns`
+    and `StartsOver`.
 
     Attributes:
         tables: The names of the tables, if the sink fills several. `prepare` and `stage` then get a

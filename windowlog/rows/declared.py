@@ -1,0 +1,55 @@
+"""What a source database declares of a column beyond its Arrow type, kept in the field's metadata.
+
+Spark has no uuid, jsonb or interval, so such values travel as text. The declaration travels beside
+them, and a sink that creates a table gives the column that type again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import pyarrow
+
+_TYPE = b"windowed.type"
+_KEY = b"windowed.key"
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """A column's type in its source.
+
+    Attributes:
+        database: "postgresql", "mysql" (also for MariaDB), "duckdb" or "sqlite".
+        type: The type as that database prints it, in lower case, such as "numeric", "uuid",
+            "time(3) without time zone" or "jsonb[]". A domain is given as its base type. It comes
+            from another system, so a sink looks it up and never pastes it into a statement.
+    """
+
+    database: str
+    type: str
+
+
+def with_declared(field: pyarrow.Field, declared: Declared) -> pyarrow.Field:
+    """Return the field with its source's type."""
+    return _with(field, _TYPE, f"{declared.database}:{declared.type}")
+
+
+def declared_type(field: pyarrow.Field) -> Declared | None:
+    """Return the type that the field has in its source, if it carries one."""
+    database, colon, name = (field.metadata or {}).get(_TYPE, b"").decode().partition(":")
+    return Declared(database, name) if colon else None
+
+
+def with_key_position(field: pyarrow.Field, position: int) -> pyarrow.Field:
+    """Return the field as a column of its source's primary key, counted from 0."""
+    return _with(field, _KEY, str(position))
+
+
+def declared_key(schema: pyarrow.Schema) -> list[str]:
+    """Return the columns that are marked as their source's primary key, in its order."""
+    marked = [field for field in schema if _KEY in (field.metadata or {})]
+    return [field.name for field in sorted(marked, key=lambda field: int(field.metadata[_KEY]))]
+
+
+def _with(field: pyarrow.Field, name: bytes, value: str) -> pyarrow.Field:
+    return field.with_metadata({**(field.metadata or {}), name: value.encode()})
