@@ -12,6 +12,7 @@ import pyarrow
 
 _TYPE = b"windowed.type"
 _KEY = b"windowed.key"
+_MARKS = _TYPE, _KEY
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +50,27 @@ def declared_key(schema: pyarrow.Schema) -> list[str]:
     """Return the columns that are marked as their source's primary key, in its order."""
     marked = [field for field in schema if _KEY in (field.metadata or {})]
     return [field.name for field in sorted(marked, key=lambda field: int(field.metadata[_KEY]))]
+
+
+def has_declarations(schema: pyarrow.Schema) -> bool:
+    """Tell whether any column carries its source's type."""
+    return any(map(declared_type, schema))
+
+
+def with_declarations(schema: pyarrow.Schema, source: pyarrow.Schema) -> pyarrow.Schema:
+    """Return `schema` with what `source` declares of the same columns, and with nothing else."""
+    marks = {field.name: field.metadata or {} for field in source}
+    fields = []
+    for field in schema:
+        kept = {name: one for name, one in (field.metadata or {}).items() if name not in _MARKS}
+        kept |= {name: one for name, one in marks.get(field.name, {}).items() if name in _MARKS}
+        fields.append(field.with_metadata(kept) if kept else field.remove_metadata())
+    return pyarrow.schema(fields, schema.metadata)
+
+
+def without_declarations(schema: pyarrow.Schema) -> pyarrow.Schema:
+    """Return the schema without its source's types and key."""
+    return with_declarations(schema, pyarrow.schema([]))
 
 
 def _with(field: pyarrow.Field, name: bytes, value: str) -> pyarrow.Field:
