@@ -314,8 +314,7 @@ class PipelineCheck:
         frames, unread = dict[str, "Frame"](), set(parts.inputs)
         for name, source in parts.inputs.items():
             with self._about(f"input {name}"), self._beside_a_run(), explaining_worker_errors():
-                alone = replace(parts, inputs={name: source})
-                lifecycle.open_inputs(alone, self._loop.spark, read_only=True)
+                lifecycle.open_inputs(parts, self._loop.spark, only=name, read_only=True)
                 bounds = source.bounds()
                 may_plan = source.preflight(self._findings, positions.get(name), bounds)
                 if not window.digest:
@@ -329,7 +328,7 @@ class PipelineCheck:
                         continue
                 elif self._recorded(window) is not None:
                     continue
-                frames |= read_all(alone.inputs, window)
+                frames |= read_all({name: source}, window)
                 unread.remove(name)
                 _confirm(self._findings, source.identity().place)
         return window, None if unread else frames

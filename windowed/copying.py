@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from windowed.spark.frames import frame_names, rejects_of
 from windowlog.errors import BadArgument
+from windowlog.wiring import TargetColumns
 
 if TYPE_CHECKING:
     from windowed.components import Parts
@@ -40,8 +41,7 @@ class Copy:
                 raise BadArgument(argument="sinks", value=names, allowed=allowed)
 
     def _frame_for(self, name: str) -> str:
-        # A table may be given with its schema.
-        if (bare := name.rpartition(".")[2]) in self._frames:
+        if (bare := _bare(name)) in self._frames:
             return bare
         if bare in map(rejects_of, self._inputs):
             allowed = (
@@ -65,3 +65,30 @@ class Copy:
             else frames[self._routes[name]]
             for name, sink in self._sinks.items()
         }
+
+
+def target_columns(parts: Parts, name: str) -> TargetColumns:
+    """Return what the open sinks that get the rows of input `name` agree on."""
+    own = parts.inputs[name].named_frames or [name]
+    if not parts.is_copy or len(own) > 1:
+        return TargetColumns()
+    is_sole, rejects = len(parts.inputs) == 1, rejects_of(name)
+    found = [
+        sink.target_columns(table)
+        for sink_name, sink in parts.sinks.items()
+        for table in [*sink.tables] or [None]
+        if (bare := _bare(table or sink_name)) in own or (is_sole and bare != rejects)
+    ]
+    if not found:
+        return TargetColumns()
+    types = {
+        column: kind
+        for column, kind in found[0].types.items()
+        if all(other.types.get(column) == kind for other in found)
+    }
+    return TargetColumns(types, follows=all(each.follows for each in found))
+
+
+def _bare(name: str) -> str:
+    """Return the name of a sink, or that of a table without its schema."""
+    return name.rpartition(".")[2]

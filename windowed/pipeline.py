@@ -347,7 +347,7 @@ class Pipeline:
         reporters = reporter(self.name, progress)
         all_listeners = [*listeners, *reporters]
         return Run(
-            lambda: self._loop(spark, clock, all_listeners, is_copy=self.transform is None),
+            lambda: self._loop(spark, clock, all_listeners),
             make,
             until=validation.check_until(until),
             trigger=validation.check_trigger(trigger if trigger is not None else Trigger()),
@@ -387,7 +387,7 @@ class Pipeline:
         """
         validation.check_may_run(self.name)
         validation.check_spark(spark)
-        with opened_loop(self._loop(spark, clock, [])) as loop:
+        with opened_loop(self._loop(spark, clock, [], is_own=True)) as loop:
             yield OwnRun(loop)
 
     @known_arguments
@@ -478,9 +478,10 @@ class Pipeline:
         clock: Clock | None,
         listeners: Sequence[Listener],
         *,
-        is_copy: bool = False,
+        is_own: bool = False,
     ) -> Loop:
-        parts = replace(self.parts, is_copy=is_copy)
+        # In a loop of the user's own, the user's code is the transform.
+        parts = replace(self.parts, is_copy=self.transform is None and not is_own)
         return Loop(parts, spark, str(uuid4()), clock or SystemClock(), Listeners(listeners))
 
     def _maker(self) -> Callable[[Window, Mapping[str, Any], State | None], Made]:

@@ -4,14 +4,15 @@ import subprocess
 import sys
 
 import duckdb
+import pyarrow
 import pytest
 
 from connectors import FileInput, KafkaInput
 from file_sink import FileState
 from jdbc_sink import JdbcSink, append
 from tests.windowed.made import rows, words
-from windowed import Pipeline
-from windowed.testing import ListSink
+from windowed import Pipeline, TargetColumns
+from windowed.testing import ListSink, RowsInput
 from windowlog.contracts import Input, Sink, takes_input_rows
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
@@ -177,3 +178,60 @@ def test_an_own_stage_gets_recorded_tables_but_not_those_of_inputs():
     ):
         assert (Sink.adapt(sink).takes_arrow, takes_input_rows(Sink.adapt(sink))) == (True, False)
     assert takes_input_rows(Sink.adapt(Forwarding(ListSink())))
+
+
+TEXT, NUMBER = pyarrow.string(), pyarrow.int64()
+
+
+class Asking(RowsInput):
+    def __init__(self):
+        super().__init__([[("a",)]], schema="word string")
+
+    def bounds(self):
+        self.found = self._context.target()
+        return super().bounds()
+
+
+class Typed(ListSink):
+    def __init__(self, follows=True, **types):
+        super().__init__()
+        self.columns = TargetColumns(types, follows)
+
+    def target_columns(self, table):
+        return self.columns
+
+
+@pytest.mark.parametrize("call", ["run", "preview", "check"])
+def test_the_input_of_a_copy_learns_what_its_sinks_agree_on(call):
+    source = Asking()
+    sinks = {"one": Typed(a=TEXT, b=TEXT, c=TEXT), "two": Typed(False, a=TEXT, b=NUMBER)}
+    getattr(copy({"lines": source}, sinks), call)()
+    assert source.found == TargetColumns({"a": TEXT}, follows=False)
+
+
+@pytest.mark.parametrize("call", ["run", "preview", "check"])
+def test_each_input_learns_only_of_its_own_target(call):
+    inputs = {"left": Asking(), "right": Asking()}
+    sinks = {"left": Typed(a=TEXT), "right": Typed(False, a=NUMBER)}
+    getattr(copy(inputs, sinks), call)()
+    assert [each.found for each in inputs.values()] == [each.columns for each in sinks.values()]
+
+
+def test_the_target_of_the_rejects_has_no_say():
+    source = Asking()
+    source.sets_aside, source.read_aside = True, lambda *plan: (source.read(*plan),) * 2
+    copy({"lines": source}, {"out": Typed(a=TEXT), "lines_rejects": Typed(False)}).preview()
+    assert source.found == TargetColumns({"a": TEXT}, follows=True)
+
+
+def test_an_input_learns_nothing_where_other_code_may_change_its_rows():
+    class Changing(Typed):
+        def stage(self, window, frame):
+            super().stage(window, frame.rename_columns(["a"]))
+
+    sources = [Asking() for _ in range(3)]
+    copy({"lines": sources[0]}, {"out": Typed(a=TEXT)}, transform=lambda lines: lines).run()
+    copy({"lines": sources[1]}, {"out": Changing(a=TEXT)}).run()
+    with copy({"lines": sources[2]}, {"out": Typed(a=TEXT)}).open(None) as run:
+        run.next()
+    assert [source.found for source in sources] == [TargetColumns()] * 3

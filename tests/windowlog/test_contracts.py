@@ -55,6 +55,8 @@ ABILITIES = [
     (Sink, contracts.MirrorsChanges, ["mirrored"]),
     (Sink, contracts.StagesBatches, ["stage_batches"]),
     (Sink, contracts.RollsUp, ["roll_up"]),
+    (Sink, contracts.KnowsColumns, ["target_columns"]),
+    (Sink, contracts.StartsOver, ["clearing"]),
     (Input, contracts.ReadsBatches, ["read_batches"]),
     (Input, contracts.InfersSchema, ["schema_at", "change_schema"]),
 ]

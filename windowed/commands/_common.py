@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Annotated, Any
@@ -27,14 +26,12 @@ from windowed.components import close_quietly
 from windowed.engine import lifecycle
 from windowed.pipeline import LOCATED, Pipeline, folder_note
 from windowed.progress import count_text
-from windowed.recovery.facts import ReadOnlyMemory
 from windowed.recovery.refusals import command_line
 from windowed.recovery.table import TABLE
 from windowed.run_errors import ChoiceRefused, NotLocated
 from windowed.spark.session import local_session
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
-from windowlog.contracts import InputContext
 from windowlog.errors import Fenced, KitError, RecordingLost
 from windowlog.redaction import in_message
 from windowlog.values import Plan
@@ -366,14 +363,8 @@ def opened_pipeline(locator: str, *, observes: bool = False) -> Iterator[Opened]
 
 def open_input(opened: Opened, name: str) -> Input:
     """Open input `name` read-only. It is closed with the pipeline."""
-    source = opened.parts.inputs[name]
-    memory = ReadOnlyMemory(opened.parts.log.memory(name))
-    plans_after = partial(opened.parts.log.plans_after, name)
-    recorder = opened.parts.log.recorder()
-    context = InputContext(NO_SESSION, name, memory, plans_after, recorder=recorder)
-    log_id = opened.parts.log.header.log_id
-    source.open(replace(context, pipeline=opened.parts.pipeline, log_id=log_id))
-    return source
+    lifecycle.open_inputs(opened.parts, NO_SESSION, only=name, read_only=True)
+    return opened.parts.inputs[name]
 
 
 def plan_to_replay(opened: Opened, window_id: int, name: str, words: list[str]) -> Plan:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from windowed.components import Parts
+from windowed.copying import target_columns
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
@@ -15,7 +16,7 @@ from windowed.run_errors import RedoUnfinished, TargetNotEmpty
 from windowlog.contracts import InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
-from windowlog.wiring import ROWS_COUNTED_MAX, Held
+from windowlog.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -165,14 +166,22 @@ def open_inputs(
     parts: Parts,
     spark: SparkSession | None,
     *,
+    only: str | None = None,
     read_only: bool = False,
     waiting: Callable[[Sequence[str]], None] = lambda _: None,
     recorder: Recorder | None = None,
 ) -> None:
-    """Open every input with its memory and the plans it may not have folded."""
-    for name, source in parts.inputs.items():
+    """Open every input, or `only` one, with its memory and the plans it may not have folded."""
+
+    def target(name: str) -> TargetColumns:
+        found = target_columns(parts, name)
+        for sink in parts.sinks.values() if read_only else ():
+            sink.idle()  # A running job needs its database file back.
+        return found
+
+    for name in parts.inputs if only is None else [only]:
         memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))
-        source.open(
+        parts.inputs[name].open(
             InputContext(
                 spark,
                 name,
@@ -185,5 +194,6 @@ def open_inputs(
                 pipeline=parts.pipeline,
                 log_id=parts.log.header.log_id,
                 is_copy=parts.is_copy,
+                target=partial(target, name),
             )
         )

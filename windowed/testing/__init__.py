@@ -14,12 +14,14 @@ pytest.register_assert_rewrite(
 
 from windowed.testing.ability_contracts import (
     InfersSchemaContract,
+    KnowsColumnsContract,
     MirrorsChangesContract,
     ReadsBatchesContract,
     RedoesRunsContract,
     ReplacesWindowsContract,
     RollsUpContract,
     StagesBatchesContract,
+    StartsOverContract,
 )
 from windowed.testing.batches import run_batches
 from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput, StorageState
@@ -44,6 +46,7 @@ __all__ = [
     "ForgetfulStorage",
     "InfersSchemaContract",
     "InputContract",
+    "KnowsColumnsContract",
     "ListSink",
     "ListStore",
     "ManualClock",
@@ -55,6 +58,7 @@ __all__ = [
     "RowsInput",
     "SinkContract",
     "StagesBatchesContract",
+    "StartsOverContract",
     "StateContract",
     "StorageContract",
     "StorageState",

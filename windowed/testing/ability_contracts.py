@@ -167,6 +167,69 @@ class RollsUpContract(SinkPlace):
         assert sorted(self.rows(place)) == [*rows, ("d", 4)]
 
 
+class KnowsColumnsContract(SinkPlace):
+    """Tests `KnowsColumns`. Define `place`, `sink` and `rows`."""
+
+    def test_it_knows_the_columns_once_the_target_has_them(self, story: Story, place: Any) -> None:
+        """Another driver sees them too, and asking changes nothing."""
+        assert not story.sink.target_columns(None).types
+        hold(story.sink, story.window(), ("a", 1))
+        story.sink.committed(1)
+        held = story.sink.held()
+        story.sink.close()
+        with closing(story.open(self.sink(place))) as sink:
+            types = sink.target_columns(None).types
+            assert sink.held() == held
+        assert types["word"] in (pyarrow.string(), pyarrow.large_string())
+        assert types["n"] == pyarrow.int64()
+        assert self.rows(place) == [("a", 1)]
+
+
+class StartsOverContract(SinkPlace):
+    """Tests `StartsOver`. Define `place`, `sink` and `rows`."""
+
+    @pytest.fixture
+    def filled(self, story: Story) -> Story:
+        """The story after two committed windows."""
+        for row in (("a", 1), ("b", 2)):
+            hold(story.sink, story.window(), row)
+        story.sink.committed(2)
+        return story
+
+    def test_asking_changes_nothing(self, filled: Story, place: Any) -> None:
+        """The lines say what would be deleted."""
+        lines, clear = filled.sink.clearing(keeps_rows=False) or ((), None)
+        filled.sink.close()
+        assert lines
+        assert clear is not None
+        assert sorted(self.rows(place)) == [("a", 1), ("b", 2)]
+
+    def test_rows_are_kept_if_that_is_asked_for(self, filled: Story, place: Any) -> None:
+        """A run clears in this way without asking the user."""
+        _clear(filled.sink, keeps_rows=True)
+        filled.sink.close()
+        assert sorted(self.rows(place)) == [("a", 1), ("b", 2)]
+
+    def test_a_new_log_follows_a_clearing(self, filled: Story, place: Any) -> None:
+        """Clearing can be repeated, and only the rows of the new log remain."""
+        _clear(filled.sink, keeps_rows=False)
+        filled.sink.close()
+        new = Story(self.sink(place), str(uuid4()))
+        with closing(new.open(new.sink)) as sink:
+            _clear(sink, keeps_rows=False)
+            sink.adopt(sink.held(), new.beginning)
+            hold(sink, new.window(), ("c", 3))
+            sink.committed(1)
+        assert self.rows(place) == [("c", 3)]
+
+
+def _clear(sink: Sink, *, keeps_rows: bool) -> None:
+    offer = sink.clearing(keeps_rows=keeps_rows)
+    assert offer is not None
+    if offer[1] is not None:
+        offer[1]()
+
+
 class ReadsBatchesContract(InputPlace):
     """Tests `ReadsBatches`. Define `make` and `add`."""
 

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pyarrow
 
+from windowed.progress import count_text
 from windowed.state import column_types
 from windowed.testing.faults import Crash
 from windowlog.arguments import known_arguments
-from windowlog.contracts import Checkpoint, Input, Sink, Staged, StateStore
+from windowlog.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
 from windowlog.records import (
     STATES,
@@ -34,7 +35,7 @@ from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame, InputContext, SinkContext, StateContext, Storage
+    from windowlog.contracts import Frame, InputContext, RollUp, SinkContext, StateContext, Storage
     from windowlog.window import Window
 
 
@@ -252,7 +253,7 @@ class ListStore:
 
 
 @known_arguments
-class ListSink(Sink):
+class ListSink(Sink, StartsOver):
     """A sink that keeps rows in a list, exactly once for as long as its store lives.
 
     Args:
@@ -321,6 +322,12 @@ class ListSink(Sink):
         if self.held() != before:
             raise self._fenced(f"the sink's ledger says {self.held()}, not {before}")
         self.store.memory[self._key()] = after
+
+    def clearing(self, *, keeps_rows: bool) -> RollUp:
+        """Offer to empty the list."""
+        if keeps_rows or not self.store.windows:
+            return [], None
+        return [f"the list loses {count_text(len(self.rows), 'row')}"], self.store.windows.clear
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """A list takes any row."""

@@ -79,8 +79,12 @@ class Interface(ABC):  # noqa: B024 (see `required`)
         return NotImplemented
 
 
-# The hooks that stand in for other methods, with those methods.
-_SHORTCUTS = {"read_batches": ("read", "read_aside"), "stage_batches": ("stage",)}
+# The hooks that stand in for other methods, or speak for them, with those methods.
+_SHORTCUTS = {
+    "read_batches": ("read", "read_aside"),
+    "stage_batches": ("stage",),
+    "target_columns": ("stage",),
+}
 
 
 def bypasses(cls: type, hook: str, methods: Sequence[str]) -> bool:
