@@ -56,11 +56,12 @@ from connectors.files.settings import (
     Settings,
     check_metadata,
     checked_reader,
+    column_fields,
     configured,
     declared_types,
     filesystem_at,
     plan_fields,
-    row_fields,
+    reject_fields,
     utc_now,
 )
 from connectors.tasks import as_dataframe
@@ -129,10 +130,11 @@ class FileInput(Input, InfersSchema):
         schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred, kept in
             the log, and widened when later values need it.
         options: The format's options under Spark's names, such as {"dateFormat": "dd/MM/yyyy"}.
-        evolve: What to do with a file that has other columns than the schema. "fail" (default)
-            stops. "ignore_extra" leaves extra columns out, "allow_missing" fills missing ones with
-            NULL, and "any" does both. "add_columns" and "widen" add extra columns and fill missing
-            ones. "widen" also widens a schema that an earlier version of the kit inferred.
+        evolve: What to do with a file that has other columns than the schema. "fail" stops, and
+            is the default unless a copy's target takes new columns. "ignore_extra" leaves extra
+            columns out, "allow_missing" fills missing ones with NULL, and "any" does both.
+            "add_columns" and "widen" add extra columns and fill missing ones. "widen" also widens
+            a schema that an earlier version of the kit inferred.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. The driver holds them in
@@ -147,6 +149,8 @@ class FileInput(Input, InfersSchema):
         truncate_nanos: The same as the option "truncateNanos".
         types: Without `schema`, the types of some columns, such as {"zip": "string"}. The others
             are inferred. "string" infers only the names of CSV and JSON columns.
+        columns: The columns to read, in this order. Files may have others. Default: all.
+        flatten: True turns the fields of nested objects into columns such as `item_price`.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -187,7 +191,7 @@ class FileInput(Input, InfersSchema):
         encoding: str | None = None,
         schema: str | StructType | pyarrow.Schema | None = None,
         options: Mapping[str, Any] | None = None,
-        evolve: str = "fail",
+        evolve: str | None = None,
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
         metadata: Sequence[str] | Mapping[str, str] | None = None,
@@ -197,23 +201,27 @@ class FileInput(Input, InfersSchema):
         time_zone: str | None = None,
         truncate_nanos: bool | None = None,
         types: Mapping[str, Any] | str | None = None,
+        columns: Sequence[str] | None = None,
+        flatten: bool = False,
     ) -> None:
         folder = filesystem_at(path, storage, storage_options)
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         file_format, encoding = configured(find_format(format), options, evolve, encoding, **times)
+        declared = declared_types(file_format, types, schema)
         self._settings = Settings(
             folder=folder,
-            format=file_format,
             encoding=encoding,
             reader=checked_reader(folder, reader),
             clock=clock,
             **plan_fields(pattern, max_bytes_per_window, max_files_per_window, quiet_s, last_line),
-            **row_fields(file_format, schema, metadata, on_bad_record, max_rejects),
+            **column_fields(file_format, schema, declared, columns, flatten, metadata),
+            **reject_fields(file_format, on_bad_record, max_rejects),
         )
-        self._set_up(on_committed, declared_types(file_format, types, schema), evolve)
+        self._set_up(on_committed, declared, evolve)
 
-    def _set_up(self, on_committed: str | None, types: Any, evolve: str) -> None:
-        self._types, self._widens = types, evolve == "widen"
+    def _set_up(self, on_committed: str | None, types: Any, evolve: str | None) -> None:
+        self._types = types
+        self._evolve = evolve
         self.sets_aside = self._settings.sets_aside
         self._reader = Reader(self._settings)
         self._remover = remover_for(on_committed, self._settings.folder)
@@ -320,11 +328,13 @@ class FileInput(Input, InfersSchema):
                 self._locator,
                 is_complete=lambda file: self._tails.take and self._is_quiet(file),
                 declared=self._types,
+                target=context.target,
             ),
             listed=lambda: (self._tree or self._walk()).files,
             plans_after=context.plans_after,
             check=lambda schema: check_metadata(settings.metadata, schema),
-            widens=self._widens,
+            evolve=self._evolve,
+            is_full=self.is_full,
         )
 
     def _format_at(self, position: Json) -> Format:
@@ -500,9 +510,10 @@ class FileInput(Input, InfersSchema):
         """Find a new plan's faults before it is logged, and widen its schema if that helps."""
         plan, request = self._request(plan, pieces, is_new=True)
         untyped, checker = schemas.untyped(plan.end) if pieces else None, self._checker(pieces)
-        with suppress(*(() if untyped is None else _MAY_NEED_WIDER_TYPES)):
-            self._reader.read_ahead(self._spark, request, checker)
-            if untyped is None or self._reader.all_fit(untyped):
+        may_change = untyped is not None or (bool(pieces) and request.follows)
+        with suppress(*(_MAY_NEED_WIDER_TYPES if may_change else ())):
+            self._reader.read_ahead(self._spark, replace(request, follows=False), checker)
+            if not may_change or self._reader.all_fit(untyped or ()):
                 return plan
         end = schemas.widened(plan.end, pieces, request.default_zone)
         plan, request = self._request(replace(plan, end=end), pieces, is_new=True)
@@ -542,7 +553,8 @@ class FileInput(Input, InfersSchema):
         zone = self._zone.of(plan, schema, is_new=is_new) if self._zone else None
         guesses = self._schemas.guesses(plan.end, schema)
         is_fixed = bool(guesses.columns) and self._schemas.untyped(plan.end) is None
-        request = Request(self._name, pieces, schema, [], zone, guesses, is_fixed)
+        follows = self._schemas.follows(plan.end)
+        request = Request(self._name, pieces, schema, [], zone, guesses, is_fixed, follows)
         return replace(plan, end=with_zone(plan.end, zone)), request
 
     def knows_columns(self, plan: Plan) -> bool:

@@ -14,6 +14,7 @@ import pyarrow
 
 from connectors.decoding.flattening import checked_metadata
 from connectors.decoding.options import did_you_mean, parsed_options
+from connectors.files.chosen_columns import shaped
 from connectors.files.filesystems.base import FileSystem, compile_pattern
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.filesystems.local import LocalFileSystem
@@ -207,6 +208,7 @@ def configured(
     `arguments` are those that stand for options.
     """
     _refuse_unless_typed(file_format, None, options=options, **arguments)
+    evolve = "fail" if evolve is None else evolve
     _refuse_unless_typed(file_format, "fail", evolve=evolve)
     checked = check_encoding(encoding)
     if not isinstance(file_format, TypedFormat):
@@ -271,16 +273,22 @@ def _unknown_option(format_name: str, key: str, names: Mapping[str, str]) -> str
     return f"{did_you_mean(key, names)}Supported options of format={format_name!r}: {supported}"
 
 
-def row_fields(
-    file_format: Format, schema: Any, metadata: Any, on_bad_record: Any, max_rejects: Any
+def column_fields(
+    file_format: Format, schema: Any, types: Any, columns: Any, flatten: Any, metadata: Any
 ) -> dict[str, Any]:
-    """Return the fields of Settings that shape the rows and rejects, or raise BadArgument."""
-    _refuse_unless_typed(file_format, None, schema=schema, metadata=metadata)
+    """Return the fields of Settings that decide on the columns, or raise BadArgument."""
+    _refuse_unless_typed(file_format, None, schema=schema, metadata=metadata, columns=columns)
+    _refuse_unless_typed(file_format, False, flatten=flatten)
+    given = None if schema is None else arrow_schema(schema)
+    if isinstance(file_format, TypedFormat):
+        file_format, given = shaped(file_format, given, types, columns, flatten)
+    return {"format": file_format, "schema": given, "metadata": check_metadata(metadata, given)}
+
+
+def reject_fields(file_format: Format, on_bad_record: Any, max_rejects: Any) -> dict[str, Any]:
+    """Return the fields of Settings that decide on bad records, or raise BadArgument."""
     _refuse_unless_typed(file_format, "fail", on_bad_record=on_bad_record)
-    columns = None if schema is None else arrow_schema(schema)
     return {
-        "schema": columns,
-        "metadata": check_metadata(metadata, columns),
         "sets_aside": check_choice("on_bad_record", on_bad_record, ON_BAD_RECORD) == "set_aside",
         "max_rejects": check_count("max_rejects", max_rejects, MAX_REJECTS_MAX),
     }

@@ -30,6 +30,7 @@ from connectors.decoding.text.numbers import (
     list_rows,
     looks_numeric,
     rounded_rows,
+    with_scale,
     without_currency,
 )
 from connectors.decoding.text.parser import Parser, any_matches, matches, rows_of, trimmed, without
@@ -62,7 +63,10 @@ _GROUPED = r"\d\d?(?:[., ]\d{3}){2}|\d{3}[, ]\d{3}"
 # A double that is printed in full has fewer characters.
 _VALUE_BYTES_MAX = 1100
 # Of two types in one line, the later one is taken.
-_WIDENINGS = ((pa.int64(), DECIMAL, pa.float64()), (pa.date32(), TIMESTAMP_NTZ, TIMESTAMP))
+_WIDENINGS = (
+    (pa.int64(), *map(with_scale, range(DECIMAL.scale + 1)), pa.float64()),
+    (pa.date32(), TIMESTAMP_NTZ, TIMESTAMP),
+)
 NOT_AS_INFERRED = "would be changed by the type that was inferred (choose a type with types=)"
 
 
@@ -141,8 +145,11 @@ class Converter:
         rows += set(lists).difference(grouped)
         return rows + rows_of(matches(texts, IDENTIFIER))
 
-    def infer(self, texts: pa.Array, column: str = "") -> pa.DataType:
-        """Return the one plausible type of the texts, or string, or the null type for blanks."""
+    def infer(self, texts: pa.Array, column: str = "", *, keeps_scale: bool = False) -> pa.DataType:
+        """Return the one plausible type of the texts, or string, or the null type for blanks.
+
+        A fraction gives DECIMAL, or with `keeps_scale` a decimal with the places that were seen.
+        """
         texts = self._distinct(texts)
         if len(texts) and not (self._has_patterns or matches(texts, _PLAIN_INTEGER).false_count):
             return pa.int64()
@@ -152,15 +159,19 @@ class Converter:
         if not matches(texts, _BOOLEAN_WORDS).false_count and any_matches(texts, _ONLY_BOOLEAN):
             return pa.bool_()
         texts = self._bare(texts)
-        return self.infer_number(texts, column) if self._looks_numeric(texts) else kind
+        if not self._looks_numeric(texts):
+            return kind
+        return self.infer_number(texts, column, keeps_scale=keeps_scale)
 
-    def infer_number(self, texts: pa.Array, column: str = "") -> pa.DataType:
+    def infer_number(
+        self, texts: pa.Array, column: str = "", *, keeps_scale: bool = False
+    ) -> pa.DataType:
         """Return the type that keeps texts that are known to be numbers, or else string."""
         if not matches(texts, _PLAIN_INTEGER).false_count:
             return pa.int64()
         if _has_long(texts):
             return pa.string()
-        return self._number_parser(texts, DECIMAL, column).infer(texts)
+        return self._number_parser(texts, DECIMAL, column).infer(texts, keeps_scale=keeps_scale)
 
     def infer_quoted(self, texts: pa.Array, column: str | None) -> pa.DataType:
         """Like `infer`, for strings of a format that has numbers and booleans of its own.

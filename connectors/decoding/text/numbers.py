@@ -311,7 +311,7 @@ class NumberParser(Parser):
             texts = pc.replace_substring(texts, ",", ".")
         return texts.cast(self.type)
 
-    def infer(self, texts: pa.Array) -> pa.DataType:
+    def infer(self, texts: pa.Array, *, keeps_scale: bool = False) -> pa.DataType:
         """Return the first type that keeps all of these trimmed numbers, or else string."""
         kinds = [] if any_matches(texts, _SHORTENED) else [DECIMAL, pa.float64()]
         if not any_matches(texts, ".*[a-zA-Z].*"):
@@ -325,9 +325,26 @@ class NumberParser(Parser):
                 continue  # This spares a reason for each value.
             parser = NumberParser(kind, self._stated_mark, self._seen_marks, self._point_is_usual)
             with suppress(AmbiguousValue):
-                if not (parser.convert(texts)[1] or (kind == pa.float64() and rounded_rows(texts))):
-                    return kind
+                values, bad = parser.convert(texts)
+                if not (bad or (kind == pa.float64() and rounded_rows(texts))):
+                    return (
+                        self._narrowed(texts, values) if keeps_scale and kind == DECIMAL else kind
+                    )
         return pa.string()
+
+    def _narrowed(self, texts: pa.Array, values: pa.Array) -> pa.DataType:
+        """Return the decimal with the places that the texts show, or more if a value needs them."""
+        mark = self._stated_mark or self._mark(has_comma=True) or "."
+        written = pc.extract_regex(texts, rf"[{mark}](?P<places>\d+)[-)]?$").flatten()[0]
+        for scale in range(pc.max(pc.binary_length(written)).as_py() or 0, DECIMAL.scale):
+            with suppress(pa.ArrowInvalid):
+                return values.cast(with_scale(scale)).type
+        return DECIMAL
+
+
+def with_scale(scale: int) -> pa.DataType:
+    """Return the decimal that has as many digits before its mark as DECIMAL, so it can widen."""
+    return pa.decimal128(DECIMAL.precision - DECIMAL.scale + scale, scale)
 
 
 def _has_letters(texts: pa.Array) -> bool:

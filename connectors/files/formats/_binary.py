@@ -16,6 +16,7 @@ from connectors.decoding.text.notation import OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._casts import Caster, as_json, plain
 from connectors.files.formats._columns import match_columns, name_key
+from connectors.files.formats._flat import FlatNames, leaf
 from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import (
     Ambiguous,
@@ -41,6 +42,21 @@ class StoredTable(ABC):
     @abstractmethod
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
         """Yield the rows in order, with at least these columns. It is called only once."""
+
+
+class _Flattened(StoredTable):
+    def __init__(self, table: StoredTable, names: FlatNames) -> None:
+        self._table = table
+        columns = list(names.fields(table.schema))
+        self._paths = {field.name: path for path, field in columns}
+        self.schema = pyarrow.schema(field for _, field in columns)
+        self.row_count = table.row_count
+        self.julian = table.julian
+
+    def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
+        paths = [self._paths[name] for name in names]
+        for batch in self._table.batches(list(dict.fromkeys(path[0] for path in paths))):
+            yield pyarrow.record_batch([leaf(batch, path) for path in paths], names)
 
 
 def retyped(
@@ -103,7 +119,7 @@ class BinaryFormat(TypedFormat):
                 values, faults = caster.struct(stored, pyarrow.struct(self.schema), self.optional)
             except Ambiguous as fault:
                 offset = earlier() + done + (fault.offset or 0)
-                raise Ambiguous(fault.reason, fault.remedy, offset) from None
+                raise Ambiguous(fault.reason, fault.remedy, offset, fault.fixes) from None
             rows = pyarrow.RecordBatch.from_arrays(values.flatten(), schema=self.schema)
             if faults or self.with_offsets:
                 first = earlier() + done
@@ -126,7 +142,7 @@ class BinaryFormat(TypedFormat):
             if not fields and not table.row_count:
                 return
             names = [field.name for field in fields]
-            positions = match_columns(names, self.schema, self.evolve, self.optional)
+            positions = match_columns(names, self.schema, self.outer_evolve, self.optional)
             wanted = {names[at]: fields[at].type for at in positions if at is not None}
             rows = 0
             for batch in table.batches(list(wanted)):
@@ -159,7 +175,8 @@ class BinaryFormat(TypedFormat):
     def _opened(self, read: Read, end: int) -> Iterator[StoredTable]:
         file = SeekableFile(read, end)
         try:
-            yield self.open(file)
+            table = self.open(file)
+            yield _Flattened(table, FlatNames(self.whole)) if self.flatten else table
         except (FileFault, ImportError, MemoryError):
             raise
         except Exception as error:  # noqa: BLE001 (damage makes the libraries raise any class)

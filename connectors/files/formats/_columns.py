@@ -5,17 +5,24 @@ from __future__ import annotations
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
+from difflib import get_close_matches
 
 import pyarrow
 from pyarrow import types
 
 from connectors.files.formats._typed import WrongColumns
+from windowlog.words import Fix
 
 EVOLVE = ("fail", "add_columns", "widen", "ignore_extra", "allow_missing", "any")
 # "add_columns" extends the schema before a window is logged, so a column that is still extra when
 # the window is read would be lost.
 IGNORES_EXTRA = ("ignore_extra", "any")
-ALLOWS_MISSING = ("add_columns", "allow_missing", "any")
+# FOLLOW is the default where the target of a copy takes new columns. It is like "add_columns", but
+# looks for them only once a window does not fit.
+FOLLOW = "follow"
+ALLOWS_MISSING = ("add_columns", FOLLOW, "allow_missing", "any")
+# The metadata of a string field whose type is json.
+JSON = {b"type": b"json"}
 
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
@@ -32,6 +39,17 @@ def clean_name(name: str) -> str:
 def name_key(name: str) -> str:
     """Return the form in which names are compared."""
     return clean_name(name).lower().replace(" ", "_")
+
+
+def nearest_name(name: str, names: Iterable[str]) -> str | None:
+    """Return the name that was probably meant, if there is one."""
+    by_key = {name_key(each): each for each in names}
+    return next((by_key[key] for key in get_close_matches(name_key(name), by_key, 1)), None)
+
+
+def is_json(field: pyarrow.Field) -> bool:
+    """Tell whether the schema asks for a value's JSON text."""
+    return bool(field.metadata == JSON)
 
 
 def distinct_names(header: Sequence[str], schema: pyarrow.Schema) -> list[str]:
@@ -108,6 +126,8 @@ def check_difference(
     if missing and evolve not in ALLOWS_MISSING:
         reasons.append(f"it lacks {_listed([field.name for field in missing], within)}")
         effects.append("read missing columns as NULL")
+        if evolve in IGNORES_EXTRA and (near := nearest_name(missing[0].name, extra)):
+            reasons.append(f"its nearest is {within + near!r}")
     if reasons:
         needed = "ignore_extra" if extra else "allow_missing"
         if evolve in IGNORES_EXTRA + ALLOWS_MISSING or (extra and missing):
@@ -115,7 +135,11 @@ def check_difference(
         remedy = f"change the schema, or pass evolve={needed!r} to {' and '.join(effects)}"
         if extra and not missing and evolve != "add_columns":
             remedy += ". To keep them, pass evolve='add_columns' to the input and the sink"
-        raise WrongColumns(", and ".join(reasons), remedy)
+        fixes = [Fix(" and ".join(effects), {"evolve": needed})]
+        if extra and evolve not in IGNORES_EXTRA:
+            both = {"evolve": "widen"}
+            fixes.insert(0, Fix("add new columns, and read missing ones as NULL", both, both))
+        raise WrongColumns(", and ".join(reasons), remedy, fixes=fixes)
 
 
 def merged_fields(fields: Iterable[pyarrow.Field], merge: _Merge) -> list[pyarrow.Field]:

@@ -33,7 +33,13 @@ from connectors.decoding.text.converter import (
 )
 from connectors.decoding.text.numbers import rounded_rows
 from connectors.decoding.text.parser import rows_of
-from connectors.files.formats._columns import IGNORES_EXTRA, check_difference, merged_type, name_key
+from connectors.files.formats._columns import (
+    IGNORES_EXTRA,
+    check_difference,
+    is_json,
+    merged_type,
+    name_key,
+)
 from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
 
 # An object with more keys has data as its keys, and is inferred as JSON text.
@@ -88,7 +94,7 @@ class Columns:
         wanted = set(map(name_key, schema.names))
         known = {key for key in _keys(records.values) if name_key(key) in wanted}
         for record, offset in zip(records.values, records.offsets, strict=True):
-            if record and known.isdisjoint(record):
+            if record and known.isdisjoint(record) and not self._format.columns:
                 self._bad[offset] = "The record has none of the schema's columns"
         return pyarrow.record_batch(arrays, schema=schema), self._bad
 
@@ -135,8 +141,9 @@ class Columns:
     def _fields(self, objects: Column, fields: Iterable[pyarrow.Field]) -> list[pyarrow.Array]:
         within = objects.name and f"{objects.name}."
         wanted, extra = _matched(objects.values, list(fields))
-        self._check_extra(objects, extra, within)
-        arrays, ignores = [], self._format.evolve in IGNORES_EXTRA
+        evolve = self._format.evolve if within else self._format.outer_evolve
+        self._check_extra(objects, extra, within, evolve)
+        arrays, ignores = [], evolve in IGNORES_EXTRA
         for field, keys in wanted:
             values = _members(objects.values, keys)
             inferred = objects.inferred if within else field.name in self._format.guesses
@@ -157,9 +164,9 @@ class Columns:
                     self._bad.setdefault(objects.offsets[row], reason)
         return arrays
 
-    def _check_extra(self, objects: Column, extra: list[str], within: str) -> None:
+    def _check_extra(self, objects: Column, extra: list[str], within: str, evolve: str) -> None:
         try:
-            check_difference(extra, [], self._format.evolve, within)
+            check_difference(extra, [], evolve, within)
         except WrongColumns as fault:
             row = next(row for row, one in enumerate(objects.values) if extra[0] in one)
             record, remedy = objects.values[row], fault.remedy
@@ -168,7 +175,7 @@ class Columns:
                     "if the records are inside one of these keys, declare it as"
                     " array<struct<…>> in the schema and explode it in the transform"
                 )
-            raise WrongColumns(fault.reason, remedy, objects.offsets[row]) from None
+            raise WrongColumns(fault.reason, remedy, objects.offsets[row], fault.fixes) from None
 
     def _scalars(self, column: Column, kind: pyarrow.DataType) -> pyarrow.Array:
         """Convert the values of each JSON type separately. Most columns have only one."""
@@ -271,17 +278,14 @@ class Columns:
         if shape is str:
             return self.strings.infer_quoted(_texts(values), name if level == 1 else None)
         if shape in _NUMBERS:
-            return self.numbers.infer_number(_texts(values))
+            # Few targets can widen a type inside another.
+            keeps_scale = self._format.keeps_scale and level == 1
+            return self.numbers.infer_number(_texts(values), keeps_scale=keeps_scale)
         if level > _LEVELS_MAX or (shape is dict and len(_keys(values)) > _FIELDS_MAX):
             return _TEXT
         if shape is list:
             return pyarrow.list_(self._infer(list(chain.from_iterable(values)), level + 1))
         return self.infer_fields(values, (), level) if any(values) else pyarrow.null()
-
-
-def is_json(field: pyarrow.Field) -> bool:
-    """Tell whether the schema asks for a value's JSON text."""
-    return bool(field.metadata == {b"type": b"json"})
 
 
 def _strings_in(

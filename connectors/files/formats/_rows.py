@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 import pyarrow
@@ -22,7 +22,7 @@ from connectors.decoding.text.converter import (
 )
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
-from connectors.files.formats._columns import name_key
+from connectors.files.formats._columns import is_json, name_key
 from connectors.files.formats._typed import (
     Bad,
     Decoded,
@@ -31,6 +31,7 @@ from connectors.files.formats._typed import (
     TypedFormat,
     WrongColumns,
 )
+from windowlog.rows.declared import Declared, with_declared
 
 METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
 # Tasks return a bad record as a row of nulls, with its Problem in this additional column.
@@ -52,11 +53,14 @@ class Problem(NamedTuple):
     reason: str
     remedy: str = ""
     text: str = ""
+    # The attributes of each Fix, because a task sends this as JSON.
+    fixes: Sequence[Mapping[str, Any]] = ()
 
     @classmethod
     def of(cls, fault: FileFault, path: str, start: int) -> Problem:
         """Describe the fault of a file."""
-        return cls(path, start, fault.offset, fault.kind, fault.reason, fault.remedy)
+        fixes = tuple(map(vars, fault.fixes))
+        return cls(path, start, fault.offset, fault.kind, fault.reason, fault.remedy, "", fixes)
 
 
 class Stopped(Exception):
@@ -157,6 +161,12 @@ def _folder_values(file_format: TypedFormat, path: str) -> dict[str, pyarrow.Sca
 # Rows
 
 
+def _returned(field: pyarrow.Field) -> pyarrow.Field:
+    """Tell a sink that creates a column for JSON text that it is JSON."""
+    plain = pyarrow.field(field.name, field.type)
+    return with_declared(plain, Declared("postgresql", "jsonb")) if is_json(field) else plain
+
+
 @dataclass
 class Rows(Format):
     """A typed format as one input reads it, in the driver or in tasks.
@@ -178,7 +188,7 @@ class Rows(Format):
     left_out: list[tuple[str, int, LeftOut]] | None = None
 
     def __post_init__(self) -> None:
-        fields = [(field.name, field.type) for field in self.inner.schema]
+        fields = list(map(_returned, self.inner.schema))
         fields += [(name, METADATA[key]) for key, name in self.metadata.items()]
         self.schema = pyarrow.schema(fields + [(PROBLEM, pyarrow.string())] * self.sets_aside)
 
@@ -186,7 +196,8 @@ class Rows(Format):
     def name(self) -> str:
         """A name for these very settings, because a session registers each name only once."""
         options = self.inner.options, self.inner.zone_is_default, self.inner.guesses
-        inner = self.inner.schema.serialize().to_pybytes(), options, self.inner.evolve
+        shape = self.inner.evolve, self.inner.columns, self.inner.all_names, self.inner.flatten
+        inner = self.inner.schema.serialize().to_pybytes(), options, shape, sorted(self.inner.whole)
         settings = repr((self.input_name, inner, self.metadata, self.sets_aside, self.skipped))
         return f"{self.inner.name}_{hashlib.sha256(settings.encode()).hexdigest()[:16]}"
 

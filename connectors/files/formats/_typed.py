@@ -13,6 +13,7 @@ import pyarrow
 from connectors.decoding.text.notation import Guesses, OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
+from windowlog.words import Fix
 
 
 class Bad(NamedTuple):
@@ -54,15 +55,19 @@ class FileFault(Exception):
         reason: What was found, as a clause without a full stop.
         remedy: What the user can do, such as "pass options={'dateFormat': 'dd/MM/yyyy'}".
         offset: The offset of the record that shows the fault, if there is one.
+        fixes: The arguments that the remedy names, with their values.
     """
 
     kind = "format"
 
-    def __init__(self, reason: str, remedy: str = "", offset: int | None = None) -> None:
+    def __init__(
+        self, reason: str, remedy: str = "", offset: int | None = None, fixes: Sequence[Fix] = ()
+    ) -> None:
         super().__init__(reason, remedy, offset)
         self.reason = reason
         self.remedy = remedy
         self.offset = offset
+        self.fixes = fixes
 
 
 class Ambiguous(FileFault):
@@ -94,10 +99,15 @@ class TypedFormat(Format):
         options: The parsed options that the user gave, under their names in `option_parsers`.
         schema: The columns to return. Only `records` may use it, as it can be inferred later.
         evolve: What to do with a file that has other columns than the schema.
+        columns: The argument `columns`. The schema has only these, and a file may have others.
+        all_names: With `columns`, the names in the argument `schema`, for files without a header.
+        flatten: Whether the fields of nested objects are columns.
+        whole: The keys of the columns that `flatten` leaves alone.
         optional: Columns that this file may lack, because its folders give their values.
         encoding: The file's encoding, or None for UTF-8.
         with_offsets: Whether `records` must return the offsets of the rows.
         zone_is_default: Whether the option `timeZone` is a default that the user did not give.
+        keeps_scale: Whether `infer` gives a decimal only as many places as its values show.
         guesses: Which columns were inferred, and the notations that earlier files showed.
     """
 
@@ -108,10 +118,15 @@ class TypedFormat(Format):
     options: Mapping[str, Any] = {}
     schema: pyarrow.Schema = pyarrow.schema([])
     evolve = "fail"
+    columns: tuple[str, ...] = ()
+    all_names: tuple[str, ...] = ()
+    flatten = False
+    whole: frozenset[str] = frozenset()
     optional: frozenset[str] = frozenset()
     encoding: str | None = None
     with_offsets = False
     zone_is_default = False
+    keeps_scale = False
     guesses = Guesses()
 
     @abstractmethod
@@ -129,6 +144,13 @@ class TypedFormat(Format):
         `end` is the end of a record, or of the file if it is read whole. A column without any
         value has the null type.
         """
+
+    @property
+    def outer_evolve(self) -> str:
+        """What applies to the columns themselves. `evolve` always applies to nested fields."""
+        if not self.columns:
+            return self.evolve
+        return "any" if self.evolve in ("add_columns", "allow_missing", "any") else "ignore_extra"
 
     def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
         """Return this format with parsed options. A ValueError says why it cannot be used."""

@@ -7,9 +7,11 @@ the rows to leave out, and a `Converter` converts the others.
 
 from __future__ import annotations
 
+import re
 import string
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, islice
 from typing import Any, ClassVar
 
@@ -52,6 +54,7 @@ from connectors.files.formats._typed import (
 # Planning looks for the header in this much of a file, wherever the window ends.
 _HEAD_BYTES = 64 * 2**10
 _VALUE_CHARACTERS_SHOWN = 100
+_GENERATED = re.compile(r"_c\d+")
 _NO_HEADER = (
     "pass options={'header': False} if the files have no header (the default of FileSink, and of"
     r" Spark, whose files also need 'escape': '\\')"
@@ -156,7 +159,11 @@ class Csv(TypedFormat):
         return sum(not is_empty(record.text.split(syntax.sep)) for record in records)
 
     def _layout(self, read: Read, end: int) -> Layout:
-        columns = [name for name in self.schema.names if name not in self.optional]
+        columns = [
+            name for name in self.all_names or self.schema.names if name not in self.optional
+        ]
+        if self.columns and not self.all_names and all(map(_GENERATED.fullmatch, columns)):
+            columns = []  # Some of a file's positions say nothing about its width.
         layout = find_layout(read, end, Encoding(self.encoding), self.options, columns)
         return replace(layout, least=1) if self.options.get("padRows") else layout
 
@@ -246,8 +253,9 @@ class _Range:
 
     def infer(self) -> pyarrow.Schema:
         types = [pyarrow.null()] * len(self._names)
+        infer = partial(self._converter.infer, keeps_scale=self._csv.keeps_scale)
         for cells in self._record_cells(typed=()):
-            found = map(self._converter.infer, cells.columns, self._names)
+            found = map(infer, cells.columns, self._names)
             types = list(map(merge_types, types, found))
         columns = zip(self._names, self._layout.names, types, strict=True)
         return pyarrow.schema(
@@ -265,10 +273,11 @@ class _Range:
         ]
         names = [self._names[at] for at in present]
         try:
-            found = match_columns(names, csv.schema, csv.evolve, csv.optional)
+            found = match_columns(names, csv.schema, csv.outer_evolve, csv.optional)
         except WrongColumns as fault:
             remedy = fault.remedy if self._layout.known else f"{_NO_HEADER}, or {fault.remedy}"
-            raise WrongColumns(fault.reason, remedy, self._layout.header_start) from None
+            at = self._layout.header_start
+            raise WrongColumns(fault.reason, remedy, at, fault.fixes) from None
         return [None if at is None else present[at] for at in found]
 
     def _lines_above_header(

@@ -20,10 +20,11 @@ from connectors.decoding.options import epoch_unit
 from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
 from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._columns import merged_type
+from connectors.files.formats._columns import is_json, merged_type, name_key
 from connectors.files.formats._csv_syntax import Encoding
 from connectors.files.formats._encodings import encoding_advice
-from connectors.files.formats._json_columns import Column, Columns, is_json
+from connectors.files.formats._flat import FlatNames
+from connectors.files.formats._json_columns import Column, Columns
 from connectors.files.formats._json_records import (
     BLANKS,
     HEAD_BYTES,
@@ -37,7 +38,7 @@ from connectors.files.formats._json_records import (
     starts_with_array,
     starts_with_documents,
 )
-from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat
+from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, WrongColumns
 from connectors.files.formats.lines import Lines
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
@@ -66,11 +67,11 @@ class Json(TypedFormat):
                 yield from islice(self._objects(read, 0, end), 1)
             yield from self._objects(read, start, end)
 
-        columns = Columns(self, context)
+        columns, names = Columns(self, context), FlatNames(self.whole)
         for block in self._blocks(read, start, end):
             rows = _clean_rows(block, self, columns)
             if rows is None:
-                yield _decoded(block, columns, self.encoding)
+                yield _decoded(block, *self._parsed(block, names), columns)
             else:
                 yield Decoded(rows, block.offset_array())
 
@@ -78,9 +79,11 @@ class Json(TypedFormat):
         """Return a column for each key of the valid records."""
         columns = Columns(self, tuple)
         found = pyarrow.struct([])
-        for objects in self._objects(read, 0, end):
+        for objects in self._objects(read, 0, end, with_nulls=True):
             known = {field.name for field in [*self.schema, *found]}
             found = merged_type(found, columns.infer_fields(objects.values, known), merge_types)
+        if self.flatten:
+            found = _without_null_objects(found, self.schema)
         return pyarrow.schema(found)
 
     def has_documents(self, read: Read) -> bool:
@@ -133,8 +136,27 @@ class Json(TypedFormat):
         source = Source(read, start, end, self.encoding)
         return gathered((document_blocks if self._begins_documents(head) else line_blocks)(source))
 
-    def _objects(self, read: Read, start: int, end: int) -> Iterator[Column]:
-        return (_parsed(block, self.encoding)[0] for block in self._blocks(read, start, end))
+    def _objects(
+        self, read: Read, start: int, end: int, *, with_nulls: bool = False
+    ) -> Iterator[Column]:
+        names = FlatNames(self.whole)
+        for block in self._blocks(read, start, end):
+            yield self._parsed(block, names, with_nulls=with_nulls)[0]
+
+    def _parsed(
+        self, block: Block, names: FlatNames, *, with_nulls: bool = False
+    ) -> tuple[Column, dict[int, str]]:
+        """Flat records lack their nulls, because a null may stand for an object."""
+        objects, reasons = _parsed(block, self.encoding)
+        if not self.flatten:
+            return objects, reasons
+        flat = []
+        for record, offset in zip(objects.values, objects.offsets, strict=True):
+            try:
+                flat.append({k: v for k, v in names.members(record) if with_nulls or v is not None})
+            except WrongColumns as clash:
+                raise WrongColumns(clash.reason, clash.remedy, offset, clash.fixes) from None
+        return objects._replace(values=flat), reasons
 
 
 FORMAT = Json()
@@ -161,8 +183,17 @@ def _parsed(block: Block, encoding: str | None) -> tuple[Column, dict[int, str]]
     return Column("", objects, offsets), reasons
 
 
-def _decoded(block: Block, columns: Columns, encoding: str | None) -> Decoded:
-    objects, reasons = _parsed(block, encoding)
+def _without_null_objects(found: pyarrow.StructType, known: pyarrow.Schema) -> list[pyarrow.Field]:
+    """Leave out `item` if it was always null and there is an `item_price`."""
+    keys = [name_key(field.name) for field in [*found, *known]]
+    return [
+        field
+        for field, key in zip(found, keys, strict=False)
+        if not (types.is_null(field.type) and any(each.startswith(f"{key}_") for each in keys))
+    ]
+
+
+def _decoded(block: Block, objects: Column, reasons: dict[int, str], columns: Columns) -> Decoded:
     rows, unfit = columns.convert(objects)
     reasons |= unfit
     good = [offset not in unfit for offset in objects.offsets]

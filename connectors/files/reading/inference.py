@@ -15,6 +15,7 @@ import pyarrow
 from pyarrow import types
 
 from connectors.decoding.text.converter import merge_types
+from connectors.files.chosen_columns import chosen, some_names
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
@@ -34,9 +35,12 @@ from connectors.files.reading.sampled_texts import (
     may_lack_header,
     read_texts,
     row_warnings,
+    sampled_values,
 )
+from connectors.files.reading.target_types import TargetTypes
 from windowlog.caller import words
 from windowlog.errors import KitError
+from windowlog.wiring import TargetColumns
 
 # The driver reads the sample before the first window, which should not take more than seconds.
 SAMPLE_FILES = 20
@@ -44,7 +48,6 @@ SAMPLE_BYTES = 2**20
 # The sample is chosen from this many files, so that a huge listing is not sorted.
 _CONSIDERED_MAX = 10_000
 _PATHS_SHOWN = 3
-_NAMES_SHOWN = 12
 _FAULTS = (AmbiguousFile, ColumnsMismatch, WrongFormat)
 
 Fields = Iterable["pyarrow.Field"]
@@ -57,6 +60,8 @@ class Inferred(NamedTuple):
         untyped: The columns that had no value, and are strings for now.
         cut: The files of which only the head was sampled, each as ID@SIZE.
         shown: As in `Guesses`.
+        taken: As in `TargetTypes`.
+        lacking: The columns of the schema that a file lacks, by its path.
     """
 
     schema: pyarrow.Schema
@@ -65,6 +70,8 @@ class Inferred(NamedTuple):
     untyped: tuple[str, ...] = ()
     cut: tuple[str, ...] = ()
     shown: Mapping[str, str] = {}
+    taken: tuple[str, ...] = ()
+    lacking: Mapping[str, Sequence[str]] = {}
 
 
 class _Head(NamedTuple):
@@ -81,6 +88,7 @@ class Sampler:
     Attributes:
         is_complete: Tells whether a file's last line is finished.
         declared: The argument `types`: the types of some columns, or one type for all.
+        target: As in `InputContext`.
     """
 
     name: str
@@ -89,6 +97,7 @@ class Sampler:
     locator: Callable[[], Locator]
     is_complete: Callable[[OpenFile], bool]
     declared: pyarrow.Schema | pyarrow.DataType | None = None
+    target: Callable[[], TargetColumns] = TargetColumns
 
     def declared_type(self, name: str) -> pyarrow.DataType | None:
         """Return the type that `types` gives to a column, if any."""
@@ -144,11 +153,40 @@ class Sampler:
         """Add the columns that these ranges have and the schema lacks. No known type changes."""
         if not self.format.sparse:
             planned = list({piece.file: piece for piece in planned}.values())
-        schemas = replace(self, format=self.format.replace(schema=schema))._ranges(planned)
-        found = (one for one in schemas if self.format.sparse or _keys(one) & _keys(schema))
-        fields, known = self.with_types(self._united(found)), _keys(schema)
-        untyped = _untyped(field for field in fields if name_key(field.name) not in known)
-        return Inferred(with_columns(schema, _settled(fields)), "", untyped=untyped)
+        known, path = _keys(schema), printable(planned[0].path)
+        ranges = replace(self, format=self.format.replace(schema=schema))._ranges(planned)
+        heads = [each for each in ranges if self.format.sparse or _keys(each[1].schema) & known]
+        fields = self._united(head.schema for _, head in heads)
+        wanted = chosen(self.format, [*schema, *fields], self.name, path)
+        new = [field for field in wanted if name_key(field.name) not in known]
+        new, taken = self._typed(new, [head.texts for _, head in heads])
+        nested = (field for field in self.with_types(fields) if name_key(field.name) in known)
+        extended = chosen(self.format, with_columns(schema, _settled([*nested, *new])), "", path)
+        lacking = {
+            printable(file): absent
+            for file, head in ([] if self.format.sparse else heads)
+            if (absent := _absent(extended, head.schema))
+        }
+        schema = pyarrow.schema(extended)
+        return Inferred(schema, "", untyped=_untyped(new), taken=taken, lacking=lacking)
+
+    def _typed(
+        self, fields: Sequence[pyarrow.Field], texts: Sequence[Texts]
+    ) -> tuple[list[pyarrow.Field], tuple[str, ...]]:
+        """Replace guesses with the user's types or the target's, and name the latter columns."""
+        target = TargetTypes(self.format, self.target() if fields else TargetColumns())
+        typed = [
+            target.fitted(field, sampled_values(field.name, texts))
+            if self.declared_type(field.name) is None
+            else field
+            for field in self.with_types(f.with_name(clean_name(f.name)) for f in fields)
+        ]
+        return typed, tuple(target.taken)
+
+    def infer_one(self, file: OpenFile) -> Inferred | None:
+        """Sample this file alone. Return None if it has no value."""
+        head = self._head(file)
+        return head and self._combined({file.path: head}, _keys(head.schema))
 
     def _heads(
         self, files: Mapping[FileId, str]
@@ -211,7 +249,7 @@ class Sampler:
             return cut
         return whole or records.last_record_end(file.read, 0, end) or 0
 
-    def _ranges(self, planned: Sequence[FileRange]) -> Iterator[pyarrow.Schema]:
+    def _ranges(self, planned: Sequence[FileRange]) -> Iterator[tuple[str, _Head]]:
         locator = self.locator()
         for piece in planned:
             # Reading the window reports these errors, together with the way to skip the part.
@@ -220,14 +258,19 @@ class Sampler:
                 locator.open(piece.path, piece.file, piece.head_on_disk) as file,
             ):
                 if file is not None:
-                    yield self._range(file, piece)
+                    yield piece.path, self._range(file, piece)
 
-    def _range(self, file: OpenFile, piece: FileRange) -> pyarrow.Schema:
+    def _range(self, file: OpenFile, piece: FileRange) -> _Head:
         if self.format.sparse:
             read, end = range_with_header(self.format, file.read, piece.start, piece.end)
-            return infer_file(self.name, self.format, replace(file, read=read), piece.encoding, end)
-        end = self._sample_end(file, piece.encoding, piece.end, complete=True)
-        return infer_file(self.name, self.format, file, piece.encoding, end)
+            file = replace(file, read=read)
+        else:
+            end = self._sample_end(file, piece.encoding, piece.end, complete=True)
+        schema = infer_file(self.name, self.format, file, piece.encoding, end)
+        texts = Texts({}, None)
+        if self.format.is_text and _keys(schema) - _keys(self.format.schema):
+            texts = read_texts(self.format.with_encoding(piece.encoding), schema, file.read, end)
+        return _Head(schema, texts, "")
 
     def _combined(self, heads: dict[str, _Head], usual: frozenset[str]) -> Inferred:
         """Merge the files. A stray file must not add columns that make all others fail."""
@@ -242,22 +285,23 @@ class Sampler:
         sample = ", ".join(printable(path) + (cut if heads[path].cut else "") for path in shown)
         if len(schemas) > _PATHS_SHOWN:
             sample += f" and {len(schemas) - _PATHS_SHOWN} more"
-        fields = self.with_types(fields)
-        if untyped := _untyped(fields):
-            names = ", ".join(map(repr, untyped[:_NAMES_SHOWN])) + " …" * (
-                len(untyped) > _NAMES_SHOWN
-            )
-            sample += f" (no value in {names}, so string is assumed)"
         texts = {path: heads[path].texts for path in schemas}
+        fields = chosen(self.format, fields, self.name, printable(next(iter(schemas))))
         results = [
             checked(field, texts) if self.declared_type(field.name) is None else (field, "")
             for field in fields
         ]
-        sample += "".join(f" ({note})" for _, note in results if note)
-        schema = pyarrow.schema(_settled(field for field, _ in results))
+        fields, taken = self._typed([field for field, _ in results], list(texts.values()))
+        if untyped := _untyped(fields):
+            sample += f" (no value in {some_names(untyped)}, so string is assumed)"
+        notes = zip(fields, results, strict=True)
+        sample += "".join(f" ({note})" for f, (_, note) in notes if note and f.name not in taken)
+        if taken:
+            sample += f" (the target decides the type of {some_names(taken)})"
+        schema = pyarrow.schema(_settled(fields))
         partly = tuple(filter(None, (heads[path].cut for path in schemas)))
         notations = shown_in(schema, list(texts.values()))
-        return Inferred(schema, sample, row_warnings(texts), untyped, partly, notations)
+        return Inferred(schema, sample, row_warnings(texts), untyped, partly, notations, taken)
 
     def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
         merge = merge_types if self.format.is_text else wider_declared
@@ -284,6 +328,11 @@ def range_with_header(
         return first + read(max(min(size - len(first), end - offset), 0), offset)
 
     return spliced, head + end - start
+
+
+def _absent(fields: Fields, of_file: pyarrow.Schema) -> list[str]:
+    present = _keys(of_file)
+    return [field.name for field in fields if name_key(field.name) not in present]
 
 
 def _untyped(fields: Fields) -> tuple[str, ...]:

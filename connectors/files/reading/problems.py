@@ -28,6 +28,7 @@ from connectors.files.read_errors import (
 from connectors.files.reading.checker import Checker, leaving_out, skip_command
 from windowlog.caller import words
 from windowlog.errors import Choice, KitError, pipeline_command
+from windowlog.words import Fix
 
 REJECTS = pyarrow.schema(
     {
@@ -131,7 +132,7 @@ class Reporter:
             reason=storable(problem.reason).rstrip("."),
             text=problem.text,
             outcome=self._outcome(),
-        )
+        ).fixed_by(*(Fix(**fix) for fix in problem.fixes))
 
     def too_many(
         self, count: int, limit: int, problems: Sequence[Problem], checker: Checker

@@ -19,6 +19,7 @@ from connectors.files.filesystems.file_readers import local_file, tail_digest
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.object_readers import CHANGED
 from connectors.files.formats import Format
+from connectors.files.formats._columns import FOLLOW
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import FileFault, LeftOut, TypedFormat
 from connectors.files.planning.index import FileRange
@@ -96,6 +97,7 @@ class Request:
         default_zone: Stands in for the option `timeZone`, if the user did not pass it.
         guesses: As in `TypedFormat`.
         widens_on_request: The schema is a guess, but from a version that did not widen it.
+        follows: Files may lack columns. If none does, the rows are the same without it.
     """
 
     name: str
@@ -105,6 +107,7 @@ class Request:
     default_zone: str | None
     guesses: Guesses = field(default_factory=Guesses)
     widens_on_request: bool = False
+    follows: bool = field(default=False, compare=False)
 
 
 class _Tables(NamedTuple):
@@ -307,6 +310,8 @@ class Reader:
         metadata = check_metadata(settings.metadata, schema)
         records = [one for name in request.skips if (one := record_named(name, request.pieces))]
         inner = settings.format.replace(schema=schema, guesses=request.guesses)
+        if request.follows:
+            inner = inner.replace(evolve=FOLLOW)
         if request.default_zone:
             options = {**inner.options, "timeZone": request.default_zone}
             inner = inner.replace(options=options, zone_is_default=True)

@@ -88,6 +88,13 @@ def read_texts(
     return Texts(values, bad, odd)
 
 
+def sampled_values(name: str, files: Sequence[Texts]) -> pyarrow.Array | None:
+    """Return a column's values in all files, unless none has it."""
+    key = name_key(name)
+    columns = [one.columns[key] for one in files if key in one.columns]
+    return pyarrow.concat_arrays(columns) if columns else None
+
+
 def _odd_rows(columns: Sequence[pyarrow.Array]) -> Iterator[tuple[str, str]]:
     """Find last rows with only a first field of words, and a first row of words above numbers."""
     first, end = columns[0], len(columns[0])

@@ -11,6 +11,8 @@ in one step with the plan, is the same for every driver, and outlives purging.
     widens        Present if this version inferred the schema. It has `untyped` and `sampled`, as in
                   `Widening`, unless they are empty.
     declared      Present if a command gave the schema, which then counts as the user's.
+    taken         The columns whose types the target of a copy has decided.
+    follows       Present if the window may have other columns, because its target takes them.
 """
 
 from __future__ import annotations
@@ -24,7 +26,9 @@ from typing import Any
 import pyarrow
 
 from connectors.decoding.options import did_you_mean
+from connectors.decoding.text.converter import merge_types
 from connectors.decoding.text.notation import Guesses
+from connectors.files.chosen_columns import some_names
 from connectors.files.errors import NothingMatches
 from connectors.files.filesystems.base import FileId, Seen
 from connectors.files.formats._columns import name_key
@@ -32,18 +36,22 @@ from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.inference import Inferred, Sampler, with_columns
 from connectors.files.reading.notations import shown_by_window
+from connectors.files.reading.target_types import TargetTypes
 from connectors.files.reading.widening import Widening
 from connectors.files.reading.zones import logged_zone, with_zone
+from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError, tell, warn
 from windowlog.rows.schema import arrow_schema, to_ddl
 from windowlog.values import Json, Plan, Seek
+from windowlog.wiring import TargetColumns
+from windowlog.words import Fix
 
 logger = logging.getLogger("connectors.files.input")
 
 # Raise this when the same bytes, schema and options may give other rows than before.
 RULES = 2
 # What each position passes on to the next, besides the schema.
-_NOTES = ("shown", "widens", "declared")
+_NOTES = ("shown", "widens", "declared", "taken", "follows")
 
 # Every window needs its schema, which rarely changes.
 _parsed = lru_cache(maxsize=16)(arrow_schema)
@@ -51,7 +59,7 @@ _parsed = lru_cache(maxsize=16)(arrow_schema)
 
 class NoSchema(KitError):
     """Input {input}: its schema cannot be inferred, because {reason}. Nothing was changed. Pass
-    {words.schema} to the FileInput, or {remedy}.
+    {words.schema}, or {remedy}.
     """
 
     code = "FI15"
@@ -72,7 +80,8 @@ class Schemas:
         listed: Returns the files of the folder.
         plans_after: As in `InputContext`.
         check: Raises an error if the input cannot have these columns.
-        widens: Whether the user has asked for widening, which an older log needs.
+        evolve: The argument `evolve`, or None if it was not given.
+        is_full: Whether each window has all files, whose columns may then be others than before.
     """
 
     given: pyarrow.Schema | None
@@ -80,7 +89,8 @@ class Schemas:
     listed: Callable[[], Mapping[FileId, Seen]]
     plans_after: Callable[[int], Iterator[tuple[int, Plan]]]
     check: Callable[[pyarrow.Schema], object]
-    widens: bool = False
+    evolve: str | None = None
+    is_full: bool = False
     _planned: Json = None
     # The notes that belong to the schema that `_resolve` returned last.
     _notes: dict[str, Any] = field(default_factory=dict)
@@ -92,6 +102,24 @@ class Schemas:
     def _adds(self) -> bool:
         return bool(self.sampler.format.evolve == "add_columns")
 
+    @property
+    def _widens(self) -> bool:
+        """Whether the user has asked for widening, which an older log needs."""
+        return self.evolve == "widen"
+
+    @cached_property
+    def _target(self) -> TargetColumns:
+        """What the target may become does not change during a run, unlike its types."""
+        return self.sampler.target()
+
+    def _sampler(self, *, may_widen: bool = True) -> Sampler:
+        keeps_scale = may_widen and self.given is None and self._target.follows
+        return replace(self.sampler, format=self.sampler.format.replace(keeps_scale=keeps_scale))
+
+    def follows(self, position: Any) -> bool:
+        """Tell whether the window that ends here may have other columns than the one before."""
+        return self.evolve is None and "follows" in _notes_at(position)
+
     def format_at(self, position: Json) -> TypedFormat:
         """Return the format with the columns known so far, which help it to find a header."""
         ddl = logged_schema(position)
@@ -102,11 +130,14 @@ class Schemas:
         """Return the `end` of a new plan with its schema, if the log needs one and it is known."""
         self._notes = _notes_at(after)
         schema, end = self.given, {**end, "rules": RULES}
-        if schema is None or self._adds:
-            known = logged_schema(after)
-            if self._replayed is not None and self._replayed[0] == after:
-                known = self._replayed[1]
-            ddl = self._resolve(known, pieces)
+        if pieces:
+            self._notes.pop("follows", None)
+            # The first files must fit a declared schema, in which a name may be misspelt.
+            may_follow = self.evolve is None and (schema is None or _bytes_at(after))
+            if may_follow and self._target.follows:
+                self._notes["follows"] = True
+        if schema is None or self._adds or self.follows(self._notes):
+            ddl = self._resolve(self._known(after, pieces), pieces)
             if ddl is None:
                 self._tell(
                     "no file has a record to infer the schema from yet. The pipeline writes nothing"
@@ -116,6 +147,59 @@ class Schemas:
             schema, end["schema"] = _parsed(ddl), ddl
         self._planned = self._with_shown({**end, **self._notes}, schema, pieces)
         return self._planned
+
+    def _known(self, after: Any, pieces: Sequence[FileRange]) -> str | None:
+        """Return the schema from which a new window starts."""
+        ddl = logged_schema(after)
+        if self._replayed is not None and self._replayed[0] == after:
+            ddl = self._replayed[1]
+        if ddl is None:
+            return None
+        if self.given is not None:
+            return ddl if self._adds or self.follows(after) else None
+        if "declared" in self._notes:
+            return ddl
+        if self.is_full and pieces and self.evolve in (None, "add_columns", "widen"):
+            return self._inferred_again(ddl, pieces)
+        if "schema_since" in after:  # The command that inferred it may not have known the target.
+            return to_ddl(self._with_target(_parsed(ddl), _parsed(ddl).names))
+        return ddl
+
+    def _inferred_again(self, ddl: str, pieces: Sequence[FileRange]) -> str:
+        """Take the columns of today's files. A guessed type stays at least as wide as it was."""
+        shown, sampler = self._notes.get("shown", {}), self._sampler()
+        sampler = replace(sampler, format=sampler.format.replace(guesses=Guesses((), shown)))
+        if (inferred := sampler.infer(self.listed(), pieces)) is None:
+            return ddl
+        was_untyped = self._notes.get("widens", {}).get("untyped", ())
+        before = {f.name: f for f in _parsed(ddl) if f.name not in was_untyped}
+        fields = []
+        for column in inferred.schema:
+            old = None if column.name in inferred.taken else before.get(column.name)
+            if old is not None and column.name in inferred.untyped:
+                fields.append(old)
+            elif old is not None and sampler.format.is_text and not column.type.num_fields:
+                fields.append(column.with_type(merge_types(old.type, column.type)))
+            else:
+                fields.append(column)
+        untyped = tuple(name for name in inferred.untyped if name not in before)
+        self._notes.pop("taken", None)
+        self._notes |= _notes_of(inferred._replace(untyped=untyped, shown=shown | inferred.shown))
+        if (found := self._checked(pyarrow.schema(fields))) != ddl:
+            self._tell_inferred(inferred, found)
+        return found
+
+    def _with_target(self, schema: pyarrow.Schema, names: Collection[str]) -> pyarrow.Schema:
+        """Let the target decide on these columns, unless the user has."""
+        target = TargetTypes(self.sampler.format, self.sampler.target())
+        free = {name for name in names if self.sampler.declared_type(name) is None}
+        fitted = pyarrow.schema(target.fitted(f) if f.name in free else f for f in schema)
+        self._note_taken(target.taken)
+        return fitted
+
+    def _note_taken(self, names: Collection[str]) -> None:
+        if names:
+            self._notes["taken"] = sorted({*self._notes.get("taken", ()), *names})
 
     def _with_shown(
         self,
@@ -131,6 +215,7 @@ class Schemas:
     def guesses(self, position: Any, schema: pyarrow.Schema) -> Guesses:
         """Return which columns of this position's schema were inferred, and their notations."""
         notes, given = _notes_at(position), set(self.given.names if self.given else ())
+        given.update(notes.get("taken", ()))
         names = () if notes.get("declared") else schema.names
         free = (n for n in names if n not in given and self.sampler.declared_type(n) is None)
         return Guesses(tuple(free), notes.get("shown", {}), by_older_rules="widens" not in notes)
@@ -140,25 +225,31 @@ class Schemas:
         notes = _notes_at(position)
         if logged_schema(position) is None or notes.get("declared"):
             return None
-        if "widens" not in notes and not self.widens:
+        if "widens" not in notes and not self._widens:
             return None
         names = self.guesses(position, _parsed(position["schema"])).columns
         return sorted(set(notes.get("widens", {}).get("untyped", ())).intersection(names))
 
     def widened(self, position: Any, pieces: Sequence[FileRange], zone: str | None) -> Any:
-        """Return the position of a new plan, with the types that its ranges need."""
+        """Return the position of a new plan, with the columns and types that its ranges need."""
+        self._notes = _notes_at(position)
+        if self.follows(position):
+            ddl = self._extended(position["schema"], pieces)
+            self._planned = position = {**position, **self._notes, "schema": ddl}
+        if (untyped := self.untyped(position)) is None:
+            return position
         known, notes = _parsed(position["schema"]), position.get("widens", {})
         options = {**({"timeZone": zone} if zone else {}), **self.sampler.format.options}
         guesses = self.guesses(position, known)
-        reader = self.sampler.format.replace(schema=known, options=options, guesses=guesses)
-        widening = Widening(reader, set(self.untyped(position) or ()), notes.get("sampled", ()))
+        reader = self._sampler().format.replace(schema=known, options=options, guesses=guesses)
+        widening = Widening(reader, set(untyped), notes.get("sampled", ()))
         schema = widening.run(self.sampler.locator(), pieces)
-        widens = _widening_notes(sorted(widening.untyped), widening.sampled)
+        if first_values := set(untyped) - widening.untyped:
+            schema = self._with_target(schema, first_values)
+        self._notes["widens"] = _widening_notes(sorted(widening.untyped), widening.sampled)
         changed = [new for old, new in zip(known, schema, strict=True) if old != new]
         names = {column.name for column in changed}
-        self._planned = end = self._with_shown(
-            {**position, "widens": widens}, schema, pieces, names
-        )
+        self._planned = end = self._with_shown({**position, **self._notes}, schema, pieces, names)
         if changed:
             end["schema"] = self._checked(schema)
             self._tell(f"widened in the schema, to hold new values: {to_ddl(changed)}")
@@ -166,7 +257,7 @@ class Schemas:
 
     def of(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Schema:
         """Return the schema to read a plan with, or raise NoSchema."""
-        if self.given is not None and not self._adds:
+        if self.given is not None and not (self._adds or self.follows(plan.end)):
             return self.given
         ddl = logged_schema(plan.end)
         if ddl is None or plan.end != with_zone(self._planned or {}, logged_zone(plan.end)):
@@ -197,24 +288,40 @@ class Schemas:
         elif ddl is not None and self.sampler.declared is not None:
             ddl = self._checked(pyarrow.schema(self.sampler.with_types(_parsed(ddl))))
         elif ddl is None:
-            inferred = self.sampler.infer(self.listed(), pieces)
+            inferred = self._sampler().infer(self.listed(), pieces)
             if inferred is None:
                 return None
-            ddl, self._notes = self._checked(inferred.schema), _notes_of(inferred)
-            self._tell(f"inferred from {inferred.sample}: schema={ddl!r}")
-            for warning in inferred.warnings:
-                self._tell(warning)
-        if self._adds and pieces:
-            known = _parsed(ddl)
-            extended = self.sampler.extend(known, pieces)
-            before = {(column.name, column.type) for column in known}
-            if added := [new for new in extended.schema if (new.name, new.type) not in before]:
-                ddl = self._checked(extended.schema)
-                if "widens" in self._notes or self.widens:
-                    old = self._notes.get("widens", {})
-                    untyped = [*old.get("untyped", ()), *extended.untyped]
-                    self._notes["widens"] = _widening_notes(untyped, old.get("sampled", ()))
-                self._tell(f"added to the schema: {to_ddl(added)}")
+            ddl = self._checked(inferred.schema)
+            self._notes |= _notes_of(inferred)
+            self._tell_inferred(inferred, ddl)
+        chosen = list(self.sampler.format.columns) if self.given is None else []
+        are_others_chosen = chosen and chosen != _parsed(ddl).names
+        return self._extended(ddl, pieces) if pieces and (self._adds or are_others_chosen) else ddl
+
+    def _tell_inferred(self, inferred: Inferred, ddl: str) -> None:
+        self._tell(f"inferred from {inferred.sample}: {words().passing(Fix('', {'schema': ddl}))}")
+        for warning in inferred.warnings:
+            self._tell(warning)
+
+    def _extended(self, ddl: str, pieces: Sequence[FileRange]) -> str:
+        """Add the columns that these ranges bring."""
+        known = _parsed(ddl)
+        may_widen = "widens" in self._notes or self._widens
+        extended = self._sampler(may_widen=may_widen).extend(known, pieces)
+        before = {(column.name, column.type) for column in known}
+        if extended.schema != known:
+            ddl = self._checked(extended.schema)
+        if added := [new for new in extended.schema if (new.name, new.type) not in before]:
+            if may_widen:
+                old = self._notes.get("widens", {})
+                untyped = [*old.get("untyped", ()), *extended.untyped]
+                self._notes["widens"] = _widening_notes(untyped, old.get("sampled", ()))
+            self._note_taken(extended.taken)
+            self._tell(f"added to the schema: {to_ddl(added)}")
+        if extended.lacking and self.follows(self._notes) and not self.sampler.format.columns:
+            (path, names), *others = extended.lacking.items()
+            more = f", as for the columns that {len(others)} more file(s) lack" if others else ""
+            self._tell(f"{path} lacks {some_names(names)}, so NULL is written{more}")
         return ddl
 
     def after_reset(self, seek: Seek, after: Json, *, infer: bool) -> Seek:
@@ -298,7 +405,8 @@ def _notes_at(position: Any) -> dict[str, Any]:
 
 def _notes_of(inferred: Inferred) -> dict[str, Any]:
     shown = {"shown": dict(inferred.shown)} if inferred.shown else {}
-    return {"widens": _widening_notes(inferred.untyped, inferred.cut), **shown}
+    taken = {"taken": sorted(inferred.taken)} if inferred.taken else {}
+    return {"widens": _widening_notes(inferred.untyped, inferred.cut), **shown, **taken}
 
 
 def _widening_notes(untyped: Collection[str], sampled: Collection[str]) -> dict[str, Any]:

@@ -13,6 +13,7 @@ import pyarrow
 from pyarrow import types
 
 from connectors.decoding.text.converter import DECIMAL, merge_types
+from connectors.decoding.text.numbers import with_scale
 from connectors.files.filesystems.base import Gone
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
@@ -111,7 +112,8 @@ class Widening:
                 # Alone, it would be taken for an id.
                 names = (f.name for f in self.format.schema if types.is_integer(f.type))
                 named = (n for n in names if re.search(rf"\b{re.escape(n)}\b:", record.reason))
-                yield pyarrow.schema((name, DECIMAL) for name in named)
+                kind = with_scale(0) if self.format.keeps_scale else DECIMAL
+                yield pyarrow.schema((name, kind) for name in named)
             data = head + f"{record.text}\n".encode(piece.encoding or "utf-8", "replace")
             with suppress(FileFault):
                 yield file_format.infer(_reader_of(data), len(data))
