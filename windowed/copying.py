@@ -86,7 +86,12 @@ def target_columns(parts: Parts, name: str) -> TargetColumns:
         for column, kind in found[0].types.items()
         if all(other.types.get(column) == kind for other in found)
     }
-    return TargetColumns(types, follows=all(each.follows for each in found))
+    return TargetColumns(
+        types,
+        follows=all(each.follows for each in found),
+        adds=all(each.adds or each.follows for each in found),
+        nests_as_json=all(each.nests_as_json for each in found),
+    )
 
 
 def _bare(name: str) -> str:

@@ -230,7 +230,7 @@ class Pipeline:
         deterministic: bool = True,
     ) -> None:
         validation.check_name(name)
-        validation.check_inputs(inputs)
+        validation.check_inputs(inputs, is_copy=transform is None)
         validation.check_sinks(sinks)
         validation.check_keep(keep)
         validation.check_retry(retry)

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import combinations
+from itertools import permutations
 from typing import TYPE_CHECKING, Any
 
 from windowed.engine.run import Trigger, Until
@@ -81,7 +81,7 @@ def check_state(state: Any, every: Any) -> None:
         raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
 
 
-def check_inputs(inputs: Any) -> None:
+def check_inputs(inputs: Any, *, is_copy: bool = False) -> None:
     """Require compatible inputs, whose names can be keyword arguments and folders of the log."""
     _check_named("inputs", inputs, Input, "connectors.FileInput(…)")
     for name in inputs:
@@ -91,11 +91,12 @@ def check_inputs(inputs: Any) -> None:
         if Input.adapt(inputs[name]).sets_aside and rejects_of(name) in inputs:
             allowed = f"The rejects of input {name!r} already have this name. Rename this input"
             raise BadArgument(argument="inputs", value=rejects_of(name), allowed=allowed)
-    frames = [*RESERVED, *frame_names({name: Input.adapt(one) for name, one in inputs.items()})]
+    frames = frame_names({name: Input.adapt(one) for name, one in inputs.items()})
+    frames += () if is_copy else RESERVED
     for name in (name for name in frames if frames.count(name) > 1):
         allowed = "Another frame or argument of the transform has this name. Rename the input"
         raise BadArgument(argument="inputs", value=name, allowed=allowed)
-    for name, other in combinations(inputs, 2):
+    for name, other in permutations(inputs, 2):
         if (remedy := Input.adapt(inputs[other]).clashes(inputs[name])) is not None:
             raise BadArgument(argument="inputs", value=other, allowed=remedy)
 

@@ -95,10 +95,14 @@ class TargetColumns:
         types: The target's present columns, with the type that each takes unchanged. It is empty
             if the target does not exist, and lacks a column for which no one type is right.
         follows: True if the target gets new columns and wider types when the rows have them.
+        adds: True if it gets new columns, even if it cannot widen. `follows` implies it.
+        nests_as_json: True if it stores a nested value as JSON, which is best passed on as text.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
     follows: bool = False
+    adds: bool = False
+    nests_as_json: bool = False
 
 
 @known_arguments

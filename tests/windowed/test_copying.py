@@ -195,7 +195,7 @@ class Asking(RowsInput):
 class Typed(ListSink):
     def __init__(self, follows=True, **types):
         super().__init__()
-        self.columns = TargetColumns(types, follows)
+        self.columns = TargetColumns(types, follows, adds=follows)
 
     def target_columns(self, table):
         return self.columns
@@ -221,7 +221,7 @@ def test_the_target_of_the_rejects_has_no_say():
     source = Asking()
     source.sets_aside, source.read_aside = True, lambda *plan: (source.read(*plan),) * 2
     copy({"lines": source}, {"out": Typed(a=TEXT), "lines_rejects": Typed(False)}).preview()
-    assert source.found == TargetColumns({"a": TEXT}, follows=True)
+    assert source.found == TargetColumns({"a": TEXT}, follows=True, adds=True)
 
 
 def test_an_input_learns_nothing_where_other_code_may_change_its_rows():

@@ -10,10 +10,9 @@ import re
 import shlex
 import sys
 import traceback
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Annotated, Any
@@ -23,7 +22,7 @@ import typer
 
 from windowed import errors
 from windowed.components import close_quietly
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, moves
 from windowed.pipeline import LOCATED, Pipeline, folder_note
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
@@ -32,11 +31,9 @@ from windowed.run_errors import ChoiceRefused, NotLocated
 from windowed.spark.session import local_session
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
-from windowlog.errors import Fenced, KitError, RecordingLost
+from windowlog.errors import KitError, RecordingLost
 from windowlog.redaction import in_message
 from windowlog.values import Plan
-from windowlog.window import Draft
-from windowlog.wiring import Adoption
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -450,54 +447,5 @@ def cost_text(name: str, seek: Seek) -> list[str]:
 def record_move(
     opened: Opened, name: str, identity: InputIdentity | None, end: Json, reason: str | None
 ) -> None:
-    """Log an empty window in which input `name` becomes `identity` (None: removed) at `end`.
-
-    A note alone would not do: a running driver does not read notes, and would continue from the old
-    position. Creating the next window exclusively fences it. With a `reason`, an adoption is stored
-    beside the window, and the input's memory need not reach further back.
-
-    Raises:
-        Fenced: Another driver logged a window first. The input was not moved.
-    """
-    facts = opened.facts
-    inputs = facts.recorded_inputs()
-    positions = facts.positions()
-    if not facts.has_windows:
-        # As in a first run: create the ledgers, and list every input in the first window.
-        lifecycle.create_ledgers(opened.parts, facts, opened.run_id)
-        inputs = {known: source.identity() for known, source in opened.parts.inputs.items()}
-    if identity is None:
-        inputs.pop(name, None)
-    else:
-        inputs[name] = identity
-        positions[name] = end
-    _forget_beyond(opened, {name, *inputs})
-    window = opened.parts.log.append(
-        Draft(
-            window_id=facts.log.newest + 1,
-            planned_at=datetime.now(UTC),
-            plans={known: Plan((), positions.get(known)) for known in inputs},
-            inputs=inputs,
-            sinks={sink.name: sink.identity for sink in facts.sinks},
-            run_id=opened.run_id,
-        )
-    )
-    if reason is not None:
-        opened.parts.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
-
-
-def _forget_beyond(opened: Opened, names: Iterable[str]) -> None:
-    """Delete input memories that are newer than the log, as after restoring an older backup.
-
-    This must happen for all inputs before the window number is reused, or a stale memory would
-    count as the new window's. A crash in between leaves a log with only its own memories.
-    """
-    log, newest = opened.parts.log, opened.facts.log.newest
-    beyond = {name: log.memory(name).beyond(newest) for name in sorted(names)}
-    # A driver logs a window before it saves a memory of it. If the log has not grown since the
-    # memories were listed, they do not belong to a running driver.
-    if any(beyond.values()) and log.scan().newest != newest:
-        evidence = f"it has logged a window after {newest}"
-        raise Fenced(pipeline=opened.parts.pipeline, evidence=evidence)
-    for name, versions in beyond.items():
-        log.memory(name).forget(versions)
+    """Log the move of an input; see `moves.record_move`."""
+    moves.record_move(opened.parts, opened.facts, opened.run_id, name, identity, end, reason)

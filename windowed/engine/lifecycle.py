@@ -195,5 +195,6 @@ def open_inputs(
                 log_id=parts.log.header.log_id,
                 is_copy=parts.is_copy,
                 target=partial(target, name),
+                replays_exactly=len(parts.sinks) > 1 or parts.store is not None or parts.keep > 0,
             )
         )

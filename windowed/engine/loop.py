@@ -30,12 +30,12 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, moves
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
@@ -181,13 +181,16 @@ class Loop:
             lifecycle.warn_of_existing_rows(self.parts, facts)
             self.parts.begin()
             self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
+            self._recorder = self.parts.log.recorder(self.run_id)
+            self._open_inputs()
+            while moves.withdraw_changed(self.parts, facts, self.run_id):
+                for source in self.parts.inputs.values():
+                    source.close()
+                facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
+                self._open_inputs()
             self._facts = facts
             self._held = facts.held_windows()
             self._replay = iter(decision.replay)
-            self._recorder = self.parts.log.recorder(self.run_id)
-            lifecycle.open_inputs(
-                self.parts, self.spark, waiting=self.listener.waiting, recorder=self._recorder
-            )
             self.start_at(facts.positions())
             self.open_state(facts)
             self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
@@ -198,6 +201,10 @@ class Loop:
         if self._committed >= facts.log.oldest:
             self._notify_committed(self.parts.log.read(self._committed))
         return decision
+
+    def _open_inputs(self) -> None:
+        waiting = self.listener.waiting
+        lifecycle.open_inputs(self.parts, self.spark, waiting=waiting, recorder=self._recorder)
 
     def start_at(self, positions: Mapping[str, Json]) -> None:
         """Plan from these positions on."""
@@ -211,7 +218,14 @@ class Loop:
                 self.keeper = Keeper(self.parts, store, facts)
 
     def _begin_replay(self, window_id: int) -> Window:
-        window = self.parts.log.read(window_id)
+        window, inputs = self.parts.log.read(window_id), self.parts.inputs
+        # An overwrite would take the missing rows of a plan with parts for an empty source.
+        withdrawn = {
+            name: Plan((), plan.end)
+            for name, plan in window.plans.items()
+            if name in inputs and inputs[name].is_withdrawn(plan)
+        }
+        window = replace(window, plans={**window.plans, **withdrawn})
         self.replayed += 1
         self._log(logging.INFO, "replaying window %d (%s)", window.id, _describe(window))
         self.listener.planned(window, replay=True)

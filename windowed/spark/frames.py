@@ -14,6 +14,7 @@ from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowlog.caller import words
 from windowlog.contracts import takes_input_rows
 from windowlog.errors import KitError
+from windowlog.rows.declared import with_declarations
 from windowlog.spark.sessions import can_persist, is_connect
 from windowlog.spark.versions import (
     empty_like,
@@ -271,7 +272,7 @@ class Stager:
         known_rows: Mapping[int, pyarrow.Table] | None = None,
     ) -> None:
         """Stage the output of sink `name`. `known_rows` stand in for the frames of their `id`."""
-        schema: Any = self._prepare(name, sink, output)
+        schema: Any = self._prepare(name, sink, output, known_rows)
 
         def without_spark(frame: Frame, columns: pyarrow.Schema) -> Frame:
             rows = known_rows.get(id(frame)) if known_rows and takes_input_rows(sink) else None
@@ -300,13 +301,35 @@ class Stager:
         """Have this sink prepared again, which it may need after an `adopt`."""
         self._schemas.pop(name, None)
 
-    def _prepare(self, name: str, sink: Sink, output: Output) -> Schema:
-        columns = schema_of(output)
+    def _prepare(
+        self,
+        name: str,
+        sink: Sink,
+        output: Output,
+        known_rows: Mapping[int, pyarrow.Table] | None = None,
+    ) -> Schema:
+        # Only rows that are in the driver as their input gave them keep their source's types.
+        frames = output if isinstance(output, Mapping) else {"": output}
+        given = {key: (known_rows or {}).get(id(frame), frame) for key, frame in frames.items()}
+        sources = {k: rows.schema for k, rows in given.items() if isinstance(rows, pyarrow.Table)}
+        # Schemas that differ only in metadata count as equal.
+        marks = [[field.metadata for field in source] for source in sources.values()]
+        columns = schema_of(output), marks
         if name not in self._schemas or self._schemas[name][0] != columns:
-            schema = arrow_schema(output, self._pipeline)
+            schema = _with_sources(arrow_schema(output, self._pipeline), sources)
             sink.prepare(schema)
             self._schemas[name] = columns, schema
         return self._schemas[name][1]
+
+
+def _with_sources(schema: Schema, sources: Mapping[str, pyarrow.Schema]) -> Schema:
+    """Add what the sources declare, by table or else under ""."""
+    if isinstance(schema, Mapping):
+        return {
+            key: with_declarations(one, sources[key]) if key in sources else one
+            for key, one in schema.items()
+        }
+    return with_declarations(schema, sources[""]) if sources else schema
 
 
 def computed_once(outputs: Mapping[str, Output]) -> AbstractContextManager[None]:

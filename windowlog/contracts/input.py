@@ -47,6 +47,8 @@ class Input(InputDefaults, Interface):
             the sinks a ledger, so that their failures leave it untouched.
         is_full: True if each window that has parts holds all that the source has, as a table
             without a cursor does. Such a window needs no earlier one.
+        plans_afresh: True if a first plan leaves no trace at the source, and a later first plan
+            would begin no later. Until a row is committed, a corrected job may then drop its plans.
         named_frames: The names of its frames, if it has several or its own names for them.
             `read_frames` is then called in place of `read`.
     """
@@ -57,6 +59,7 @@ class Input(InputDefaults, Interface):
     is_consumed: bool = False
     limits_deliveries: bool = False
     is_full: bool = False
+    plans_afresh: bool = False
     named_frames: Sequence[str] = ()
 
     @required
@@ -173,7 +176,23 @@ class Input(InputDefaults, Interface):
         """
         return None
 
+    def cannot_repeat(self) -> str | None:
+        """Say in a clause why the source loses what was committed, so that it cannot start over."""
+        return "it removes what it reads" if self.is_consumed else None
+
     # Optional: reading
+
+    def withdraw(self, plan: Plan, after: Json) -> Seek | None:
+        """Like `reread`, for all of a plan that has changed. A start asks, without the user.
+
+        No sink holds the plan's window. The run logs the result and tells its notes. None has the
+        plan replayed as it is.
+        """
+        return None
+
+    def is_withdrawn(self, plan: Plan) -> bool:
+        """Tell whether nothing is left of a logged plan. A replay then treats it as empty."""
+        return False
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the rows of `read` and the rejected records. Needed if `sets_aside` is True.
@@ -357,6 +376,8 @@ class InputContext:
         is_copy: True in a run without a transform.
         target: `target()` describes where a copy writes this input's rows, and may ask a database.
             With a transform, it knows nothing.
+        replays_exactly: False if no window is read again once a sink holds it, as with one sink and
+            neither state nor `keep`. A replay may then give other rows than the first read.
     """
 
     spark: SparkSession | None
@@ -371,6 +392,7 @@ class InputContext:
     log_id: str = field(default="", kw_only=True)
     is_copy: bool = field(default=False, kw_only=True)
     target: Callable[[], TargetColumns] = field(default=TargetColumns, kw_only=True)
+    replays_exactly: bool = field(default=True, kw_only=True)
 
 
 @known_arguments

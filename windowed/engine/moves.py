@@ -1,0 +1,101 @@
+"""Moves an input to another position, for a command or because its source has changed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from windowed.engine import lifecycle
+from windowlog.errors import Fenced, tell
+from windowlog.values import Json, Plan
+from windowlog.window import Draft
+from windowlog.wiring import Adoption, InputIdentity
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowed.recovery.facts import Facts
+
+logger = logging.getLogger(__name__)
+
+
+def withdraw_changed(parts: Parts, facts: Facts, run_id: str) -> bool:
+    """Let an open input take back a plan that no sink holds. Return whether one did."""
+    for name, window_id in facts.unheld.items():
+        if name not in parts.inputs:
+            continue
+        for at in range(max(window_id, facts.held_max + 1), facts.log.newest + 1):
+            window, source = parts.log.read(at), parts.inputs[name]
+            plan = window.plans.get(name)
+            if plan is None or plan.empty:
+                continue
+            if not parts.deterministic and parts.log.recordings.decision(at, window.digest)[0]:
+                continue
+            if (seek := source.withdraw(plan, facts.positions().get(name))) is not None:
+                record_move(parts, facts, run_id, name, source.identity(), seek.end)
+                for note in seek.notes:
+                    tell(f"Input {name}: {note}", logger)
+                return True
+    return False
+
+
+def record_move(
+    parts: Parts,
+    facts: Facts,
+    run_id: str,
+    name: str,
+    identity: InputIdentity | None,
+    end: Json,
+    reason: str | None = None,
+) -> None:
+    """Log an empty window in which input `name` becomes `identity` (None: removed) at `end`.
+
+    A note alone would not do: a running driver does not read notes, and would continue from the old
+    position. Creating the next window exclusively fences it. With a `reason`, an adoption is stored
+    beside the window, and the input's memory need not reach further back.
+
+    Raises:
+        Fenced: Another driver logged a window first. The input was not moved.
+    """
+    inputs = facts.recorded_inputs()
+    positions = facts.positions()
+    if not facts.has_windows:
+        # As in a first run: create the ledgers, and list every input in the first window.
+        lifecycle.create_ledgers(parts, facts, run_id)
+        inputs = {known: source.identity() for known, source in parts.inputs.items()}
+    if identity is None:
+        inputs.pop(name, None)
+    else:
+        inputs[name] = identity
+        positions[name] = end
+    _forget_beyond(parts, facts, {name, *inputs})
+    window = parts.log.append(
+        Draft(
+            window_id=facts.log.newest + 1,
+            planned_at=datetime.now(UTC),
+            plans={known: Plan((), positions.get(known)) for known in inputs},
+            inputs=inputs,
+            sinks={sink.name: sink.identity for sink in facts.sinks},
+            run_id=run_id,
+        )
+    )
+    if reason is not None:
+        parts.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
+
+
+def _forget_beyond(parts: Parts, facts: Facts, names: Iterable[str]) -> None:
+    """Delete input memories that are newer than the log, as after restoring an older backup.
+
+    This must happen for all inputs before the window number is reused, or a stale memory would
+    count as the new window's. A crash in between leaves a log with only its own memories.
+    """
+    log, newest = parts.log, facts.log.newest
+    beyond = {name: log.memory(name).beyond(newest) for name in sorted(names)}
+    # A driver logs a window before it saves a memory of it. If the log has not grown since the
+    # memories were listed, they do not belong to a running driver.
+    if any(beyond.values()) and log.scan().newest != newest:
+        evidence = f"it has logged a window after {newest}"
+        raise Fenced(pipeline=parts.pipeline, evidence=evidence)
+    for name, versions in beyond.items():
+        log.memory(name).forget(versions)
