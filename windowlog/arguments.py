@@ -97,7 +97,8 @@ def _unknown(called: str, argument: str, known: list[str]) -> UnknownArgument:
         remedy = f"Did you mean {nearest[0]}=?"
     else:
         remedy = f"Remove it. Supported arguments: {', '.join(names) or 'none'}."
-    return UnknownArgument(called=called, argument=argument, remedy=remedy)
+    meant = "".join(nearest)
+    return UnknownArgument(called=called, argument=argument, remedy=remedy, nearest=meant)
 
 
 def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:

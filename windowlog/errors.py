@@ -67,6 +67,8 @@ class KitError(Exception):
         code: The error's entry in docs/errors.md.
         passing: Whether the error is transient, so that `forever()` retries.
         values: The values in the message, by name.
+        summary: The message's first sentence, which says what happened.
+        sequel: Its other sentences.
         choices: What the user can do, as (description, command) pairs.
         fixes: The arguments that the message advises, best first, for `copy` to print as commands.
 
@@ -87,8 +89,12 @@ class KitError(Exception):
             choices = [(why, "" if PIPELINE in command else command) for why, command in choices]
         self.choices = tuple(choices)
         self._called: tuple[str, str] | None = None
-        text = " ".join(words().fill(self._template(), values).split())
-        lines = [f"{text} [{self.code}]"]
+        # The template is cut, and not the message, because a value may have a full stop.
+        first, stop, rest = " ".join(self._template().split()).partition(". ")
+        self.summary, self.sequel = (
+            " ".join(words().fill(part, values).split()) for part in (first + stop, rest)
+        )
+        lines = [" ".join(filter(None, [self.summary, self.sequel, f"[{self.code}]"]))]
         lines += [
             f"  * {why}" + (f":\n      {command}" if command else "") for why, command in choices
         ]
@@ -116,7 +122,7 @@ class KitError(Exception):
 
     def __reduce__(self) -> tuple[object, ...]:
         # The text is kept, because whoever unpickles the error has other terms.
-        kept = {"args": self.args, "fixes": self.fixes}
+        kept = {name: getattr(self, name) for name in ("args", "fixes", "summary", "sequel")}
         return _rebuild, (type(self), self.values, self.choices, self._called), kept
 
 
@@ -146,15 +152,22 @@ class BadArgument(KitError, ValueError):
         super().__init__(choices=choices, **values)
 
     def _template(self) -> str:
-        if words().has_flags and type(self) is BadArgument and self.values["value"] is None:
+        if not words().has_flags or type(self) is not BadArgument:
+            return super()._template()
+        if self.values["value"] is None:
             return "{argument:argument} needs a value. {allowed}."
-        return super()._template()
+        return "{argument:argument} cannot be {value!r}. {allowed}."
 
 
 class UnknownArgument(BadArgument, TypeError):
     """{called}() has no argument {argument}=. {remedy}"""
 
     code = "WL24"
+
+    def _template(self) -> str:
+        if words().has_flags:
+            return "{argument:argument} is not an option of this source or target. {remedy}"
+        return super()._template()
 
 
 class RecordNotFound(KitError, LookupError):

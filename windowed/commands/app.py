@@ -14,6 +14,7 @@ import typer
 from windowed import commands
 from windowed.version import report
 from windowlog.access.urls import redacted
+from windowlog.caller import words
 from windowlog.discovery import module_names
 from windowlog.errors import KitError
 
@@ -104,6 +105,8 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
 
 def _warning_text(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> str:
     """Leave out the calling line, which here would be one of Typer's."""
+    if words().has_flags:
+        return f"Warning: {message}\n"
     return f"Warning ({category.__name__}): {message}\n"
 
 
