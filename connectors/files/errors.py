@@ -10,7 +10,11 @@ KitError
 ├── IndexLost        FI7  the file index does not match the log
 ├── FileReplaced     FI8  a file was replaced by what may be a copy of it
 ├── NotText          FI9  a file is binary, or is compressed and damaged
-└── NotRemoved       FI20 a committed file cannot be deleted or moved
+├── NotRemoved       FI20 a committed file cannot be deleted or moved
+├── FileUnfinished   FI30 a file of a full load ends too early
+├── TooManyFiles     FI31 the files of a full load do not fit into one plan
+└── SourceChanged
+    └── FileChanged  FI32 a file changed during its window, and the next run reads it again
 
 The classes without a code are warnings.
 """
@@ -20,13 +24,21 @@ from __future__ import annotations
 import logging
 from collections import Counter
 
-from windowlog.errors import KitError, KitWarning, pipeline_command, warn
+from windowlog.errors import KitError, KitWarning, SourceChanged, pipeline_command, warn
+from windowlog.words import Fix
 
 logger = logging.getLogger("connectors.files.input")
 
 # A restored folder can raise the same doubt for every file. The logger still gets them all.
 _WARNINGS_MAX = 10
 _REMEMBERED_MAX = 100_000
+
+# The ways to go on with files that are edited, and with a file that does not belong.
+FOLLOW_CHANGES = (
+    Fix("read a changed file again, and update its rows by key", source={"on_change": "reread"}),
+    Fix("replace the target whenever a file changes", source={"scope": "all"}),
+)
+LEAVE_OUT = (("move the file out of the folder", ""), ("exclude the file with pattern=", ""))
 
 
 class FolderMissing(KitError, FileNotFoundError):
@@ -48,7 +60,8 @@ class Unreadable(KitError, PermissionError):
 class FileTruncated(KitError):
     """Input {input}: {path} was read up to byte {known} and has only {size} bytes now. The file was
     truncated and no rotated copy of it is in the folder, so unread records may be lost. Nothing was
-    changed. If there is such a copy elsewhere, move it into the folder and run again.
+    changed. If there is such a copy elsewhere, move it into the folder and run again. For files
+    that are overwritten, pass on_change="reread" and upsert, or scope="all" and overwrite.
     """
 
     code = "FI3"
@@ -56,7 +69,8 @@ class FileTruncated(KitError):
 
 class FileRewritten(KitError):
     """Input {input}: {path} was read up to byte {known}, but it has been rewritten since and no
-    longer matches what was read. Nothing was changed.
+    longer matches what was read. Nothing was changed. For files that are overwritten, pass
+    on_change="reread" and upsert, or scope="all" and overwrite.
     """
 
     code = "FI4"
@@ -89,7 +103,8 @@ class IndexLost(KitError):
 class FileReplaced(KitError):
     """Input {input}: {path} was read up to byte {known} and has been replaced by another file
     {agreement}. It may be a copy (saved by an editor or restored from a backup), whose records
-    would be read twice, or a new file with the same beginning. Nothing was changed.
+    would be read twice, or a new file with the same beginning. Nothing was changed. For files that
+    are overwritten, pass on_change="reread" and upsert, or scope="all" and overwrite.
     """
 
     code = "FI8"
@@ -110,6 +125,32 @@ class NotRemoved(KitError):
     code = "FI20"
 
 
+class FileUnfinished(KitError):
+    """Input {input}: {path} ends in the middle of its data, so the load would lack rows. Nothing
+    was changed. Run again once the file is complete, or move it out of the folder.
+    """
+
+    code = "FI30"
+
+
+class TooManyFiles(KitError):
+    """Input {input}: {files:,} files with {size:,} bytes are too much to load in one step, which
+    takes {limit:,} files or pieces of 4 MiB. Nothing was changed. Load fewer files, such as one
+    subfolder at a time, or join small ones.
+    """
+
+    code = "FI31"
+
+
+class FileChanged(SourceChanged):
+    """Input {input}: {path} changed while it was being read. Nothing was written. Run again, and
+    the file is read as it is then.
+    """
+
+    code = "FI32"
+    passing = True
+
+
 class FileKept(KitWarning):
     """`on_committed` leaves a file in the folder. The message says why."""
 
@@ -128,6 +169,10 @@ class FileIncomplete(KitWarning):
 
 class FolderValueChanged(KitWarning):
     """The inferred type of a partition column changes a folder's value, as 02134 to 2134."""
+
+
+class GroupsUnknown(KitWarning):
+    """`scope="changed"` cannot tell whether unchanged files have rows that a window replaces."""
 
 
 class InvalidText(KitWarning):

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import logging
 import os
-import re
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from connectors.files.detection import is_delta_table
+from connectors.files import withdrawals
+from connectors.files.detection import LakeTables, warn_of_roll_ups
 from connectors.files.errors import (
+    FileChanged,
     FileInDoubt,
     FileRewritten,
     FileTruncated,
@@ -31,9 +33,11 @@ from connectors.files.formats import Format, find_format
 from connectors.files.formats._rows import changed_folders
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.cleanup import Cleanup
+from connectors.files.planning.edits import Edits
 from connectors.files.planning.index import (
     FileRange,
     Index,
+    part_keys,
     printable,
     range_key,
     ranges_of,
@@ -41,8 +45,9 @@ from connectors.files.planning.index import (
     withdrawn_ranges,
 )
 from connectors.files.planning.matching import Matcher, Matches
-from connectors.files.planning.planner import Planner, Tails
+from connectors.files.planning.planner import Cutter, Planner, Tails
 from connectors.files.planning.resets import Seeker
+from connectors.files.planning.scopes import Scope, named
 from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
 from connectors.files.reading.checker import Checker
 from connectors.files.reading.inference import Sampler
@@ -54,6 +59,7 @@ from connectors.files.reading.zones import DefaultZone, logged_zone, with_zone
 from connectors.files.settings import (
     MAX_REJECTS,
     Settings,
+    change_fields,
     check_metadata,
     checked_reader,
     column_fields,
@@ -70,7 +76,7 @@ from windowlog.access.hdfs.paths import (
 )
 from windowlog.arguments import known_arguments
 from windowlog.contracts import InfersSchema, Input
-from windowlog.errors import BadArgument, warn
+from windowlog.errors import BadArgument, SourceChanged, tell, warn
 from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -86,8 +92,6 @@ logger = logging.getLogger(__name__)
 
 # Plans are kept until they are folded, and a fold costs two syncs, or 0.5 s with 100,000 files.
 FOLD_EVERY = 100
-# FileSink gives these names to the files of a roll-up and of a redo.
-_REWRITTEN = re.compile(r"(?:^|/)part-\d{8,}-(?:to-\d{8,}-|\d+-\d+\.v\d)")
 _MAY_NEED_WIDER_TYPES = (BadFileRecord, ColumnsMismatch, TooManyRejects)
 
 
@@ -96,8 +100,8 @@ class FileInput(Input, InfersSchema):
     r"""Reads the files of a folder and its subfolders as they grow.
 
     A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
-    compressed or restored within the folder, or are deleted after they were read. Other changes
-    stop the run when a window detects them. See docs/file_input.md.
+    compressed or restored within the folder, or are deleted after they were read. An edit stops
+    the run, unless `on_change` or `scope` says to read the file again. See docs/file_input.md.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
     to the folder) and `offset` (of the line's first byte). None of them is ever null. The other
@@ -118,8 +122,8 @@ class FileInput(Input, InfersSchema):
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
             a file that is read whole. Default: 64 MiB.
         max_files_per_window: The most files that a window reads. Default: 1000.
-        quiet_s: Seconds without a write before an unterminated last line is read, or
-            `on_committed` removes a file. It does not apply in a bucket. Default: 2.
+        quiet_s: Seconds without a write before an unterminated last line or a whole file is read,
+            or `on_committed` removes a file. It does not apply in a bucket. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
         reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
             chooses by the size of the window and the kind of session.
@@ -151,6 +155,13 @@ class FileInput(Input, InfersSchema):
             are inferred. "string" infers only the names of CSV and JSON columns.
         columns: The columns to read, in this order. Files may have others. Default: all.
         flatten: True turns the fields of nested objects into columns such as `item_price`.
+        scope: What a window reads. "new" (default) is the bytes that were added. "all" is every
+            file, whenever one was added, changed or removed. "changed" is the new and changed
+            files. These two read files whole, in one window whatever its limits, for `overwrite`.
+        by: With scope="changed", the columns that the sink overwrites by. Unchanged files are
+            then read too if they have rows with the same values. Default: partition folders.
+        on_change: With scope="new", what happens to a file that was edited after it was read.
+            "fail" (default) stops. "reread" reads it again from its start, for `upsert`.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -174,6 +185,7 @@ class FileInput(Input, InfersSchema):
     """
 
     remembers = True
+    plans_afresh = True
 
     def __init__(
         self,
@@ -203,6 +215,9 @@ class FileInput(Input, InfersSchema):
         types: Mapping[str, Any] | str | None = None,
         columns: Sequence[str] | None = None,
         flatten: bool = False,
+        scope: str = "new",
+        by: Sequence[str] | None = None,
+        on_change: str = "fail",
     ) -> None:
         folder = filesystem_at(path, storage, storage_options)
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
@@ -214,6 +229,7 @@ class FileInput(Input, InfersSchema):
             reader=checked_reader(folder, reader),
             clock=clock,
             **plan_fields(pattern, max_bytes_per_window, max_files_per_window, quiet_s, last_line),
+            **change_fields(scope, by, on_change, on_committed),
             **column_fields(file_format, schema, declared, columns, flatten, metadata),
             **reject_fields(file_format, on_bad_record, max_rejects),
         )
@@ -223,6 +239,10 @@ class FileInput(Input, InfersSchema):
         self._types = types
         self._evolve = evolve
         self.sets_aside = self._settings.sets_aside
+        self.is_full = self._settings.scope == "all"
+        if self._settings.by and not isinstance(self._settings.format, TypedFormat):
+            allowed = "This format has fixed columns. Pass a format such as 'csv' or 'json'"
+            raise BadArgument(argument="by", value=list(self._settings.by), allowed=allowed)
         self._reader = Reader(self._settings)
         self._remover = remover_for(on_committed, self._settings.folder)
         self._own_files: set[str] = set()
@@ -234,6 +254,7 @@ class FileInput(Input, InfersSchema):
         self._tails = Tails(self._settings.quiet_s, take=take, clock=self._settings.clock)
         self._arrivals = Tails(self._settings.quiet_s, take=True, clock=self._settings.clock)
         self._index = Index()
+        self._scope = Scope(self._index, self.is_full, self._settings.by)
         self._applied = 0
         self._reader.release()
         self._committed: int | None = None
@@ -244,7 +265,8 @@ class FileInput(Input, InfersSchema):
         self._last_match: tuple[int, Tree, Matches] | None = None
         self._decompressor = Decompressor()
         self._notices = Notices(self._name)
-        self._warned_no_match = self._looked_for_delta = False
+        self._warned_no_match = False
+        self._planned: Plan | None = None
         self._format = self._settings.format
         self._schemas: Schemas | None = None
         self._zone: DefaultZone | None = None
@@ -288,6 +310,8 @@ class FileInput(Input, InfersSchema):
             allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
             raise BadArgument(argument="reader", value=self._settings.reader, allowed=allowed)
         self._context = context
+        self._lakes = LakeTables(self._settings.folder, context.name)
+        self._edits = self._edits_for_run()
         self._reader.in_run = context.in_run
         self._notices, self._left_out = Notices(context.name), LeftOutReport(context.name)
         if self._remover is not None:
@@ -304,6 +328,7 @@ class FileInput(Input, InfersSchema):
         for window_id, plan in context.plans_after(self._applied):
             self._index.apply(plan)
             self._applied = max(self._applied, window_id)
+        self._scope.index = self._index
         location, known = self._settings.folder.location, len(self._index.entries)
         logger.info("Input %s: opened %s with %d file(s) in its index", self._name, location, known)
         if isinstance(self._settings.folder, LocalFileSystem) and is_mounted_bucket(location):
@@ -314,6 +339,15 @@ class FileInput(Input, InfersSchema):
                 " or read with Spark's readStream and write with exactly_once."
             )
             self._notices.give(FileInDoubt, location, text)
+
+    def _edits_for_run(self) -> Edits:
+        settings = self._settings
+        # For a checksum, the driver would have to download what only tasks need. Such a file cannot
+        # be edited in place, and another one in its place is reported.
+        is_left_to_tasks = self._has_tasks() and not isinstance(settings.folder, LocalFileSystem)
+        is_cheap = settings.format.is_text or not is_left_to_tasks
+        sums = settings.follows_changes or (isinstance(settings.format, TypedFormat) and is_cheap)
+        return Edits(settings.format, settings.encoding, settings.clock, sums, settings.rereads)
 
     def _schemas_for(self, context: InputContext) -> Schemas | None:
         settings = self._settings
@@ -378,7 +412,8 @@ class FileInput(Input, InfersSchema):
 
     def _matcher(self, tree: Tree, notices: Notices) -> Matcher:
         tables, removes = isinstance(self._settings.format, TypedFormat), self._remover is not None
-        return Matcher(self._index, tree, self._locator(), notices, self._is_quiet, tables, removes)
+        where = self._index, tree, self._locator()
+        return Matcher(*where, notices, self._is_quiet, self._edits, tables, removes)
 
     def _locator(self) -> Locator:
         return Locator(self._settings.folder, self._name, self._walk, self._decompressor)
@@ -414,18 +449,22 @@ class FileInput(Input, InfersSchema):
         else:
             matches = self._planning[1].matches
         planner = Planner(
-            self._name,
-            self._format,
-            self._index,
-            matches,
-            self._locator(),
-            self._tails,
-            self._settings.encoding,
-            self._notices,
+            *self._for_cutting(self._tails),
             splits_compressed=not self._has_tasks(),
+            index=self._index,
+            matches=matches,
         )
         self._planning = bounds, planner
         return planner
+
+    def _cutter(self) -> Cutter:
+        return Cutter(*self._for_cutting(self._arrivals))
+
+    def _for_cutting(
+        self, tails: Tails
+    ) -> tuple[str, Format, Locator, Tails, str | None, Notices, Edits]:
+        file_format, encoding = self._format, self._settings.encoding
+        return self._name, file_format, self._locator(), tails, encoding, self._notices, self._edits
 
     def _has_tasks(self) -> bool:
         settings = self._settings
@@ -433,12 +472,16 @@ class FileInput(Input, InfersSchema):
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread bytes of the files as they were listed."""
+        if self._settings.scope != "new":
+            return Lag(bytes=self._scope.unread_bytes(self._tree or self._walk()))
         last = self._planning
         planner = last[1] if last is not None and last[0] is bounds else self._planner(bounds)
         return Lag(bytes=planner.unread_bytes())
 
     def waiting(self, bounds: Bounds) -> list[str]:
         """Return the files that have data to read once they are quiet."""
+        if self._settings.scope != "new":
+            return self._scope.waiting
         paths = [p for p in self._planner(bounds).waiting() if p not in self._without_records]
         return paths + (self._cleanup.waiting if self._cleanup else [])
 
@@ -454,6 +497,16 @@ class FileInput(Input, InfersSchema):
         self._index.expect(after, self._name)
         self._format = self._format_at(after)
         self._withdrawn = set()  # replays are over
+        if self._settings.scope == "new":
+            plan = self._completed(after, self._plan_new(bounds))
+        else:
+            plan = self._plan_whole(after, bounds)
+        if after is None and self._tree is not None and not self._tree.files:
+            self._warn_no_match()
+        self._planned = plan
+        return plan
+
+    def _plan_new(self, bounds: Bounds) -> Plan:
         limits = self._settings.max_bytes_per_window, self._settings.max_files_per_window
         planner = self._planner(bounds)
         if planner.matches.waiting:
@@ -462,18 +515,38 @@ class FileInput(Input, InfersSchema):
             pieces = planner.plan(*limits)
         except (FileTruncated, FileRewritten, UnreadVanished):
             pieces = None
-        if pieces is None:  # the file may have been rotated since the listing
+        if pieces is None:  # the file may have been rotated or edited since it was matched
+            self._last_match = None
             pieces = self._planner(bounds, list_again=True).plan(*limits)
+        if edited := [piece.path for piece in pieces if piece.replaces]:
+            tell(f"Input {self._name}: changed, so read again whole: {named(edited)}", logger)
         new_files = sum(piece.start == 0 for piece in pieces)
         size = sum(piece.length for piece in pieces)
-        if after is None and not planner.matches.tree.files:
-            self._warn_no_match()
-        if pieces:
-            self._warn_of_delta_table(pieces[0].path)
-            self._warn_of_rewritten(pieces)
+        return Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
+
+    def _plan_whole(self, after: Json, bounds: Bounds) -> Plan:
+        if self._tree is None or self._scope.waiting:
+            self._tree = self._walk()
+        complete = partial(self._completed, after)
+        plan = self._scope.plan(self._cutter(), self._tree, bounds, complete, self._rows_of)
+        empty = Plan((), self._index.end(), bytes=0)
+        # No schema is inferred from files that are still being written.
+        return plan or (complete(empty) if self._index.files or not self._scope.waiting else empty)
+
+    def _rows_of(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Table | None:
+        if not self.knows_columns(plan):
+            return None
+        request = self._request(plan, pieces, is_new=True)[1]
+        return Reader(self._settings).read(None, request, self._checker(pieces))
+
+    def _completed(self, after: Json, plan: Plan) -> Plan:
+        """Add the schema and the time zone to a new plan."""
+        if pieces := ranges_of(plan.parts):
+            self._lakes.warn(self._format.name, (piece.path for piece in pieces), self._notices)
+            if self._index.entries and not self.is_full:
+                warn_of_roll_ups((piece.path for piece in pieces if not piece.start), self._notices)
             files = len({piece.file for piece in pieces})
-            logger.info("Input %s: planned %d bytes of %d file(s)", self._name, size, files)
-        plan = Plan(tuple(map(to_part, pieces)), self._index.end(new_files, size), bytes=size)
+            logger.info("Input %s: planned %d bytes of %d file(s)", self._name, plan.bytes, files)
         if self._schemas is None:
             return plan
         end = with_zone(plan.end, logged_zone(after))
@@ -483,28 +556,6 @@ class FileInput(Input, InfersSchema):
             return self._noting_no_records(self._read_ahead(plan, pieces, self._schemas), pieces)
         self._without_records = {printable(piece.path) for piece in pieces}
         return plan
-
-    def _warn_of_delta_table(self, path: str) -> None:
-        if self._looked_for_delta or self._format.name != "parquet" or "part-" not in path:
-            return
-        if is_delta_table(folder := self._settings.folder, self._name):
-            text = (
-                f"{folder.location} is a Delta table. Its files also hold deleted rows, and updates"
-                " and compaction repeat rows. Read it with Spark's readStream, and write with"
-                " exactly_once."
-            )
-            self._notices.give(FileInDoubt, folder.location, text, finding="Delta table")
-        self._looked_for_delta = True
-
-    def _warn_of_rewritten(self, pieces: Sequence[FileRange]) -> None:
-        for piece in pieces if self._index.entries else ():
-            if piece.start == 0 and _REWRITTEN.search(path := printable(piece.path)):
-                text = (
-                    f"{path} comes from a FileSink's roll-up or redo, and is read as a new file. If"
-                    " the files that it replaces were read, their records are repeated. Upsert by"
-                    " key, or add a second sink to the pipeline that writes this folder instead."
-                )
-                self._notices.give(FileInDoubt, path, text)
 
     def _read_ahead(self, plan: Plan, pieces: Sequence[FileRange], schemas: Schemas) -> Plan:
         """Find a new plan's faults before it is logged, and widen its schema if that helps."""
@@ -559,6 +610,8 @@ class FileInput(Input, InfersSchema):
 
     def knows_columns(self, plan: Plan) -> bool:
         """Return False while the schema is to be inferred and no file has a record."""
+        if self._scope.waiting and not self._index.files:
+            return False
         infers = self._schemas is not None and self._settings.schema is None
         return not infers or logged_schema(plan.end) is not None
 
@@ -588,7 +641,20 @@ class FileInput(Input, InfersSchema):
         _, request = self._request(plan, self._pieces(plan, skips), is_new=False)
         request = replace(request, skips=names)
         self._warn_of_folders(request)
-        return self._reader.read(self._spark, request, self._checker(request.pieces))
+        with self._following_changes(plan):
+            return self._reader.read(self._spark, request, self._checker(request.pieces))
+
+    @contextmanager
+    def _following_changes(self, plan: Plan) -> Iterator[bool]:
+        """Yield whether `withdraw` will deal with a change of this plan, and say so in errors."""
+        is_new = self._planned is not None and self._planned.parts == plan.parts
+        try:
+            yield is_new and self._settings.follows_changes
+        except SourceChanged as error:
+            if not (is_new and self._settings.follows_changes):
+                raise
+            path = str(error.values["part"]).removeprefix("part ").rpartition("@")[0]
+            raise FileChanged(input=self._name, path=path) from error
 
     def _warn_of_folders(self, request: Request) -> None:
         file_format = self._settings.format
@@ -647,17 +713,23 @@ class FileInput(Input, InfersSchema):
         """Check every range again. SourceChanged names the part and the command that skips it."""
         if not self._settings.folder.has_objects:  # there, each read had the planned ETag
             pieces = self._pieces(plan, skips)
-            self._checker(pieces).check(pieces)
+            with self._following_changes(plan) as follows:
+                whole = follows and self._settings.scope != "new"
+                withdrawals.verify(self._name, pieces, self._checker(pieces), whole=whole)
         self._reader.report_left_out(self._left_out)
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[FileRange]:
         skipped = {skip.part for skip in skips if skip.input == self._name}
-        if self._withdrawn is None and self._schemas is not None and self._context is not None:
-            self._withdrawn = withdrawn_ranges(each for _, each in self._context.plans_after(0))
         pieces = [piece for piece in ranges_of(plan.parts) if piece.id not in skipped]
-        if not self._withdrawn:
+        if not (withdrawn := self._withdrawn_keys()):
             return pieces
-        return [piece for piece in pieces if range_key(plan, piece) not in self._withdrawn]
+        return [piece for piece in pieces if range_key(plan, piece) not in withdrawn]
+
+    def _withdrawn_keys(self) -> set[str]:
+        withdraws = self._schemas is not None or self._settings.follows_changes
+        if self._withdrawn is None and withdraws and self._context is not None:
+            self._withdrawn = withdrawn_ranges(each for _, each in self._context.plans_after(0))
+        return self._withdrawn or set()
 
     def _checker(self, pieces: Sequence[FileRange]) -> Checker:
         window_in_flight = (self._committed or 0) + 1
@@ -690,9 +762,11 @@ class FileInput(Input, InfersSchema):
             return
         if self._index.gap is None:
             if self._tree is not None:
-                self._index.tidy(self._tree)
-                for tails in (self._tails, self._arrivals):
-                    tails.keep(self._tree.ids())
+                if self._settings.scope == "new":  # a scope must see what was removed or renamed
+                    self._index.tidy(self._tree)
+                    self._edits.catch_up(self._index, self._locator())
+                for known in (self._tails, self._arrivals, self._edits):
+                    known.keep(self._tree.ids())
             self._context.memory.save(self._applied, self._index.encode())
             self._index.moved.clear()
             self._folded = self._applied
@@ -720,6 +794,7 @@ class FileInput(Input, InfersSchema):
             self._locator(),
             matches.questions,
             settings.encoding,
+            self._edits,
         ).seek(to)
         if self._schemas is None:
             return seek
@@ -732,10 +807,41 @@ class FileInput(Input, InfersSchema):
         if self._schemas is None:
             return None
         self._index.expect(after, self._name)
+        if self._settings.scope != "new":  # the other files alone would replace too much
+            return self._after_reset(withdrawals.withdrawal(self._index, plan, None), after)
         where = self._index, self._walk(), self._locator()
-        seek = Seeker(self._format_at(after), *where, [], self._settings.encoding).reread(
-            plan, name
+        seeker = Seeker(self._format_at(after), *where, [], self._settings.encoding, self._edits)
+        return self._after_reset(seeker.reread(plan, name), after)
+
+    def withdraw(self, plan: Plan, after: Json) -> Seek | None:
+        """Take the files that have changed out of a plan, if changed files are read again."""
+        if plan.empty or not self._settings.follows_changes or self.is_withdrawn(plan):
+            return None
+        self._index.expect(after, self._name)
+        pieces, whole = self._pieces(plan, ()), self._settings.scope != "new"
+        changed = withdrawals.changed(self._name, pieces, self._checker(()), whole=whole)
+        if not whole:  # a deleted file has no new content, so the user must decide about it
+            changed = [piece for piece in changed if self._locator().status(piece.path)]
+        if not (changed or (self.is_full and self._scope.differs(self._cutter(), self._walk()))):
+            return None
+        seek = withdrawals.withdrawal(self._index, plan, None if whole else changed)
+        return self._after_reset(seek, after)
+
+    def is_withdrawn(self, plan: Plan) -> bool:
+        """Tell whether nothing is left of a logged plan."""
+        return not plan.empty and self._withdrawn_keys().issuperset(part_keys(plan))
+
+    def cannot_repeat(self) -> str | None:
+        """Tell whether `on_committed` has taken files out of the folder."""
+        if self._remover is None:
+            return None
+        return (
+            f"it {'moves away' if self._remover.target else 'deletes'} the files that it has read"
         )
+
+    def _after_reset(self, seek: Seek, after: Json) -> Seek:
+        if self._schemas is None:
+            return seek
         seek = replace(seek, end=with_zone(seek.end, logged_zone(after)))
         return self._schemas.after_reset(seek, after, infer=False)
 

@@ -47,6 +47,8 @@ from windowlog.rows.schema import arrow_schema
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")
 LAST_LINES = ("take", "wait")
+SCOPES = ("new", "changed", "all")
+ON_CHANGE = ("fail", "reread")
 
 # Some 4,000 parts: a plan of 1.5 MB, far below what the log takes.
 MAX_BYTES_PER_WINDOW_MAX = 64 * 2**30
@@ -72,6 +74,9 @@ class Settings:
     max_files_per_window: int
     quiet_s: float
     last_line: str
+    scope: str
+    by: tuple[str, ...]
+    rereads: bool
     reader: str
     clock: Callable[[], datetime]
     encoding: str | None
@@ -85,6 +90,11 @@ class Settings:
             object.__setattr__(self, "quiet_s", 0.0)
         if isinstance(self.format, TypedFormat):
             object.__setattr__(self, "pattern", without_desktop_files(self.pattern))
+
+    @property
+    def follows_changes(self) -> bool:
+        """Whether an edited file is read again."""
+        return self.rereads or self.scope != "new"
 
 
 def without_desktop_files(pattern: re.Pattern[str]) -> re.Pattern[str]:
@@ -170,6 +180,24 @@ def plan_fields(
         "quiet_s": float(check_number("quiet_s", quiet_s, 0.0, _QUIET_S_MAX)),
         "last_line": check_choice("last_line", last_line, LAST_LINES),
     }
+
+
+def change_fields(scope: Any, by: Any, on_change: Any, on_committed: Any) -> dict[str, Any]:
+    """Return the fields of Settings that decide on changed files, or raise BadArgument."""
+    is_new = check_choice("scope", scope, SCOPES) == "new"
+    rereads = check_choice("on_change", on_change, ON_CHANGE) == "reread"
+    if not is_new and on_committed not in ("keep", None):
+        allowed = (
+            "The next load would replace the rows of the files that were removed. Keep the files,"
+            " or add their rows instead of replacing the target"
+        )
+        raise BadArgument(argument="on_committed", value=shown_place(on_committed), allowed=allowed)
+    names = [by] if isinstance(by, str) else [] if by is None else by
+    if not isinstance(names, list | tuple) or not all(isinstance(name, str) for name in names):
+        raise BadArgument(argument="by", value=by, allowed="Pass a list of column names")
+    if names and scope != "changed":
+        raise BadArgument(argument="by", value=by, allowed="It is only for scope='changed'")
+    return {"scope": scope, "by": tuple(names), "rereads": rereads and is_new}
 
 
 # ----------------------------------------------------------------------------

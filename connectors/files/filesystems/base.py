@@ -154,6 +154,15 @@ PROGRESS_EVERY_S = 2.0
 # A column holds the years 1678 to 2262. A file with another time is checked at each listing.
 _TIME_NS_MAX = 2**63 - 1
 
+# The files that make a folder a lake table. Each group is named after its format.
+LAKE_FILES = re.compile(
+    r"(?:^|/)(?:(?P<Delta>_delta_log/(?:\d{20}\.|_last_checkpoint)[^/]*)"
+    r"|(?P<Hudi>\.hoodie/[^/]+)"
+    r"|(?P<Iceberg>metadata/(?:[^/]*\.metadata\.json[^/]*|snap-[^/]*\.avro|[^/]*-m\d+\.avro)))\Z"
+)
+# Nearly all names in such a folder match, so a few are enough.
+NAMES_MAX = 100
+
 Progress = Callable[[int], None]
 
 
@@ -297,6 +306,7 @@ class OpenFile:
         is_written: Tells whether a writer has the file open. False if that cannot be known.
         codec: The compression, if `read` and `status.size` refer to uncompressed bytes.
         compressed_size: The size on disk in that case.
+        checksum: The CRC-32 of all uncompressed bytes in that case.
     """
 
     path: str
@@ -307,6 +317,12 @@ class OpenFile:
     is_written: Callable[[], bool]
     codec: str | None = None
     compressed_size: int | None = None
+    checksum: int | None = None
+
+
+def listed_as(file: OpenFile) -> Seen:
+    """Return what a listing would now say of an open file."""
+    return Seen(file.path, file.compressed_size or file.status.size, file.status.mtime_ns)
 
 
 class FileSystem(Protocol):
@@ -341,6 +357,12 @@ class FileSystem(Protocol):
 
     def open(self, path: str, name: str) -> OpenFile | None:
         """The file at a path; None if there is none. Raises Unreadable."""
+
+    def names(self, folder: str, name: str) -> list[str]:
+        """Return some names in a folder of `LAKE_FILES`, which may begin with `../`.
+
+        The result is empty if the folder is missing or forbidden.
+        """
 
     def prefetch(self, paths: Iterable[str], bytes_max: int) -> None:
         """Prepare for opening these files in turn, until they add up to `bytes_max`."""

@@ -126,10 +126,13 @@ class Decompressed:
             self._kept += more
         return bytes(self._kept[offset - self._low : offset - self._low + length])
 
-    def size(self) -> int:
-        """Decompress to the end, which verifies the checksums. Raises Undecodable."""
-        self.read(1, 2**62)
-        return self._low + len(self._kept)
+    def measure(self) -> tuple[int, int]:
+        """Return the size and the CRC-32 of the content, or raise Undecodable if it is damaged."""
+        size = checksum = 0
+        while data := self.read(_STEP_BYTES, size):
+            size += len(data)
+            checksum = zlib.crc32(data, checksum)
+        return size, checksum
 
     def _rewind(self) -> None:
         self._low, self._kept = 0, bytearray()

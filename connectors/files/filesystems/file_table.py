@@ -165,5 +165,8 @@ def encode_table(table: pyarrow.Table) -> bytes:
 
 
 def decode_table(data: bytes, schema: pyarrow.Schema) -> pyarrow.Table:
-    """Undo `encode_table`."""
-    return pyarrow.ipc.open_stream(data).read_all() if data else schema.empty_table()
+    """Undo `encode_table`. The last columns are null if an earlier version lacked them."""
+    table = pyarrow.ipc.open_stream(data).read_all() if data else schema.empty_table()
+    for column in list(schema)[table.num_columns :]:
+        table = table.append_column(column, pyarrow.nulls(len(table), column.type))
+    return table

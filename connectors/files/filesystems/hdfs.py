@@ -8,15 +8,17 @@ even if data nodes have the bytes.
 
 from __future__ import annotations
 
+import posixpath
 import re
 import stat
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
 from connectors.files.errors import FolderMissing, Unreadable
 from connectors.files.filesystems.base import (
+    NAMES_MAX,
     NEVER_AGAIN,
     Cut,
     FileId,
@@ -109,6 +111,14 @@ class HdfsFileSystem(FileSystem):
                 return []
             raise FolderMissing(input=name, path=where, found="is not a folder")
         return found
+
+    def names(self, folder: str, name: str) -> list[str]:
+        """List the folder with one request."""
+        path = posixpath.normpath(f"{self._root}/{folder}")
+        with suppress(Gone, Unreadable), self._translating_errors(path, "listing it", name):
+            found = self.web.ask("LISTSTATUS", path)["FileStatuses"]["FileStatus"]
+            return [each["pathSuffix"] for each in found[:NAMES_MAX]]
+        return []
 
     def url(self) -> str:
         """Return the WebHDFS URL, without options."""

@@ -26,6 +26,7 @@ from connectors.files.filesystems.base import (
     ALL_FILES,
     COPYING_BYTES,
     HIDDEN_BYTES,
+    NAMES_MAX,
     PERMANENT,
     FileId,
     FileSystem,
@@ -384,6 +385,13 @@ class LocalFileSystem(FileSystem):
         read = partial(os.pread, descriptor)
         close = partial(_close_descriptor, descriptor, found.id, path)
         return OpenFile(path, found, absolute, read, close, is_written=lambda: False)
+
+    def names(self, folder: str, name: str) -> list[str]:
+        """`..` is the real parent, also of a link."""
+        path = os.path.join(self.location, folder)
+        with suppress(OSError, UnicodeEncodeError), os.scandir(path) as entries:
+            return [entry.name for entry in islice(entries, NAMES_MAX)]
+        return []
 
     def task_login(self) -> None:
         """Tasks need no login: they see the same files under the same paths."""

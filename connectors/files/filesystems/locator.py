@@ -64,10 +64,10 @@ class _Streams:
 
 
 class Decompressor:
-    """Remembers the size and last bytes of compressed files, which take a full pass to find."""
+    """Remembers the size, checksum and last bytes of compressed files, which take a full pass."""
 
     def __init__(self) -> None:
-        self._measured: dict[Status, tuple[int, bytes] | Undecodable] = {}
+        self._measured: dict[Status, tuple[int, int, bytes] | Undecodable] = {}
         self._streams: _Streams | None = None
 
     @property
@@ -96,7 +96,7 @@ class Decompressor:
         codec = with_size(codec, file.status.size)
         stream = Decompressed(file.read, codec)
         try:
-            size, last = self._measure(file.status, stream)
+            size, checksum, last = self._measure(file.status, stream)
         except OfficeDocument:
             return file  # the planner refuses it by its first bytes
 
@@ -112,18 +112,17 @@ class Decompressor:
                     return data
             return stream.read(length, offset)
 
-        status = file.status._replace(size=size)
-        return replace(
-            file, status=status, read=read, codec=codec, compressed_size=file.status.size
-        )
+        content = replace(file, status=file.status._replace(size=size), read=read, codec=codec)
+        return replace(content, compressed_size=file.status.size, checksum=checksum)
 
-    def _measure(self, status: Status, stream: Decompressed) -> tuple[int, bytes]:
+    def _measure(self, status: Status, stream: Decompressed) -> tuple[int, int, bytes]:
         if status not in self._measured:
             if len(self._measured) >= _MEASURED_MAX:
                 del self._measured[next(iter(self._measured))]
             try:
-                size = stream.size()
-                self._measured[status] = size, stream.read(TAIL_BYTES, max(0, size - TAIL_BYTES))
+                size, checksum = stream.measure()
+                last = stream.read(TAIL_BYTES, max(0, size - TAIL_BYTES))
+                self._measured[status] = size, checksum, last
             except Undecodable as error:
                 self._measured[status] = copy(error)  # without the traceback and its buffers
         found = self._measured[status]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import posixpath
 import re
 import stat
 import threading
@@ -19,6 +20,8 @@ from typing import Any, NamedTuple
 
 from connectors.files.errors import FolderMissing, Unreadable
 from connectors.files.filesystems.base import (
+    LAKE_FILES,
+    NAMES_MAX,
     NEVER_AGAIN,
     FileId,
     FileSystem,
@@ -76,6 +79,7 @@ class ObjectFileSystem(FileSystem):
         self._place = place
         self._prefix = f"{place.key}/" if place.key else ""
         self._known: dict[str, _Object] = {}
+        self._lake_files: dict[str, str] = {}
         self._cache = BlockCache(self._fetch)
         self._is_folder = not place.key
 
@@ -101,6 +105,8 @@ class ObjectFileSystem(FileSystem):
             for page in store.list(self._place.key or None, chunk_size=_PAGE_KEYS):
                 keys += len(page)
                 for each in page:
+                    if LAKE_FILES.search(each["path"]):
+                        folder, _, self._lake_files[folder] = each["path"].rpartition("/")
                     # An empty object has no rows. Most are markers of folders.
                     if each["size"] and (path := self._path_of(each["path"])):
                         known[path] = found = self._object(each)
@@ -131,6 +137,21 @@ class ObjectFileSystem(FileSystem):
         # A listing may have milliseconds, and on Azure no quotes. A HEAD differs in both.
         mtime_ns = int(found["last_modified"].timestamp()) * 10**9
         return _Object(found["e_tag"].strip('"'), found["size"], mtime_ns)
+
+    def names(self, folder: str, name: str) -> list[str]:
+        """Answer from the listings so far. Only a folder outside the prefix takes a request."""
+        key = posixpath.normpath(f"/{self._prefix}{folder}").lstrip("/")
+        if key.startswith(self._prefix):
+            return [self._lake_files[key]] if key in self._lake_files else []
+
+        def first_page(store: Any) -> Any:
+            return next(iter(store.list(key, chunk_size=NAMES_MAX)), ())
+
+        # The credentials may only be good for the keys below the prefix.
+        with suppress(ObjectStoreRefused, FileNotFoundError):
+            page = self._place.request(f"listing {key}/", first_page)
+            return [each["path"].removeprefix(f"{key}/") for each in page]
+        return []
 
     def url(self) -> str:
         """Return the URL in its standard spelling."""
@@ -222,4 +243,5 @@ class ObjectFileSystem(FileSystem):
     def close(self) -> None:
         """Drop the connections, the last listing and the cached bytes."""
         self._known, self._cache = {}, BlockCache(self._fetch)
+        self._lake_files.clear()
         self._place.close()

@@ -139,23 +139,8 @@ class LocalRemover(Remover):
         return os.path.realpath(direct) != direct
 
     def has_writer(self, file: OpenFile) -> bool | None:
-        """Try a read lease, which Linux refuses if there is a writer, even in another container.
-
-        Only the file's owner and processes with CAP_LEASE may ask.
-        """
-        if sys.platform == "linux":
-            with suppress(OSError), open(file.address, "rb") as probe:
-                if not is_local(os.fsencode(file.address)):
-                    return None
-                # A writer that arrives now would end this process with SIGIO. SIGURG is ignored.
-                fcntl.fcntl(probe, fcntl.F_SETSIG, signal.SIGURG)
-                try:
-                    fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_RDLCK)
-                except BlockingIOError:
-                    return True
-                fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_UNLCK)
-                return False
-        return None
+        """Ask the kernel."""
+        return has_local_writer(file.address)
 
     def open_for_writing(self) -> set[str]:
         """Ask Linux, which shows the descriptors of this user's processes on this machine."""
@@ -167,6 +152,26 @@ class LocalRemover(Remover):
                 if path.startswith(folder) and os.lstat(link).st_mode & stat.S_IWUSR:
                     found.add(path.removeprefix(folder))
         return found
+
+
+def has_local_writer(path: str) -> bool | None:
+    """Try a read lease, which Linux refuses if there is a writer, even in another container.
+
+    Only the file's owner and processes with CAP_LEASE may ask. The others get None.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError), open(path, "rb") as probe:
+            if not is_local(os.fsencode(path)):
+                return None
+            # A writer that arrives now would end this process with SIGIO. SIGURG is ignored.
+            fcntl.fcntl(probe, fcntl.F_SETSIG, signal.SIGURG)
+            try:
+                fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            except BlockingIOError:
+                return True
+            fcntl.fcntl(probe, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            return False
+    return None
 
 
 def _is_copy(file: OpenFile, path: str) -> bool:

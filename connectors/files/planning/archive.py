@@ -27,6 +27,7 @@ _SCHEMA = pyarrow.schema(
         "tail": _TEXT,
         "head_length": _NUMBER,
         "head": _TEXT,
+        "checksum": pyarrow.uint32(),
     }
 )
 _NS = 10**9
@@ -109,7 +110,9 @@ def _to_row(entry: Any) -> tuple[Any, ...]:
     length, digest = head or (0, "")
     # Both digests of a small file are equal, so one is enough.
     digests = None if tail == digest else tail, length, digest
-    return *file_id.split("-", 1), os.fsencode(path), offset, *divmod(mtime_ns, _NS), *digests
+    checksum = entry[-1].get("checksum") if isinstance(entry[-1], dict) else None
+    place = *file_id.split("-", 1), os.fsencode(path)
+    return *place, offset, *divmod(mtime_ns, _NS), *digests, checksum
 
 
 def _from_row(row: dict[str, Any]) -> list[Any]:
@@ -117,4 +120,5 @@ def _from_row(row: dict[str, Any]) -> list[Any]:
     tail = row["head"] if row["tail"] is None else row["tail"]
     head = [row["head_length"], row["head"]] if row["head"] else []
     mtime_ns = row["mtime_s"] * _NS + row["mtime_ns"]
-    return [file_id, os.fsdecode(row["path"]), offset, offset, mtime_ns, tail, head, 0]
+    notes = [] if row["checksum"] is None else [{"checksum": row["checksum"]}]
+    return [file_id, os.fsdecode(row["path"]), offset, offset, mtime_ns, tail, head, 0, *notes]

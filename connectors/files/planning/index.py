@@ -46,6 +46,10 @@ class FileRange:
         compressed_size: The size on disk, if the file is compressed.
         encoding: The text encoding, unless it is UTF-8.
         only_left_out: If the range is known to have no record, the number of lines left out.
+        checksums: The CRC-32 of all bytes before `start`, and that of all bytes before `end`.
+        unchecked: As in `Entry`.
+        replaces: The ids whose entries are dropped, such as that of the file before it was edited.
+        groups: As in `Entry`.
     """
 
     path: str
@@ -61,6 +65,10 @@ class FileRange:
     compressed_size: int | None = None
     encoding: str | None = None
     only_left_out: int | None = field(default=None, compare=False)
+    checksums: tuple[int, int] | None = None
+    unchecked: bool = False
+    replaces: tuple[FileId, ...] = field(default=(), compare=False)
+    groups: str = field(default="", compare=False)
 
     @property
     def id(self) -> str:
@@ -76,6 +84,10 @@ class FileRange:
     def length(self) -> int:
         """The number of bytes."""
         return self.end - self.start
+
+
+# A full load of an empty folder needs a part, because a plan without any says that nothing changed.
+NO_FILES = Part("(no files)", {})
 
 
 def to_part(piece: FileRange) -> Part:
@@ -100,7 +112,13 @@ def to_part(piece: FileRange) -> Part:
         detail["encoding"] = piece.encoding
     if piece.only_left_out is not None:
         detail["only_left_out"] = piece.only_left_out
-    return Part(piece.id, detail)
+    notes = {
+        "checksums": list(piece.checksums or ()),
+        "unchecked": piece.unchecked,
+        "replaces": list(map(str, piece.replaces)),
+        "groups": piece.groups,
+    }
+    return Part(piece.id, detail | {key: value for key, value in notes.items() if value})
 
 
 def from_part(part: Part) -> FileRange:
@@ -120,12 +138,16 @@ def from_part(part: Part) -> FileRange:
         detail.get("compressed_size"),
         detail.get("encoding"),
         detail.get("only_left_out"),
+        tuple(detail["checksums"]) if "checksums" in detail else None,
+        detail.get("unchecked", False),
+        tuple(map(FileId.parse, detail.get("replaces", ()))),
+        detail.get("groups", ""),
     )
 
 
 def ranges_of(parts: Iterable[Part]) -> list[FileRange]:
     """The ranges of a plan, in its order."""
-    return [from_part(part) for part in parts]
+    return [from_part(part) for part in parts if part != NO_FILES]
 
 
 def range_key(plan: Plan, piece: FileRange) -> str:
@@ -133,14 +155,21 @@ def range_key(plan: Plan, piece: FileRange) -> str:
     return f"{_totals(plan.end)[1]} {piece.file} {piece.id}"
 
 
+def part_keys(plan: Plan) -> list[str]:
+    """Name all ranges of a plan, or its part for an empty folder."""
+    if plan.parts == (NO_FILES,):
+        return [f"{_totals(plan.end)[1]} {NO_FILES.id}"]
+    return [range_key(plan, piece) for piece in ranges_of(plan.parts)]
+
+
 def withdrawn_ranges(plans: Iterable[Plan]) -> set[str]:
-    """Return the keys of the ranges that `reread` has taken out of these plans."""
+    """Return the keys of the ranges that were taken out of these plans."""
     keys: set[str] = set()
     for plan in plans:
         if plan.empty:
             keys.update((_reset_in(plan.end) or {}).get("withdrawn", ()))
         elif keys:  # the totals begin again when an input is adopted anew
-            keys -= {range_key(plan, piece) for piece in ranges_of(plan.parts)}
+            keys.difference_update(part_keys(plan))
     return keys
 
 
@@ -166,8 +195,9 @@ def _escaped(character: str) -> str:
 # is kept. Nothing is forgotten: the entries of deleted files move to the archive.
 
 # Format 2 added `done_at`, `copy`, `empty`, and the archive, which follows the compressed JSON.
-# Format 3 added the packed entries between the two. An index without any is saved as format 2.
-FORMAT = 3
+# Format 3 added the packed entries between the two, and format 4 checksums and `is_full`. An index
+# that has neither these nor an archive is saved as format 2.
+FORMAT = 4
 # An entry is archived once its file was missing at this many saves in a row.
 MISSED_FOLDS_MAX = 3
 # If more files than this are missing, the others are archived at once, to save memory.
@@ -190,6 +220,9 @@ class Entry:
         missed: How often the index was saved since the file was last seen.
         done_at: The size on disk and the time at which a compressed or copied file had no more.
         copy: The id of the file from which these bytes were read, if this is only a copy of it.
+        checksum: The CRC-32 of all bytes before `offset`, if it is known.
+        unchecked: The file has changed since all these bytes were last compared with `checksum`.
+        groups: Which values of the columns `by` its rows have, if that is known. See `scopes.py`.
     """
 
     path: str
@@ -201,12 +234,34 @@ class Entry:
     missed: int = 0
     done_at: tuple[int, int] | None = None
     copy: str = ""
+    checksum: int | None = None
+    unchecked: bool = False
+    groups: str = ""
 
     def is_done(self, seen: Seen) -> bool:
         """Tell whether the file was read to its end and has not changed since."""
-        if self.done_at is None and self.offset < self.size:
+        if self.unchecked or (self.done_at is None and self.offset < self.size):
             return False  # the offset in a compressed file can equal its size on disk
         return (seen.size, seen.mtime_ns) == (self.done_at or (self.offset, self.mtime_ns))
+
+
+def entry_after(piece: FileRange) -> Entry:
+    """Return the entry of a file that was read to the end of this range."""
+    done_at = None
+    if piece.compressed_size is not None and piece.end == piece.size:
+        done_at = piece.compressed_size, piece.mtime_ns
+    return Entry(
+        piece.path,
+        piece.end,
+        piece.size,
+        piece.mtime_ns,
+        piece.before_end,
+        piece.head,
+        done_at=done_at,
+        checksum=piece.checksums[1] if piece.checksums else None,
+        unchecked=piece.unchecked,
+        groups=piece.groups,
+    )
 
 
 _PACKED = pyarrow.schema(
@@ -217,6 +272,7 @@ _PACKED = pyarrow.schema(
         ("tail", pyarrow.binary()),  # null if it equals the head, as in every small file
         ("offset", pyarrow.int64()),  # these two are null unless the entry has `done_at`
         ("planned_mtime_ns", pyarrow.int64()),
+        ("checksum", pyarrow.uint32()),
     ]
 )
 
@@ -225,16 +281,18 @@ def _packed_row(file_id: FileId, entry: Entry, seen: Seen) -> tuple[Any, ...]:
     length, head = entry.head or (None, "")
     tail = None if entry.tail == head else bytes.fromhex(entry.tail)
     planned = (entry.offset, entry.mtime_ns) if entry.done_at else (None, None)
-    return *file_id, os.fsencode(seen.path), *seen[1:], bytes.fromhex(head), length, tail, *planned
+    listed = *file_id, os.fsencode(seen.path), *seen[1:]
+    return *listed, bytes.fromhex(head), length, tail, *planned, entry.checksum
 
 
 def _packed_entry(*row: Any) -> Entry:
-    path, size, mtime_ns, digest, length, tail, offset, planned_mtime_ns = row
+    path, size, mtime_ns, digest, length, tail, offset, planned_mtime_ns, checksum = row
     head = None if length is None else Head(length, digest.hex())
     digests = (digest if tail is None else tail).hex(), head
     if offset is None:
-        return Entry(os.fsdecode(path), size, size, mtime_ns, *digests)
-    return Entry(os.fsdecode(path), offset, offset, planned_mtime_ns, *digests, 0, (size, mtime_ns))
+        return Entry(os.fsdecode(path), size, size, mtime_ns, *digests, checksum=checksum)
+    planned = offset, offset, planned_mtime_ns
+    return Entry(os.fsdecode(path), *planned, *digests, 0, (size, mtime_ns), checksum=checksum)
 
 
 class Entries(MutableMapping[FileId, Entry]):
@@ -339,6 +397,7 @@ class Index:
         empty: Maps paths that were listed empty to the time after which their rotations are new.
         excluded_ns: The newest time of a rotation that lay outside the pattern when reading began.
             It is 0 until then, and only decides about warnings.
+        is_full: Whether the entries are exactly the files of one window of `scope="all"`.
     """
 
     entries: Entries = field(default_factory=Entries)
@@ -349,6 +408,7 @@ class Index:
     moved: dict[FileId, FileId] = field(default_factory=dict)
     empty: dict[str, int] = field(default_factory=dict)
     excluded_ns: int = 0
+    is_full: bool = False
     _copies: dict[FileId, dict[FileId, Entry]] = field(default_factory=dict)
     _not_archived: set[FileId] = field(default_factory=set)
     _known: tuple[Tree, dict[FileId, FileId]] | None = field(default=None, compare=False)
@@ -380,6 +440,11 @@ class Index:
         files, total = _totals(plan.end)
         if total - sum(piece.length for piece in pieces) != self.bytes:
             self.gap = self.gap or _words(self.end())
+        if not plan.empty:
+            self.is_full = isinstance(plan.end, dict) and "full" in plan.end
+            if self.is_full:
+                self._clear()
+        self._drop(old for piece in pieces for old in piece.replaces)
         for piece in pieces:
             self._advance(piece)
         self.files, self.bytes = files, total
@@ -399,12 +464,7 @@ class Index:
                 if self.entries.pop(retired, None) is None and continues(old):
                     del self.entries[old]
         self.moved.pop(piece.file, None)
-        entry = Entry(
-            piece.path, piece.end, piece.size, piece.mtime_ns, piece.before_end, piece.head
-        )
-        if piece.compressed_size is not None and piece.end == piece.size:
-            entry = replace(entry, done_at=(piece.compressed_size, piece.mtime_ns))
-        self.entries[piece.file] = entry
+        self.entries[piece.file] = entry_after(piece)
         for file_id, copy in self._copies.get(piece.file, {}).items():
             if copy.offset <= piece.end:
                 self.entries.setdefault(file_id, copy)
@@ -449,17 +509,25 @@ class Index:
 
     def _reset(self, reset: dict[str, Any], end: Json) -> None:
         if reset["clear"]:
-            self.entries.clear()
-            self.moved.clear()
-            self.empty.clear()
-            self.excluded_ns = 0
-            self.archive = Archive()
-            self.gap = None
-        for file_id in reset["drop"]:
-            self.entries.pop(FileId.parse(file_id), None)
-            self.archive.removed.add(file_id)
+            self._clear()
+        self._drop(map(FileId.parse, reset["drop"]))
         self.entries.update(_entries_from_json(reset["files"]))
         self.files, self.bytes = _totals(end)
+        # A command may also have moved the input, or withdrawn a part of a full load.
+        self.is_full = False
+
+    def _clear(self) -> None:
+        self.entries.clear()
+        self.moved.clear()
+        self.empty.clear()
+        self.excluded_ns = 0
+        self.archive = Archive()
+        self.gap = None
+
+    def _drop(self, ids: Iterable[FileId]) -> None:
+        for file_id in ids:
+            self.entries.pop(file_id, None)
+            self.archive.removed.add(str(file_id))
 
     def entry(self, file_id: FileId, tree: Tree) -> Entry | None:
         """What is known of a file of the tree."""
@@ -523,14 +591,17 @@ class Index:
         """Return the index as compressed JSON, followed by the packed entries and the archive."""
         packed = encode_table(self.entries.packed().table)
         self.archive.add([])
+        rows: list[Any] = entries_to_json(self.entries.active.items())
+        has_notes = any(isinstance(row[-1], dict) for row in rows)
         body = {
-            "format": FORMAT if packed else 2,
+            "format": FORMAT if packed or self.archive.rows or has_notes or self.is_full else 2,
             "packed": len(packed),
             "files": self.files,
             "bytes": self.bytes,
-            "entries": entries_to_json(self.entries.active.items()),
+            "entries": rows,
             "empty": self.empty,
             "excluded_ns": self.excluded_ns,
+            "is_full": self.is_full,
         }
         text = json.dumps(body, separators=(",", ":")).encode("ascii")
         return zlib.compress(text, 1) + packed + self.archive.encode()
@@ -543,13 +614,13 @@ class Index:
             body = json.loads(stream.decompress(data))
             if not stream.eof:
                 raise zlib.error("truncated stream")
-            if body["format"] in (1, 2, FORMAT):
+            if body["format"] in (1, 2, 3, FORMAT):
                 rest, length = stream.unused_data, body.get("packed", 0)
                 if len(rest) < length:
                     raise zlib.error("truncated stream")
                 entries = Entries(_entries_from_json(body["entries"]), rest[:length])
                 archive = Archive.decode(rest[length:])
-                optional = {key: body[key] for key in ("empty", "excluded_ns") if key in body}
+                optional = {k: body[k] for k in ("empty", "excluded_ns", "is_full") if k in body}
                 return cls(entries, body["files"], body["bytes"], archive=archive, **optional)
         except (zlib.error, ValueError, KeyError, TypeError, OSError) as error:
             where = f"file index of input {name}"
@@ -577,17 +648,21 @@ def entries_to_json(entries: Iterable[tuple[FileId, Entry]]) -> list[Json]:
             list(e.head or ()),
             e.missed,
         ]
-        rows.append([*row, list(e.done_at), e.copy] if e.done_at else row)
+        if e.done_at:
+            row += [list(e.done_at), e.copy]
+        notes: dict[str, Any] = {} if e.checksum is None else {"checksum": e.checksum}
+        notes |= {key: v for key, v in (("unchecked", e.unchecked), ("groups", e.groups)) if v}
+        rows.append([*row, notes] if notes else row)
     return rows
 
 
 def _entries_from_json(rows: Any) -> dict[FileId, Entry]:
     entries = {}
     for i, path, offset, size, mtime, tail, head, missed, *more in rows:
+        notes = more.pop() if more and isinstance(more[-1], dict) else {}
         done_at, copy = (tuple(more[0]), more[1]) if more else (None, "")
-        entries[FileId.parse(i)] = Entry(
-            path, offset, size, mtime, tail, Head(*head) if head else None, missed, done_at, copy
-        )
+        read = path, offset, size, mtime, tail, Head(*head) if head else None
+        entries[FileId.parse(i)] = Entry(*read, missed, done_at, copy, **notes)
     return entries
 
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeVar
@@ -29,6 +29,7 @@ from connectors.files.filesystems.base import FileId, Gone, Head, OpenFile, Seen
 from connectors.files.filesystems.compression import SUFFIXES, Undecodable
 from connectors.files.filesystems.file_readers import tail_digest
 from connectors.files.filesystems.locator import Locator
+from connectors.files.planning.edits import Edits
 from connectors.files.planning.index import (
     DISTINCT_BYTES,
     MISSED_FOLDS_MAX,
@@ -82,12 +83,14 @@ class _Batch:
         questions: Replaced files about which the user must decide.
         waiting: Paths that are judged once they are quiet, as a copy may be in progress.
         contents: What was read of unknown files, so that the next listing need not open them.
+        replaced: For each edited file that is read again, the ids of its earlier versions.
     """
 
     tree: Tree
     questions: list[Replacement] = field(default_factory=list)
     waiting: list[str] = field(default_factory=list)
     contents: dict[tuple[FileId, Seen], Content] = field(default_factory=dict)
+    replaced: dict[FileId, tuple[FileId, ...]] = field(default_factory=dict)
 
 
 class Matches:
@@ -113,6 +116,7 @@ class Matches:
         batch = _BatchMatcher(self._matcher, tree, self.contents).match(self._selects)
         self.tree, self.questions = batch.tree, batch.questions
         self.waiting, self.contents = batch.waiting, batch.contents
+        self.replaced = batch.replaced
 
 
 @dataclass(frozen=True)
@@ -129,6 +133,7 @@ class Matcher:
     locator: Locator
     notices: Notices
     is_quiet: Callable[[OpenFile], bool]
+    edits: Edits
     tables: bool = False
     removes: bool = False
 
@@ -148,6 +153,7 @@ class _BatchMatcher:
         self._locator = matcher.locator
         self._notices = matcher.notices
         self._is_quiet = matcher.is_quiet
+        self._edits = matcher.edits
         self._tables = matcher.tables
         self._removes = matcher.removes
         self._objects = matcher.locator.folder.has_objects
@@ -187,6 +193,8 @@ class _BatchMatcher:
             self._recall()
             self._find_successors()
         self._release_truncated()
+        if self._edits.rereads:
+            self._release_edited()
         wanted |= self._rotated_unseen(selects) | self._rotated_since_empty(selects)
         if self._unknown:
             self._find_copies(wanted)
@@ -221,7 +229,7 @@ class _BatchMatcher:
                     self._entries[file_id] = replace(entry, done_at=(seen.size, seen.mtime_ns))
             elif entry.copy:  # it was still being written, or only began like its original
                 del self._entries[file_id]
-            elif self._holds(file_id, entry) is False:
+            elif self._holds(file_id, entry, is_same_file=True) is False:
                 if may_be_reused:
                     self._index.retire(file_id)
                 else:
@@ -248,6 +256,15 @@ class _BatchMatcher:
                 self._index.retire(file_id)
                 for i in copies:
                     self._entries[i] = replace(self._entries[i], copy="")
+
+    def _release_edited(self) -> None:
+        """Treat a file that was overwritten in place like a new one that has taken its path."""
+        for file_id in self._overwritten & self._entries.keys():
+            seen = self._listed[file_id]
+            self._entries[file_id] = replace(self._entries[file_id], path=seen.path)
+            self._index.retire(file_id)
+            if seen.size:
+                self._unknown.add(file_id)
 
     def _recall(self) -> None:
         if self._index.archive.rows:
@@ -278,20 +295,35 @@ class _BatchMatcher:
             rival, path = same_path.get(old, new), self._listed[new].path
             if rival != new and uncompressed(path) == path and self._is_copy(new, rival):
                 continue
-            if self._objects:
-                self._tell_skipped(new, entry.path, entry.offset)
-            elif not self._is_certain(entry, new):
-                if not self._is_likely(entry, new, restored):
-                    continue
-                self._tell_skipped(new, entry.path, entry.offset)
-            elif self._tables and _may_be_delivered(entry, self._listed[new]):
-                self._tell_skipped(new, entry.path, entry.offset)
+            if not self._succeeds(entry, new, restored):
+                continue
             seen, content = self._listed[new], self._content(new)
             done = content is not None and content.size == entry.offset
             stamp = (seen.size, seen.mtime_ns) if done else None
             self._index.move(old, new)
-            self._entries[new] = replace(entry, path=seen.path, missed=0, done_at=stamp)
+            entry = replace(entry, path=seen.path, missed=0, done_at=stamp, unchecked=False)
+            self._entries[new] = entry
             self._unknown.remove(new)
+
+    def _succeeds(self, entry: Entry, new: FileId, restored: bool) -> bool:
+        """Decide whether a file with the bytes of a lost one takes its place, and warn in doubt."""
+        seen = self._listed[new]
+        if self._edits.rereads and entry.path == seen.path:
+            # An export that goes back to an older content has changed too.
+            versions = self._versions(self._lost["path", uncompressed(seen.path)], seen.path)
+            return all(self._entries[old].mtime_ns <= entry.mtime_ns for old in versions)
+        is_certain = not self._objects and self._is_certain(entry, new)
+        if not (is_certain or self._objects or self._is_likely(entry, new, restored)):
+            return False
+        if not is_certain or (self._tables and _may_be_delivered(entry, seen)):
+            self._tell_skipped(new, entry.path, entry.offset)
+        return True
+
+    def _versions(self, olds: Iterable[FileId], path: str) -> list[FileId]:
+        """Return those of these lost files that were read under this path, and are really gone."""
+        entries = ((old, self._entries.get(old)) for old in olds)
+        named = (old for old, e in entries if e and e.path == path and not e.copy)
+        return [old for old in named if self._locator.find(old) is None]
 
     def _pairs(self) -> Iterator[tuple[FileId, FileId]]:
         """Yield (old, new) where an unknown file holds all that was read of a lost one."""
@@ -474,7 +506,17 @@ class _BatchMatcher:
             written_again = original.size == content.size and original.mtime_ns > copied_ns
             if not suffixed or written_again or 0 < new.born_ns < old.born_ns:
                 return False
-        return bool(self._holds(old, _entry_for(seen, content)))
+        return self._begins_with(old, new, content)
+
+    def _begins_with(self, old: FileId, new: FileId, content: Content) -> bool:
+        copy = _entry_for(self._listed[new], content)
+        if not self._ask(old, lambda file: _has_samples(file, copy)):
+            return False
+        checksums = {
+            self._ask(each, lambda file: self._edits.checksum(file, content.size))
+            for each in (old, new)
+        }
+        return len(checksums) == 1
 
     def _keep_as_copy(self, new: FileId, old: FileId) -> None:
         seen, content, entry = self._listed[new], self._content(new), self._entries.get(old)
@@ -513,8 +555,10 @@ class _BatchMatcher:
             if content is None or not content.size:
                 continue
             olds = sorted(lost.get(path, ()), key=lambda old: -self._entries[old].offset)
-            undecided = any(self._must_wait_or_ask(old, new, content) for old in olds)
-            if undecided or self._awaits_rename(new, begun):
+            settled = self._reads_again(new, olds, content) or any(
+                self._must_wait_or_ask(old, new, content) for old in olds
+            )
+            if settled or self._awaits_rename(new, begun):
                 continue
             replaces = path in last and self._was_replaced(last[path])
             if new in self._prefixed:
@@ -524,6 +568,19 @@ class _BatchMatcher:
                 self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
             elif replaces:
                 _tell_replaced(self._notices, path)
+
+    def _reads_again(self, new: FileId, olds: list[FileId], content: Content) -> bool:
+        """Let an edited file replace its versions. It waits while it may be half of the same."""
+        versions = self._versions(olds, self._listed[new].path) if self._edits.rereads else []
+        if not versions:
+            return False
+        entry = self._entries[versions[0]]
+        short = entry.head is not None and content.size < entry.head.length
+        begun = content.size < entry.offset and (short or content.head == entry.head)
+        if not (begun and self._waits_until_quiet(new)):
+            stored = [self._index.moved[old] for old in versions if old in self._index.moved]
+            self._result.replaced[new] = (*versions, *stored)
+        return True
 
     def _last_read_at(self, paths: set[str]) -> dict[str, FileId]:
         """Rotated files keep their first path until the index is saved, so take the newest."""
@@ -567,6 +624,7 @@ class _BatchMatcher:
         alike = follows or self._ask(new, lambda file: _begins_alike(file, entry))
         recent = entry.missed < (MISSED_FOLDS_MAX if entry.offset >= DISTINCT_BYTES else 1)
         if alike and recent:
+            follows = follows and not self._ask(new, lambda file: self._is_edited(file, entry))
             self._result.questions.append(Replacement(seen.path, old, new, entry, follows))
             return True
         if alike or (content.size < entry.offset and seen.mtime_ns < entry.mtime_ns):
@@ -601,13 +659,16 @@ class _BatchMatcher:
             self._result.contents[key] = found
         return found
 
-    def _holds(self, file_id: FileId, entry: Entry) -> bool | None:
+    def _holds(self, file_id: FileId, entry: Entry, *, is_same_file: bool = False) -> bool | None:
         def holds(file: OpenFile) -> bool:
-            # The head may cover unread bytes, which a shorter copy lacks.
-            no_head = entry.head is None or entry.offset < entry.head.length > file.status.size
-            return (no_head or _begins_alike(file, entry)) and _follows(file, entry)
+            if not _has_samples(file, entry):
+                return False
+            return not self._edits.found(file, entry, is_same_file=is_same_file)
 
         return self._ask(file_id, holds)
+
+    def _is_edited(self, file: OpenFile, entry: Entry) -> bool:
+        return bool(self._edits.found(file, entry, is_same_file=False))
 
     def _ask(self, file_id: FileId, question: Callable[[OpenFile], _T]) -> _T | None:
         """Return None if the file cannot be read. The planner reports that, where it matters."""
@@ -629,6 +690,12 @@ def _entry_for(seen: Seen, content: Content) -> Entry:
     size, head, tail = content
     stamp = seen.size, seen.mtime_ns
     return Entry(seen.path, size, size, seen.mtime_ns, tail, head, done_at=stamp)
+
+
+def _has_samples(file: OpenFile, entry: Entry) -> bool:
+    # The head may cover unread bytes, which a shorter copy lacks.
+    no_head = entry.head is None or entry.offset < entry.head.length > file.status.size
+    return (no_head or _begins_alike(file, entry)) and _follows(file, entry)
 
 
 def _may_be_delivered(entry: Entry, seen: Seen) -> bool:

@@ -9,10 +9,13 @@ from datetime import datetime
 from typing import NoReturn
 
 from connectors.files.errors import (
+    FOLLOW_CHANGES,
+    LEAVE_OUT,
     FileIncomplete,
     FileReplaced,
     FileRewritten,
     FileTruncated,
+    FileUnfinished,
     InvalidText,
     LineTooLong,
     Notices,
@@ -28,6 +31,7 @@ from connectors.files.filesystems.base import (
     OpenFile,
     Seen,
     head_of,
+    listed_as,
 )
 from connectors.files.filesystems.compression import Undecodable, UnsuitableArchive
 from connectors.files.filesystems.file_readers import Read, tail_digest
@@ -41,9 +45,11 @@ from connectors.files.formats._encodings import (
     why_not_text,
 )
 from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.index import Entry, FileRange, Index, printable
+from connectors.files.planning.edits import Edits, as_checked
+from connectors.files.planning.index import Entry, FileRange, Index, entry_after, printable
 from connectors.files.planning.matching import Matches
 from connectors.files.planning.recognition import refuse_foreign
+from windowlog.words import Fix
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
 PART_BYTES = 4 * 2**20
@@ -242,8 +248,8 @@ class Candidate:
 
 
 @dataclass(slots=True)
-class Planner:
-    """Plans one window. `name` is the input's, for messages.
+class Cutter:
+    """Cuts single files into ranges. `name` is the input's, for messages.
 
     `splits_compressed` spreads a large compressed file over windows. That suits the driver, which
     keeps a whole window and can go on with an open stream. A task would have to start over.
@@ -251,13 +257,188 @@ class Planner:
 
     name: str
     format: Format
-    index: Index
-    matches: Matches
     locator: Locator
     tails: Tails
     encoding: str | None
     notices: Notices
+    edits: Edits
     splits_compressed: bool = False
+
+    def whole(self, file_id: FileId, seen: Seen) -> list[FileRange] | None:
+        """Return all ranges of a quiet file, or None if it is no longer as it was listed."""
+        candidate, pieces = Candidate(file_id, seen, None, None), list[FileRange]()
+        try:
+            with self._open(candidate) as file:
+                if file is None or listed_as(file) != seen:
+                    return None
+                while candidate.start < (size := file.status.size):
+                    if not (more := self._cut(candidate, file, size, alone=True)):
+                        return None
+                    pieces += more
+                    candidate = replace(candidate, entry=entry_after(more[-1]))
+        except Gone:
+            return None
+        except Undecodable as error:
+            if error.incomplete:
+                raise FileUnfinished(input=self.name, path=printable(seen.path)) from None
+            self._report_undecodable(candidate, error)
+            return None
+        return pieces
+
+    def _cut(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> list[FileRange]:
+        start = candidate.start
+        if start == 0:
+            self._refuse_binary(file)
+        if file.status.size > start and not self._is_complete(file):
+            raise Undecodable(self.format.name, incomplete=True)
+        end = self._end(candidate, file, bytes_left, alone=alone)
+        if end is None:
+            self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
+        if end is None or end == start:
+            return []
+        encoding = encoding_of(self.format, file, self.encoding)
+        self._warn_invalid(file, encoding or UTF_8, start, end)
+        pieces = _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
+        return self.edits.with_checksums(pieces, file, candidate.entry)
+
+    def _is_complete(self, file: OpenFile) -> bool:
+        return self.format.is_complete(file.read, file.status.size)
+
+    def _refuse_binary(self, file: OpenFile) -> None:
+        if isinstance(self.format, TypedFormat):
+            refuse_foreign(self.name, self.format, printable(file.path), file.read(HEAD_BYTES, 0))
+        if self.format.is_text:
+            first = file.read(HEAD_BYTES, 0)
+            if reason := why_not_text(first, marked_encoding(first) or self.encoding):
+                remedy = (
+                    "if it is text, pass encoding=, such as 'utf-16-le', or 'utf-8' to keep NULs"
+                )
+                self._not_text(file.path, reason, remedy, *_wide_encoding(first))
+
+    def _not_text(self, path: str, reason: str, remedy: str, *fixes: Fix) -> NoReturn:
+        choices = [
+            *LEAVE_OUT,
+            (remedy, ""),
+            ("skip the file's current content", self._reset(path, "end")),
+        ]
+        error = NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
+        raise error.fixed_by(*fixes)
+
+    def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
+        if isinstance(self.format, TypedFormat):
+            return  # it reports invalid text itself, as bad records
+        sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
+        if (at := first_invalid(sample, encoding)) is not None:
+            text = (
+                f"{printable(file.path)} is not valid {encoding} at byte {start + at}. Such"
+                f" bytes are read as U+FFFD. To keep them, {encoding_advice(sample)}."
+            )
+            self.notices.give(InvalidText, file.path, text)
+        elif start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
+            text = (
+                f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
+                " as one line. Save it with LF or CRLF, or split the value in the transform."
+            )
+            self.notices.give(InvalidText, file.path, text)
+
+    def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
+        """Say nothing while the compressed file may still be being written."""
+        path, size, mtime_ns = candidate.seen
+        if not self.tails.quiet(candidate.id, candidate.start, size, mtime_ns):
+            return
+        if isinstance(error, UnsuitableArchive):
+            remedy = "move it out of the folder, and put its unpacked files there instead"
+            self._not_text(path, str(error), remedy)
+        if not error.incomplete:
+            self._not_text(path, f"it is damaged ({error})", "replace it with an intact copy")
+        kind = self.format.name if self.format.magic else "compressed"
+        text = (
+            f"{printable(path)} ends in the middle of its {kind} data, and will be read once it"
+            " is complete. If nothing is writing it, replace it with an intact copy."
+        )
+        self.notices.give(FileIncomplete, path, text)
+
+    def _end(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> int | None:
+        start, found = candidate.start, file.status
+        if file.codec is not None:
+            # If it changed after the listing, it may have been incomplete when matching saw it.
+            listed = file.compressed_size == candidate.seen.size
+            if not listed or not (alone or found.size - start <= bytes_left):
+                return start
+            return self._compressed_end(file, start, bytes_left)
+        bound = min(candidate.seen.size, found.size)
+        if bound <= start:
+            # Bytes beyond the bound wait for the next listing.
+            return start if found.size > start else None
+
+        def take_tail() -> bool:
+            tail = candidate.id, start, found.size, found.mtime_ns
+            return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
+
+        is_exempt = found.size > RECORD_BYTES_MAX and self._has_documents(file)
+        longest = found.size if is_exempt else RECORD_BYTES_MAX
+        limits = Limits(start, bound, found.size, bytes_left, alone, longest, take_tail)
+        return self._choose_end(file, limits)
+
+    def _compressed_end(self, file: OpenFile, start: int, bytes_left: int) -> int:
+        """Return where the range ends: with the window, the file, or before a too long record."""
+        size, decompressor = file.status.size, self.locator.decompressor
+        splits = self.splits_compressed and size - start > bytes_left
+        step = bytes_left if splits else SEARCH_BYTES
+        if self.format.read_whole or not (splits or size - start > RECORD_BYTES_MAX):
+            if decompressor.in_progress == file.status.id:
+                decompressor.keep(file, start, size)
+            return size
+        if self._has_documents(file):
+            return size
+        end = start
+        while end < size and not (splits and end > start):
+            decompressor.keep(file, end, end + step)
+            limits = Limits(end, size, size, step, True, RECORD_BYTES_MAX, lambda: True)
+            try:
+                end = self._choose_end(file, limits) or size
+            except LineTooLong:
+                if end > start:
+                    break
+                raise
+        if not splits:
+            decompressor.release()
+        return end
+
+    def _has_documents(self, file: OpenFile) -> bool:
+        encoding = encoding_of(self.format, file, self.encoding)
+        return self.format.with_encoding(encoding).has_documents(file.read)
+
+    def _choose_end(self, file: OpenFile, limits: Limits) -> int | None:
+        try:
+            encoding = encoding_of(self.format, file, self.encoding)
+            return choose_end(self.format.with_encoding(encoding), file.read, limits)
+        except TooLong as error:
+            raise LineTooLong(
+                input=self.name,
+                path=printable(file.path),
+                start=limits.start,
+                limit=RECORD_BYTES_MAX,
+                choices=[*LEAVE_OUT, ("skip this record", self._reset(file.path, error.end))],
+            ) from None
+
+    def _reset(self, path: str, at: int | str) -> str:
+        return reset_to(self.name, f"{printable(path)}@{at}")
+
+    def _open(self, candidate: Candidate) -> AbstractContextManager[OpenFile | None]:
+        return self.locator.open(candidate.seen.path, candidate.id, None)
+
+
+@dataclass(slots=True, kw_only=True)
+class Planner(Cutter):
+    """Plans one window of the bytes that are new."""
+
+    index: Index
+    matches: Matches
     _pending: list[tuple[FileId, Seen]] | None = None
 
     def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
@@ -335,157 +516,21 @@ class Planner:
     def _take(self, candidate: Candidate, bytes_left: int, *, alone: bool) -> list[FileRange]:
         if self._settled(candidate):
             return []
-        start = candidate.start
         with self._open(candidate) as file:
             if file is None:
                 self._refuse_vanished(candidate)
                 return []
-            candidate = self._checked(candidate, file)
-            if candidate.start == 0:
-                self._refuse_binary(file)
-            if file.status.size > candidate.start and not self._is_complete(file):
-                raise Undecodable(self.format.name, incomplete=True)
-            end = self._end(candidate, file, bytes_left, alone=alone)
-            if end is None:
-                self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
-                return []
-            if end == candidate.start:
-                return []
-            encoding = encoding_of(self.format, file, self.encoding)
-            self._warn_invalid(file, encoding or UTF_8, candidate.start, end)
-            return _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
-
-    def _is_complete(self, file: OpenFile) -> bool:
-        return self.format.is_complete(file.read, file.status.size)
-
-    def _refuse_binary(self, file: OpenFile) -> None:
-        if isinstance(self.format, TypedFormat):
-            refuse_foreign(self.name, self.format, printable(file.path), file.read(HEAD_BYTES, 0))
-        if self.format.is_text:
-            first = file.read(HEAD_BYTES, 0)
-            if reason := why_not_text(first, marked_encoding(first) or self.encoding):
-                remedy = (
-                    "if it is text, pass encoding=, such as 'utf-16-le', or 'utf-8' to keep NULs"
-                )
-                self._not_text(file.path, reason, remedy)
-
-    def _not_text(self, path: str, reason: str, remedy: str) -> NoReturn:
-        choices = [
-            ("exclude the file with pattern=, or move it out of the folder", ""),
-            (remedy, ""),
-            ("skip the file's current content", self._reset(path, "end")),
-        ]
-        raise NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
-
-    def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
-        if isinstance(self.format, TypedFormat):
-            return  # it reports invalid text itself, as bad records
-        sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
-        if (at := first_invalid(sample, encoding)) is not None:
-            text = (
-                f"{printable(file.path)} is not valid {encoding} at byte {start + at}. Such"
-                f" bytes are read as U+FFFD. To keep them, {encoding_advice(sample)}."
-            )
-            self.notices.give(InvalidText, file.path, text)
-        elif start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
-            text = (
-                f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
-                " as one line. Save it with LF or CRLF, or split the value in the transform."
-            )
-            self.notices.give(InvalidText, file.path, text)
-
-    def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
-        """Say nothing while the compressed file may still be being written."""
-        path, size, mtime_ns = candidate.seen
-        if not self.tails.quiet(candidate.id, candidate.start, size, mtime_ns):
-            return
-        if isinstance(error, UnsuitableArchive):
-            remedy = "move it out of the folder, and put its unpacked files there instead"
-            self._not_text(path, str(error), remedy)
-        if not error.incomplete:
-            self._not_text(path, f"it is damaged ({error})", "replace it with an intact copy")
-        kind = self.format.name if self.format.magic else "compressed"
-        text = (
-            f"{printable(path)} ends in the middle of its {kind} data, and will be read once it"
-            " is complete. If nothing is writing it, replace it with an intact copy."
-        )
-        self.notices.give(FileIncomplete, path, text)
+            pieces = self._cut(self._checked(candidate, file), file, bytes_left, alone=alone)
+        if pieces and not pieces[0].start:
+            pieces[0] = replace(pieces[0], replaces=self.matches.replaced.get(candidate.id, ()))
+        return pieces
 
     def _settled(self, candidate: Candidate) -> bool:
         """Ask `Tails.settled` with the current status, as the listing may be as old as the run."""
         now = self.locator.status(candidate.seen.path)
-        if now is None or now.id != candidate.id:
+        if now is None or now.id != candidate.id or (candidate.entry and candidate.entry.unchecked):
             return False
         return self.tails.settled(candidate.id, candidate.start, now.size, now.mtime_ns)
-
-    def _end(
-        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
-    ) -> int | None:
-        start, found = candidate.start, file.status
-        if file.codec is not None:
-            # If it changed after the listing, it may have been incomplete when matching saw it.
-            listed = file.compressed_size == candidate.seen.size
-            if not listed or not (alone or found.size - start <= bytes_left):
-                return start
-            return self._compressed_end(file, start, bytes_left)
-        bound = min(candidate.seen.size, found.size)
-        if bound <= start:
-            # Bytes beyond the bound wait for the next listing.
-            return start if found.size > start else None
-
-        def take_tail() -> bool:
-            tail = candidate.id, start, found.size, found.mtime_ns
-            return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
-
-        is_exempt = found.size > RECORD_BYTES_MAX and self._has_documents(file)
-        longest = found.size if is_exempt else RECORD_BYTES_MAX
-        limits = Limits(start, bound, found.size, bytes_left, alone, longest, take_tail)
-        return self._choose_end(file, limits)
-
-    def _compressed_end(self, file: OpenFile, start: int, bytes_left: int) -> int:
-        """Return where the range ends: with the window, the file, or before a too long record."""
-        size, decompressor = file.status.size, self.locator.decompressor
-        splits = self.splits_compressed and size - start > bytes_left
-        step = bytes_left if splits else SEARCH_BYTES
-        if self.format.read_whole or not (splits or size - start > RECORD_BYTES_MAX):
-            if decompressor.in_progress == file.status.id:
-                decompressor.keep(file, start, size)
-            return size
-        if self._has_documents(file):
-            return size
-        end = start
-        while end < size and not (splits and end > start):
-            decompressor.keep(file, end, end + step)
-            limits = Limits(end, size, size, step, True, RECORD_BYTES_MAX, lambda: True)
-            try:
-                end = self._choose_end(file, limits) or size
-            except LineTooLong:
-                if end > start:
-                    break
-                raise
-        if not splits:
-            decompressor.release()
-        return end
-
-    def _has_documents(self, file: OpenFile) -> bool:
-        encoding = encoding_of(self.format, file, self.encoding)
-        return self.format.with_encoding(encoding).has_documents(file.read)
-
-    def _choose_end(self, file: OpenFile, limits: Limits) -> int | None:
-        try:
-            encoding = encoding_of(self.format, file, self.encoding)
-            return choose_end(self.format.with_encoding(encoding), file.read, limits)
-        except TooLong as error:
-            raise LineTooLong(
-                input=self.name,
-                path=printable(file.path),
-                start=limits.start,
-                limit=RECORD_BYTES_MAX,
-                choices=[
-                    ("exclude the file with pattern=, or move it out of the folder", ""),
-                    ("skip this record", self._reset(file.path, error.end)),
-                ],
-            ) from None
 
     def _checked(self, candidate: Candidate, file: OpenFile) -> Candidate:
         """Check that what was read is unchanged. A reused inode is returned as a new file."""
@@ -514,14 +559,17 @@ class Planner:
             ("skip the file's current content", self._reset(file.path, "end")),
         ]
         if file.status.size < entry.offset:
-            raise FileTruncated(choices=choices, size=file.status.size, **values)
+            truncated = FileTruncated(choices=choices, size=file.status.size, **values)
+            raise truncated.fixed_by(*FOLLOW_CHANGES)
         grown = self.format.read_whole and 0 < entry.offset < file.status.size
-        if another or grown or tail_digest(file.read, entry.offset) != entry.tail:
-            raise FileRewritten(choices=choices, **values)
-        return candidate
-
-    def _reset(self, path: str, at: int | str) -> str:
-        return reset_to(self.name, f"{printable(path)}@{at}")
+        differs = another or grown or tail_digest(file.read, entry.offset) != entry.tail
+        if edited := differs or self.edits.found(file, entry):
+            raise FileRewritten(choices=choices, **values).fixed_by(*FOLLOW_CHANGES)
+        if edited is None:
+            return replace(candidate, entry=replace(entry, unchecked=True))
+        if self.index.entries.get(candidate.id) == entry:
+            self.index.entries[candidate.id] = entry = as_checked(entry, file)
+        return replace(candidate, entry=entry)
 
     def _has_tail(self, candidate: Candidate) -> bool:
         # A writer may keep its file open for days, so its last record is not waited for.
@@ -535,9 +583,6 @@ class Planner:
                 )
         except (Gone, Undecodable):
             return False
-
-    def _open(self, candidate: Candidate) -> AbstractContextManager[OpenFile | None]:
-        return self.locator.open(candidate.seen.path, candidate.id, None)
 
     def _refuse_replaced(self) -> None:
         """Let the user decide where either guess could lose or repeat records."""
@@ -556,7 +601,7 @@ class Planner:
                     (f"it is a copy: continue at {words}", self._reset(found.path, target)),
                     ("it is a new file: read all of it", self._reset(found.path, "beginning")),
                 ],
-            )
+            ).fixed_by(*FOLLOW_CHANGES)
 
     def _refuse_lost(self) -> None:
         """Stop if a partly read file has disappeared, unless its copy is still arriving."""
@@ -564,7 +609,9 @@ class Planner:
             entry = self.index.entries[file_id]
             if printable(entry.path) in self.matches.waiting:
                 continue
-            if entry.offset < entry.size and self.locator.find(file_id) is None:
+            if entry.offset >= entry.size or self.locator.find(file_id) is not None:
+                continue
+            if not self.edits.rereads or self.locator.status(entry.path) is None:
                 self._vanished(entry.path, entry.offset, entry.size)
 
     def _refuse_vanished(self, candidate: Candidate) -> None:
@@ -581,6 +628,14 @@ class Planner:
         raise UnreadVanished(
             choices=choices, input=self.name, path=printable(path), known=known, size=size
         )
+
+
+def _wide_encoding(first: bytes) -> list[Fix]:
+    """Advise UTF-16 if most second bytes are NUL, as in Latin letters, and hardly any others."""
+    for encoding, high, low in (("utf-16-le", 1, 0), ("utf-16-be", 0, 1)):
+        if first[high::2].count(0) > len(first) / 4 > 10 * first[low::2].count(0):
+            return [Fix("read the file as UTF-16", source={"encoding": encoding})]
+    return []
 
 
 def encoding_of(file_format: Format, file: OpenFile, default: str | None) -> str | None:

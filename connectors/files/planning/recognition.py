@@ -10,9 +10,10 @@ from __future__ import annotations
 import re
 import shlex
 
-from connectors.files.errors import reset_to
+from connectors.files.errors import LEAVE_OUT, reset_to
 from connectors.files.formats import Format
 from windowlog.errors import KitError
+from windowlog.words import Fix
 
 # A text can begin with the same letters, so the bytes after them count too.
 _FORMATS = {
@@ -26,16 +27,14 @@ _SPREADSHEET_MEMBERS = re.compile(rb"xl/(work|_rels|theme)|opendocument\.spreads
 
 
 class OtherFormat(KitError):
-    """Input {input}: {path} cannot be read with format={format!r}: {reason}. Nothing was
-    changed.
-    """
+    """Input {input}: {path} cannot be read as {format}: {reason}. Nothing was changed."""
 
     code = "FI18"
 
 
 class Spreadsheet(KitError):
-    """Input {input}: {path} is a spreadsheet, which FileInput cannot read. Nothing was changed.
-    Save each sheet as CSV, then move the spreadsheet out of the folder or exclude it with pattern=.
+    """Input {input}: {path} is a spreadsheet, and those cannot be read. Nothing was changed. Save
+    each sheet as CSV, and move the spreadsheet out of the folder. Or exclude it with pattern=.
     """
 
     code = "FI19"
@@ -56,12 +55,14 @@ def refuse_foreign(name: str, expected: Format, path: str, first: bytes) -> None
         ]
         raise Spreadsheet(choices=choices, input=name, path=path)
     found = next((each for each, start in _FORMATS.items() if start.match(first)), file_format)
-    choices = [("exclude the file with pattern=, or move it out of the folder", ""), skip]
+    choices, fixes = [*LEAVE_OUT, skip], []
     if found != file_format:
         reason = f"its format is {found!r}"
         choices.insert(0, (f"read such files with an input that has format={found!r}", ""))
+        fixes.append(Fix(f"read the files as {found}", source={"format": found}))
     elif not magic.startswith(first[: len(magic)]):
         reason = f"it begins with {first[:20]!r} instead of {magic!r}"
     else:
         return
-    raise OtherFormat(choices=choices, input=name, path=path, format=file_format, reason=reason)
+    error = OtherFormat(choices=choices, input=name, path=path, format=file_format, reason=reason)
+    raise error.fixed_by(*fixes)

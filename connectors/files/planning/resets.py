@@ -21,6 +21,7 @@ from connectors.files.filesystems.locator import Locator
 from connectors.files.formats import Format
 from connectors.files.formats._encodings import marked_encoding, why_not_text
 from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.edits import Edits, checksum_of
 from connectors.files.planning.index import (
     Entry,
     FileRange,
@@ -48,6 +49,7 @@ class Seeker:
     locator: Locator
     questions: list[Replacement]
     encoding: str | None
+    edits: Edits
 
     def seek(self, to: str) -> Seek:
         """Return the new position and its cost in records, or raise BadArgument."""
@@ -82,13 +84,14 @@ class Seeker:
                 file is None
                 or not fits
                 or tail_digest(file.read, first.start) != first.before_start
+                or (first.checksums and checksum_of(file, first.start) != first.checksums[0])
             ):
                 allowed = (
                     f"Its first {first.start:,} bytes were read by earlier windows, and have"
                     " changed. Restore them, and correct only what follows"
                 )
                 raise BadArgument(argument="file", value=name, allowed=allowed)
-            entry = _entry_at(file, first.start)
+            entry = self._entry_at(file, first.start)
         if not first.start:  # like a new file, it can be replaced again
             entry = replace(entry, size=0, head=None)
         # Many editors save a corrected file as a new one, which leaves the original unfinished.
@@ -158,7 +161,7 @@ class Seeker:
                     known = self._entry(file_id)
                     start = known.offset if known is not None else 0
                     end = self._complete_end(file, start)
-                    entries[file_id] = _entry_at(file, end)
+                    entries[file_id] = self._entry_at(file, end)
                     counts.append(self._count(file, start, end))
         return self._answer("end", entries, passed_over=_total(counts), clear=True)
 
@@ -176,7 +179,7 @@ class Seeker:
                     allowed = "This format reads files whole. Pass PATH@beginning or PATH@end"
                 raise BadArgument(argument="to", value=to, allowed=allowed)
             again, passed_over = self._count(file, offset, start), self._count(file, start, offset)
-            entries = {file_id: _entry_at(file, offset)}
+            entries = {file_id: self._entry_at(file, offset)}
             seek = self._answer(to, entries, again=again, passed_over=passed_over)
         continues = known is None and _is_number(target) and isinstance(self.format, TypedFormat)
         if continues and (lost := self._lost(file.path)):
@@ -248,6 +251,14 @@ class Seeker:
             reset["withdrawn"] = list(withdrawn)
         return Seek({**self.index.end(), "reset": reset}, again, passed_over)
 
+    def _entry_at(self, file: OpenFile, offset: int) -> Entry:
+        found = file.status
+        samples = tail_digest(file.read, offset), head_of(file.read, found.size)
+        on_disk = file.compressed_size
+        done_at = (on_disk, found.mtime_ns) if on_disk and offset == found.size else None
+        entry = Entry(file.path, offset, found.size, found.mtime_ns, *samples, done_at=done_at)
+        return replace(entry, checksum=self.edits.checksum(file, offset))
+
     def _format(self, file: OpenFile) -> Format:
         return self.format.with_encoding(encoding_of(self.format, file, self.encoding))
 
@@ -274,12 +285,3 @@ def _is_number(target: str) -> bool:
 
 def _total(counts: list[int | None]) -> int | None:
     return None if None in counts else sum(count or 0 for count in counts)
-
-
-def _entry_at(file: OpenFile, offset: int) -> Entry:
-    found = file.status
-    head = head_of(file.read, found.size)
-    tail = tail_digest(file.read, offset)
-    on_disk = file.compressed_size
-    done_at = (on_disk, found.mtime_ns) if on_disk and offset == found.size else None
-    return Entry(file.path, offset, found.size, found.mtime_ns, tail, head, done_at=done_at)

@@ -40,7 +40,7 @@ def test_any_range_of_a_compressed_file_can_be_read(monkeypatch):
     data = chance.randbytes(1000)
     packed = gzip.compress(data)
     file = compression.Decompressed(lambda length, at: packed[at : at + length], "gzip")
-    assert file.size() == 1000
+    assert file.measure()[0] == 1000
     for _ in range(300):
         length, at = chance.randrange(200), chance.randrange(1100)
         assert file.read(length, at) == data[at : at + length]

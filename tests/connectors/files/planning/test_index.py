@@ -188,7 +188,7 @@ def test_bytes_that_are_no_index_are_damage() -> None:
 def test_an_index_of_a_newer_format_says_so() -> None:
     """It is not damage: a newer version of the kit reads it."""
     with pytest.raises(NewerFormat, match="file index of input lines"):
-        Index.decode(zlib.compress(b'{"format": 4}'), "lines")
+        Index.decode(zlib.compress(b'{"format": 5}'), "lines")
 
 
 def test_a_file_that_is_gone_is_archived_after_three_folds() -> None:

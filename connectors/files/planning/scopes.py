@@ -1,0 +1,339 @@
+"""Plans whole files for `scope="all"` and `scope="changed"`.
+
+Here a file is known by its path and its bytes. Copies and rotation mean nothing.
+
+A sink that overwrites by some columns replaces each *group* of rows, such as a day, of which a
+window has any. With "changed", a window therefore also needs the unchanged files that have rows of
+those groups. The index notes the groups of each file as words: first a digest of the columns and
+their types, then one of each value.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import pyarrow
+
+from connectors.files.errors import GroupsUnknown, TooManyFiles, logger
+from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen, Tree
+from connectors.files.filesystems.compression import Undecodable
+from connectors.files.filesystems.local import LocalFileSystem
+from connectors.files.filesystems.removers import has_local_writer
+from connectors.files.formats._columns import name_key
+from connectors.files.planning import planner
+from connectors.files.planning.edits import as_checked, checksum_of
+from connectors.files.planning.index import NO_FILES, Entry, FileRange, Index, printable, to_part
+from connectors.files.planning.planner import Cutter
+from windowlog.errors import BadArgument, tell
+from windowlog.values import Bounds, Json, Plan
+
+# With paths of 200 characters, a plan of so many parts nearly fills a record of the log.
+PARTS_MAX = 100_000
+# A file with more groups counts as having all.
+GROUPS_MAX = 10_000
+# A bucket's cache holds the small objects of about this many bytes.
+_PREFETCH_BYTES = 64 * 2**20
+_PARTITION = re.compile(r"(?:^|(?<=/))[^/=]+=[^/]*/")
+# Stands for the folder's list of files, which must be quiet too.
+_FOLDER = FileId(0, 0, 0)
+
+_Files = dict[str, tuple[FileId, Seen]]
+_Ranges = dict[str, list[FileRange]]
+_Complete = Callable[[Plan], Plan]
+_RowsOf = Callable[[Plan, list[FileRange]], "pyarrow.Table | None"]
+
+
+@dataclass
+class Difference:
+    """How a listing differs from the index. The keys are paths.
+
+    Attributes:
+        waiting: The files that may still be written to. They are in no other attribute.
+        read: The entry of each path that was ever read, and is not known to be replaced.
+    """
+
+    changed: _Files = field(default_factory=dict)
+    unchanged: _Files = field(default_factory=dict)
+    removed: list[str] = field(default_factory=list)
+    waiting: list[str] = field(default_factory=list)
+    read: dict[str, tuple[FileId, Entry]] = field(default_factory=dict)
+
+
+@dataclass
+class Scope:
+    """Plans the windows of one run. Changes no stored state.
+
+    Attributes:
+        by: The columns whose values are the groups. Without them, partition folders are.
+        waiting: What must become quiet before there is a plan.
+    """
+
+    index: Index
+    takes_all: bool
+    by: Sequence[str] = ()
+    waiting: list[str] = field(default_factory=list)
+    # Each with the index's position at that time.
+    _planned: tuple[Bounds, Json] | None = None
+    _idle: tuple[Tree, Json] | None = None
+
+    def plan(
+        self, cutter: Cutter, tree: Tree, bounds: Bounds, complete: _Complete, rows_of: _RowsOf
+    ) -> Plan | None:
+        """Return the plan for the newest listing, or None if there is nothing to read now.
+
+        `complete` adds the schema to a plan. `rows_of` returns the rows of some of its ranges, or
+        None if it has no schema. The `tails` of the cutter tell whether a file is quiet.
+        """
+        position = self.index.end()
+        self.waiting = []
+        # A run that is to end must not go on for as long as files keep changing.
+        is_loaded = self._planned and self._planned[0] is bounds and self._planned[1] != position
+        if is_loaded or self._idle == (tree, position):
+            return None
+        load = _Load(cutter, self.index, self.takes_all, self.by)
+        plan = load.plan(tree, complete, rows_of)
+        self.waiting = load.waiting
+        if plan is not None:
+            self._planned = bounds, position
+        elif not self.waiting:
+            self._idle = tree, position
+        return plan
+
+    def differs(self, cutter: Cutter, tree: Tree) -> bool:
+        """Tell whether the folder may have other content than the last full load."""
+        found = _Load(cutter, self.index, self.takes_all, self.by).difference(tree)
+        return bool(found.changed or found.removed or found.waiting or not self.index.is_full)
+
+    def unread_bytes(self, tree: Tree) -> int:
+        """Return the size on disk of the files whose status is new."""
+        entries = ((self.index.entries.get(i), seen) for i, seen in tree.files.items())
+        return sum(seen.size for entry, seen in entries if not (entry and entry.is_done(seen)))
+
+
+@dataclass
+class _Load:
+    """One attempt to plan a window."""
+
+    cutter: Cutter
+    index: Index
+    takes_all: bool
+    by: Sequence[str]
+    waiting: list[str] = field(default_factory=list)
+
+    def plan(self, tree: Tree, complete: _Complete, rows_of: _RowsOf) -> Plan | None:
+        found = self.difference(tree)
+        self.waiting = found.waiting
+        if self.waiting:
+            return None
+        if self.takes_all:
+            return self._plan_all(found, complete)
+        ranges, due = _Ranges(), found.changed
+        while due:
+            if not self._cut(due, ranges):
+                return None
+            plan = complete(self._plan_of(ranges))
+            groups = {
+                path: self._groups(rows_of(plan, pieces)) if self.by else ""
+                for path, pieces in ranges.items()
+            }
+            sharing = self._sharing(groups, found)
+            due = {path: found.unchanged[path] for path in sharing if path in found.unchanged}
+        if not ranges:
+            return None
+        self._report(found, ranges, sharing)
+        return self._noting(plan, ranges, groups, {*ranges, *sharing})
+
+    def _plan_all(self, found: Difference, complete: _Complete) -> Plan | None:
+        files, ranges = found.unchanged | found.changed, _Ranges()
+        if self.index.is_full and not (found.changed or found.removed):
+            return None
+        # An export may delete its file first, and no time tells how long ago that was.
+        if found.removed and not self._is_quiet(_FOLDER, hash(tuple(found.removed)), 2**63):
+            self.waiting = [printable(path) for path in found.removed]
+            return None
+        if not (files or self.index.files or found.removed) or not self._cut(files, ranges):
+            return None
+        plan = self._plan_of(ranges)
+        end: Any = plan.end
+        return complete(replace(plan, parts=plan.parts or (NO_FILES,), end={**end, "full": True}))
+
+    def _plan_of(self, ranges: _Ranges) -> Plan:
+        pieces = [piece for path in sorted(ranges) for piece in ranges[path]]
+        size = sum(piece.length for piece in pieces)
+        self._check_size(len(pieces), len(ranges), size)
+        return Plan(tuple(map(to_part, pieces)), self.index.end(len(ranges), size), bytes=size)
+
+    def _check_size(self, parts: int, files: int, size: int) -> None:
+        if parts > PARTS_MAX:
+            raise TooManyFiles(input=self.cutter.name, files=files, size=size, limit=PARTS_MAX)
+
+    def _cut(self, files: _Files, ranges: _Ranges) -> bool:
+        """Add the ranges of these files. Return False if one has changed since the listing."""
+        sizes = [seen.size for _, seen in files.values()]
+        parts = sum(max(1, size // planner.PART_BYTES) for size in sizes)
+        self._check_size(parts, len(sizes), sum(sizes))
+        self.cutter.locator.folder.prefetch(sorted(files), _PREFETCH_BYTES)
+        for path in sorted(files):
+            self._is_quiet(files[path][0], *files[path][1][1:])  # its time may be in the future
+            if not (pieces := self.cutter.whole(*files[path])):
+                self.waiting = [printable(path)]
+                return False
+            ranges[path] = pieces
+        return True
+
+    # What has changed
+
+    def difference(self, tree: Tree) -> Difference:
+        """Compare a listing with the index. A file without any bytes counts as absent."""
+        found = Difference()
+        entries = [(i, e) for i, e in self.index.entries.items() if not e.copy]
+        entries.sort(key=lambda each: (each[0] in tree.files, each[1].mtime_ns))
+        found.read = {entry.path: (i, entry) for i, entry in entries}
+        present = set()
+        for file_id, seen in tree.files.items():
+            old, entry = found.read.get(seen.path, (None, None))
+            if old == file_id and entry is not None and entry.is_done(seen):
+                found.unchanged[seen.path] = file_id, seen
+            elif not self._sort_in(file_id, seen, found):
+                continue
+            present.add(seen.path)
+        found.removed = sorted(found.read.keys() - present)
+        return found
+
+    def _sort_in(self, file_id: FileId, seen: Seen, found: Difference) -> bool:
+        """Look into a file whose status is new, and tell whether it has any bytes."""
+        place: _Files | None = None
+        if self._is_quiet(file_id, seen.size, seen.mtime_ns):
+            try:
+                with self.cutter.locator.open(seen.path, file_id, None) as file:
+                    if file is not None and not self._has_writer(file):
+                        if not file.status.size:
+                            return False
+                        place = found.unchanged if self._is_as_read(file, found) else found.changed
+            except Undecodable:
+                place = found.changed  # cutting it reports that
+            except Gone:
+                pass
+        if place is None:
+            found.waiting.append(printable(seen.path))
+        else:
+            place[seen.path] = file_id, seen
+        return True
+
+    def _is_as_read(self, file: OpenFile, found: Difference) -> bool:
+        """Compare the bytes, and note the new status if they are those that were read."""
+        old, entry = found.read.get(file.path, (None, None))
+        if old is None or entry is None or entry.checksum is None:
+            return False
+        if entry.offset != file.status.size or checksum_of(file, entry.offset) != entry.checksum:
+            return False
+        if (new := file.status.id) == old or new not in self.index.entries:
+            self.index.move(old, new)
+            self.index.entries[new] = as_checked(entry, file)
+        return True
+
+    def _is_quiet(self, file_id: FileId, size: int, mtime_ns: int) -> bool:
+        self.cutter.tails.unready(file_id, 0, size, mtime_ns)
+        return self.cutter.tails.quiet(file_id, 0, size, mtime_ns)
+
+    def _has_writer(self, file: OpenFile) -> bool:
+        """An export can stall for longer than `quiet_s`, as while its query is sorting."""
+        if isinstance(self.cutter.locator.folder, LocalFileSystem):
+            return bool(self.cutter.tails.quiet_s and has_local_writer(file.address))
+        return file.is_written()
+
+    # Groups
+
+    def _groups(self, rows: pyarrow.Table | None) -> str:
+        if rows is None:
+            return ""
+        names = {name_key(name): name for name in rows.column_names}
+        if missing := [name for name in self.by if name_key(name) not in names]:
+            allowed = f"The files have no such column. They have {', '.join(rows.column_names)}"
+            raise BadArgument(argument="by", value=missing[0], allowed=allowed)
+        rows = rows.select(sorted({names[name_key(name)] for name in self.by}))
+        groups: set[str] = set()
+        with suppress(pyarrow.ArrowNotImplementedError):  # nested values cannot be grouped
+            for batch in rows.to_batches():
+                values = pyarrow.Table.from_batches([batch]).group_by(rows.column_names)
+                groups.update(map(_digest, values.aggregate([])[: GROUPS_MAX + 1].to_pylist()))
+                if len(groups) > GROUPS_MAX:
+                    return ""
+            columns = [(column.name, str(column.type)) for column in rows.schema]
+            return " ".join([_digest(columns), *sorted(groups)])
+        return ""
+
+    def _sharing(self, groups: dict[str, str], found: Difference) -> set[str]:
+        """Return the other paths, also removed ones, that may have rows in these files' groups."""
+        others = {path: e.groups for path, (_, e) in found.read.items() if path not in groups}
+        if not self.by:
+            folders = set(map(_partition, groups)) - {""}
+            return {path for path in others if _partition(path) in folders}
+        if not all(groups.values()):
+            return others.keys() & found.unchanged.keys()
+        columns = next(iter(groups.values())).split()[0]
+        # A group that a file no longer has may live on in another one, without this file's rows.
+        earlier = [found.read[path][1].groups for path in groups if path in found.read]
+        wanted = {word for words in (*groups.values(), *earlier) for word in words.split()[1:]}
+        sharing = {path for path, words in others.items() if not words.startswith(columns)}
+        sharing &= found.unchanged.keys()
+        while more := [
+            path
+            for path, words in others.items()
+            if path not in sharing and not wanted.isdisjoint(words.split()[1:])
+        ]:
+            sharing.update(more)
+            present = (others[path] for path in more if path in found.unchanged)
+            wanted.update(word for words in present for word in words.split()[1:])
+        return sharing
+
+    def _report(self, found: Difference, ranges: _Ranges, removed: set[str]) -> None:
+        name = self.cutter.name
+        if shared := sorted(ranges.keys() - found.changed.keys()):
+            text = f"read again, for rows that the changed files would replace: {named(shared)}"
+            tell(f"Input {name}: {text}", logger)
+        if removed:
+            text = f"no longer in the folder, so their rows are replaced: {named(sorted(removed))}"
+            tell(f"Input {name}: {text}", logger)
+        paths, left = [*ranges, *found.unchanged], sorted(found.unchanged.keys() - ranges.keys())
+        if left and not self.by and any(len(_PARTITION.findall(path)) != 1 for path in paths):
+            text = (
+                f"{printable(left[0])} has not changed and is not read. If it has rows of a day or"
+                " another group that the changed files replace, those rows are lost. Pass by= with"
+                " the columns that the sink overwrites by, so that such files are read too."
+            )
+            self.cutter.notices.give(GroupsUnknown, "", text)
+
+    def _noting(self, plan: Plan, ranges: _Ranges, groups: dict[str, str], paths: set[str]) -> Plan:
+        """Add each file's groups to the plan, and the entries that it replaces."""
+        files = {pieces[0].file for pieces in ranges.values()}
+        olds = [i for i, entry in self.index.entries.items() if entry.path in paths or i in files]
+        olds += [self.index.moved[i] for i in olds if i in self.index.moved]
+        pieces = [
+            piece
+            for path, (*first, last) in sorted(ranges.items())
+            for piece in (*first, replace(last, groups=groups[path]))
+        ]
+        pieces[0] = replace(pieces[0], replaces=tuple(olds))
+        return replace(plan, parts=tuple(map(to_part, pieces)))
+
+
+def named(paths: Sequence[str]) -> str:
+    """Name the first of these files, and count the others."""
+    return printable(paths[0]) + (f" and {len(paths) - 1:,} more" if len(paths) > 1 else "")
+
+
+def _partition(path: str) -> str:
+    """Return the path up to its first folder such as `day=2026-12-24/`, or nothing."""
+    found = _PARTITION.search(path)
+    return path[: found.end()] if found else ""
+
+
+def _digest(value: object) -> str:
+    """Two values with one digest only make a window read more than it needs."""
+    return f"{zlib.crc32(ascii(value).encode()):08x}"
