@@ -21,14 +21,16 @@ from pyarrow import types
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
 from file_sink.layout import FILES, from_spark, join_path, published_file
 from file_sink.publishing import data_files
-from file_sink.settings import ANY, COUNTED, FAIL, WARN, other_lines
+from file_sink.settings import ADD_COLUMNS, ANY, COUNTED, FAIL, WARN, other_lines
 from file_sink.spark_types import becomes_text, has_nanoseconds, readable_column, readable_type
 from file_sink.writers import TIMESTAMP_TYPE, misread_in_orc
+from windowlog.caller import words
 from windowlog.errors import KitError, RecordNotFound, warn
 from windowlog.rows.conversion import cast_array, leaves, normalized
 from windowlog.rows.pieces import map_slices
 from windowlog.spark.casts import cast_frame
 from windowlog.spark.versions import RAISED
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from file_sink.settings import Settings
@@ -173,8 +175,7 @@ def _kinds(schema: pyarrow.Schema) -> dict[str, pyarrow.DataType]:
 
 _OTHER_TYPE = (
     "column {name} is {given} in these rows, and its values do not fit the type {published} of"
-    " the published files (to change a type, use a new folder, or pass evolve='any' if your"
-    " readers merge schemas)"
+    " the published files (to change a type, {retype})"
 )
 _OLD_IN_ORC = (
     "Spark cannot read {names} correctly. In ORC files that were written without Spark, it shifts"
@@ -198,15 +199,17 @@ _NANOSECONDS_IN_ORC = (
 )
 _ADDED = (
     "column {name} is new. Readers leave it out or fail unless they merge schemas (mergeSchema in"
-    " Spark, union_by_name in DuckDB). Pass evolve='add_columns' to accept new columns, or"
-    " evolve='fail' to refuse them"
+    " Spark, union_by_name in DuckDB). Pass {add} to accept new columns, or {fail} to refuse them"
 )
 _FOREIGN = (
     "column {name} is {given} in the new rows, but {foreign} in the files that were there before."
     " Readers take one file's types, and may round the other values or fail. Cast the column"
     " before the write, or use another folder"
 )
-_NEW = "column {name} is not in the published files (pass evolve='add_columns' to add it)"
+_NEW = "column {name} is not in the published files (pass {add} to add it)"
+_ADD = Fix("add the new columns", target={"evolve": ADD_COLUMNS})
+_ANY = Fix("write the rows as they are, for readers that merge schemas", target={"evolve": ANY})
+_FAIL = Fix("refuse new columns", target={"evolve": FAIL})
 
 
 class Conforming:
@@ -240,7 +243,7 @@ class Conforming:
         written = dict(kinds)
         if settings.format == "csv" and settings.evolve != FAIL:
             written |= {n: given[n] for n in given if n in kinds and _fits_csv(given[n], kinds[n])}
-        findings = _findings(given, written)
+        findings = self._findings(given, written)
         target = pyarrow.schema({**written, **folders})
         if settings.format == "json" and settings.evolve != FAIL:
             self._warn_of_types(given, kinds)
@@ -332,7 +335,7 @@ class Conforming:
             if settles:
                 kinds[name] = self._stored_type(name, kind)
                 if published and name not in published and self._settings.evolve == WARN:
-                    self._warn(_ADDED.format(name=name))
+                    self._warn(_ADDED.format(name=name, **self._advice()))
         return kinds
 
     def _stored_type(self, name: str, kind: pyarrow.DataType) -> pyarrow.DataType:
@@ -380,13 +383,35 @@ class Conforming:
         self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
     ) -> None:
         """JSON has each value with its name and type, so a change of type loses nothing."""
-        for name in _findings(given, kinds):
-            if name in kinds and pyarrow.null() not in leaves(given[name]):
+        for name in self._findings(given, kinds):
+            are_exact = name in kinds and all(map(types.is_decimal, (given[name], kinds[name])))
+            if name in kinds and not are_exact and pyarrow.null() not in leaves(given[name]):
                 self._warn(
                     f"column {name} was first published as {kinds[name]}, and now has another"
                     " type. The files have the exact values, but a reader that infers types from"
                     " the first files may round them or fail. Cast the column before the write"
                 )
+
+    def _findings(
+        self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+    ) -> dict[str, str]:
+        """Return the columns that differ, each with what to report if it cannot be converted."""
+        found = {}
+        for name, kind in given.items():
+            if name not in kinds:
+                found[name] = _NEW.format(name=name, **self._advice())
+            elif normalized(kind) != normalized(kinds[name]):
+                values = {"name": name, "given": kind, "published": kinds[name]}
+                found[name] = _OTHER_TYPE.format(**values, **self._advice())
+        return found
+
+    def _advice(self) -> dict[str, str]:
+        """Spell the remedies as the user would pass them."""
+        add, fail, any_type = map(words().passing, (_ADD, _FAIL, _ANY))
+        retype = f"use a new folder, or pass {any_type} if your readers merge schemas"
+        if self._settings.single_file:
+            retype = "write the whole file again"
+        return {"add": add, "fail": fail, "retype": retype}
 
     def _warn(self, text: str) -> None:
         if text not in self._warned:
@@ -394,7 +419,10 @@ class Conforming:
             warn(ReadersMayDiffer(f"Sink {self._sink}, folder {self._path}: {text}."))
 
     def _refused(self, findings: list[str]) -> FrameUnsuitable:
-        return FrameUnsuitable(sink=self._sink, path=self._path, findings="; ".join(findings))
+        error = FrameUnsuitable(sink=self._sink, path=self._path, findings="; ".join(findings))
+        if all(words().passing(_ADD) in finding for finding in findings):
+            return error.fixed_by(_ADD)
+        return error if self._settings.single_file else error.fixed_by(_ANY)
 
 
 def _fits_csv(given: pyarrow.DataType, published: pyarrow.DataType) -> bool:
@@ -410,16 +438,3 @@ def _fits_csv(given: pyarrow.DataType, published: pyarrow.DataType) -> bool:
         return is_number  # integers are cast, which checks that a float can hold them
     takes_numbers = types.is_decimal(published) or types.is_string(published)
     return bool(takes_numbers and (is_number or is_whole(given)))
-
-
-def _findings(
-    given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
-) -> dict[str, str]:
-    """Return the columns that differ, each with what to report if it cannot be converted."""
-    found = {}
-    for name, kind in given.items():
-        if name not in kinds:
-            found[name] = _NEW.format(name=name)
-        elif normalized(kind) != normalized(kinds[name]):
-            found[name] = _OTHER_TYPE.format(name=name, given=kind, published=kinds[name])
-    return found

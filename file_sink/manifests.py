@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from windowlog import codec, records
@@ -85,12 +85,25 @@ class Staged:
 class Rolled:
     """A roll-up in the working folder `folder`, which turns the files `replaced` into `files`.
 
-    Paths are relative to the published folder. The new names were not in use there.
+    Paths are relative to the published folder. The new names were not in use there. With
+    `single_file`, `folder` is a staged one, and `replaced` has the old file's fingerprint.
     """
 
     folder: str
     replaced: tuple[str, ...]
     files: tuple[StagedFile, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class WholeFile:
+    """The one file of a sink with `single_file`, its newest window, and its format and options.
+
+    The defaults mean that the sink has no file.
+    """
+
+    fingerprint: str = ""
+    window_id: int = 0
+    form: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +116,8 @@ class Manifest:
     `replaces`, the staged folder takes the place of the window's published one. A redo names that
     window in `past_window`, and its number stays in `redo` of all later manifests. A batch run that
     overwrites commits in the job's manifests, with `run`. The highest window id of such runs stays
-    in `last_run`.
+    in `last_run`. `file` stays too, until a manifest has another, and so does `by_copy`, which says
+    that a pipeline without a transform began the folder.
     """
 
     number: int
@@ -119,6 +133,8 @@ class Manifest:
     redo: int = 0
     run: RunCommit | None = None
     last_run: int = 0
+    file: WholeFile | None = None
+    by_copy: bool = False
 
     @property
     def writer(self) -> Held:
@@ -139,6 +155,10 @@ class Manifest:
     def held(self) -> Held:
         """The ledger entry of the sink that made this move."""
         return self.ledgers[self.sink]
+
+    def follower(self, sink: str) -> Manifest:
+        """Return a next move by this sink, which changes neither ledgers nor files."""
+        return Manifest(0, self.pipeline, sink, self.ledgers, columns=self.columns)
 
 
 class Manifests:
@@ -220,6 +240,9 @@ class Manifests:
             moved = replace(moved, redo=newest.redo)
         if newest is not None and newest.last_run > moved.last_run:
             moved = replace(moved, last_run=newest.last_run)
+        if newest is not None:
+            by_copy = moved.by_copy or newest.by_copy
+            moved = replace(moved, file=moved.file or newest.file, by_copy=by_copy)
         data = codec.encode(KIND, number, _to_json(moved, previous))
         if not create_exclusively(self._records, records.record_name(number), data):
             raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
@@ -296,14 +319,24 @@ def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
         body["replaces"] = True
     if manifest.past_window is not None:
         body["past_window"] = manifest.past_window
-    if manifest.redo:
-        body["redo"] = manifest.redo
     if staged.overwrite is not None:
         body["overwrite"] = {"depth": staged.overwrite.depth, "atomic": staged.overwrite.is_atomic}
     if (run := manifest.run) is not None:
         body["run"] = {"key": run.key, "number": run.number, "held": _held_to_json(run.held)}
+    return body | _lasting_to_json(manifest)
+
+
+def _lasting_to_json(manifest: Manifest) -> dict[str, Json]:
+    """Return the entries that later manifests take over."""
+    body: dict[str, Json] = {}
+    if manifest.redo:
+        body["redo"] = manifest.redo
     if manifest.last_run:
         body["last_run"] = manifest.last_run
+    if manifest.file is not None:
+        body["file"] = list(astuple(manifest.file))
+    if manifest.by_copy:
+        body["by_copy"] = True
     return body
 
 
@@ -338,6 +371,8 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
         body.get("redo", 0),
         RunCommit(run["key"], run["number"], _held(run["held"])) if run else None,
         body.get("last_run", 0),
+        WholeFile(*body["file"]) if "file" in body else None,
+        body.get("by_copy", False),
     )
 
 

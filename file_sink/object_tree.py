@@ -161,11 +161,11 @@ class BucketTree(ObjectTree, FlatTree):
 
     def create(self, path: str) -> BinaryIO:
         """Return a memory buffer. Closing it uploads the object."""
+        return cast(BinaryIO, Writing(lambda data: self.upload(path, io.BytesIO(data))))
 
-        def write(data: bytes) -> None:
-            self._ask("writing", path, lambda store, key: upload(store, key, io.BytesIO(data)))
-
-        return cast(BinaryIO, Writing(write))
+    def upload(self, path: str, file: Any) -> None:
+        """Upload a seekable stream, part by part."""
+        self._ask("writing", path, lambda store, key: upload(store, key, file))
 
     def open(self, path: str) -> BinaryIO:
         """Return a stream that fetches each piece on demand."""
@@ -185,10 +185,21 @@ class BucketTree(ObjectTree, FlatTree):
         try:
             found = self.fingerprint(target)
         except RecordNotFound:
-            self._ask("copying", source, lambda store, key: store.copy(key, self.key(target)))
-            found = self.fingerprint(target)
+            found = self._copy(source, target)
         if found.partition(":")[2] != wanted.partition(":")[2]:
             raise RecordExists(name=_name(target), where=parent_of(target))
+        self._end_move(source, target, wanted, found)
+
+    def replace(self, source: str, target: str) -> None:
+        """Like `rename`, but over any object that is there. Readers get one or the other."""
+        wanted = self.fingerprint(source)
+        self._end_move(source, target, wanted, self._copy(source, target))
+
+    def _copy(self, source: str, target: str) -> str:
+        self._ask("copying", source, lambda store, key: store.copy(key, self.key(target)))
+        return self.fingerprint(target)
+
+    def _end_move(self, source: str, target: str, wanted: str, found: str) -> None:
         if found != wanted:  # Azure may answer before it has finished.
             raise StorageFailed(where=target, reason="its copy is unfinished", remedy="Run again.")
         with suppress(RecordNotFound):

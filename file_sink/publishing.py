@@ -25,7 +25,7 @@ from file_sink.layout import (
     newest_published,
     published_file,
 )
-from file_sink.manifests import Manifest, Staged
+from file_sink.manifests import Manifest
 from file_sink.object_tree import BucketTree
 from file_sink.settings import LINES, row_counter
 from file_sink.tree import ExchangingTree, walk
@@ -675,10 +675,8 @@ class Committing:
 
     def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
         """Record a roll-up and switch to it. Return False if another driver was faster."""
-        moved = replace(newest, number=0, sink=self._sink, staged=Staged(), rolled=rolled)
-        moved = replace(moved, replaces=False, past_window=None, run=None)
         try:
-            self._manifests.move(newest, moved)
+            self._manifests.move(newest, replace(newest.follower(self._sink), rolled=rolled))
         except Fenced:
             return False
         self._publish(newest.held.window_id)

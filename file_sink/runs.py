@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from uuid import uuid4
 
 from file_sink import layout, rollup_files
+from file_sink.clearing import delete_empty_partitions, delete_files, own_files
 from file_sink.columns import Conforming, FolderColumns, find_columns
 from file_sink.errors import (
     FolderNotReplaced,
@@ -25,6 +26,7 @@ from file_sink.layout import Places
 from file_sink.manifests import Manifest, Manifests, Overwrite, RunCommit, Staged
 from file_sink.object_tree import BucketTree
 from file_sink.overwriting import (
+    SUCCESS,
     Exchanging,
     Overwriting,
     contents_of,
@@ -46,7 +48,7 @@ from file_sink.publishing import (
     warn_of_hidden_files,
 )
 from file_sink.rollup import Rolling
-from file_sink.settings import FAIL, row_counter, schema_findings
+from file_sink.settings import FAIL, WARN, row_counter, schema_findings, schema_fixes
 from file_sink.staging import Staging
 from file_sink.tree import ExchangingTree, walk
 from windowlog.caller import words
@@ -60,8 +62,11 @@ from windowlog.errors import (
     warn,
 )
 from windowlog.findings import Findings
+from windowlog.rows.conversion import lacks_type, normalized
+from windowlog.rows.declared import without_declarations
 from windowlog.spark.sessions import session_setting
-from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetState
+from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
@@ -107,7 +112,7 @@ class SinkRun:
         self._identity = identity
         self._context = context
         self._reads = reads
-        refuse_file(tree, places, context.sink)
+        self._check_path()
         if context.spark is not None:  # Before a ledger records the mode.
             self._refuse_dynamic(context.spark)
         self._manifests = Manifests(tree.records(places.staging), self._fenced)
@@ -148,19 +153,76 @@ class SinkRun:
     def target(self) -> TargetState:
         """Implement `Sink.target`."""
         newest, context = self._newest(), self._context
-        ledgers = newest.ledgers if newest is not None else {}
-        others = {
-            name: held.window_id
-            for name, held in sorted(ledgers.items())
-            if name != context.sink and held.log_id == context.log_id
-        }
         exists = self._tree.kind(self._places.path) == "folder"
         # A bucket has no empty folders.
         exists |= newest is not None and isinstance(self._tree, BucketTree)
         is_new = exists and newest is None and context.batch_run is None
         is_new &= not self._settings.overwrites  # An overwrite cannot duplicate rows.
         rows = foreign_rows(self._tree, self._places, self._settings) if is_new else None
-        return TargetState(exists, tuple(others), tuple(others.values()), rows=rows)
+        return replace(self._other_sinks(newest), exists=exists, rows=rows)
+
+    def _other_sinks(self, newest: Manifest | None) -> TargetState:
+        ledgers, context = {} if newest is None else newest.ledgers, self._context
+        others = {
+            name: held.window_id
+            for name, held in sorted(ledgers.items())
+            if name != context.sink and held.log_id == context.log_id
+        }
+        return TargetState(True, tuple(others), tuple(others.values()))
+
+    def target_columns(self) -> TargetColumns:
+        """Implement `Sink.target_columns`."""
+        import pyarrow
+
+        newest, settings = self._newest(), self._settings
+        found = self._find_columns({} if newest is None else newest.columns, pyarrow.schema([]))
+        schema = found.schema or (None if settings.replaces_all else found.foreign)
+        types = {f.name: normalized(f.type) for f in schema or () if not lacks_type(f.type)}
+        by_copy = self._context.is_copy and (newest is None or newest.by_copy)
+        adds = by_copy if settings.evolve == WARN else settings.evolve != FAIL
+        is_free = settings.replaces_all or settings.format in ("csv", "json")
+        return TargetColumns(types, follows=adds and is_free, adds=adds)
+
+    def clearing(self) -> Proposed:
+        """Implement `Sink.clearing`, for a caller that does not keep the rows."""
+        newest, lines = None, []
+        try:
+            newest = self._newest()
+        except ManifestDamaged:
+            lines.append(f"delete the damaged ledger in {self._places.staging}")
+        lines += self._deletions(newest)
+        return lines, self._clear if lines or newest else None
+
+    def _deletions(self, newest: Manifest | None) -> list[str]:
+        path = self._places.path
+        names = set(own_files(self._tree, path, self._settings, self._context.sink)) - {SUCCESS}
+        count = "1 data file" if len(names) == 1 else f"{len(names):,} data files"
+        return [f"delete {count} in the folder {path}"] if names else []
+
+    def _clear(self) -> None:
+        """Drop all unpublished work first, or a later start would still carry it out."""
+        self.abandon()
+        places, newest = self._places, None
+        try:
+            newest = self._newest()
+        except ManifestDamaged:
+            self._tree.remove(places.staging)
+            self._manifests.close()  # It is opened again, without what it has cached.
+        if newest is not None:
+            moved = replace(newest.follower(newest.sink), columns={}, by_copy=self._context.is_copy)
+            self._manifests.published(self._manifests.move(newest, moved).number)
+        if self._has_overwritten:
+            self._overwriting.sweep()  # It returns other programs' files to their place.
+        redos = replace(places, is_redo=True).staging
+        for folder in (places.staged(), places.spark(), places.rolled(), redos):
+            self._tree.remove(folder)
+        self._delete_published(newest)
+        self._columns = self._prepared = None
+
+    def _delete_published(self, newest: Manifest | None) -> None:
+        tree, path = self._tree, self._places.path
+        delete_files(tree, path, own_files(tree, path, self._settings, self._context.sink))
+        delete_empty_partitions(tree, path, self._settings)
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Compare the ledger with `before`, then create a manifest without rows."""
@@ -172,13 +234,17 @@ class SinkRun:
         if newest is not None and newest.run is not None:
             self.committed(newest.held.window_id)  # See OverwritingRun.
         self._check_adoption(newest, held, after)
-        same = newest is not None and newest.held.identity.mode == after.identity.mode
         self._columns = None
+        self._move_by_adoption(newest, after)
+
+    def _move_by_adoption(self, newest: Manifest | None, after: Held) -> None:
+        same = newest is not None and newest.held.identity.mode == after.identity.mode
         self._move(newest, after, Staged(), newest.columns if newest and same else {})
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
         layout, sink = self._settings.layout, self._context.sink
-        if held is None or held.identity != after.identity:
+        # A pipeline that starts over adopts its new log first, and clears the folder afterwards.
+        if held is None or (held.identity != after.identity and held.log_id == after.log_id):
             refuse_mixed(self._tree, self._places, self._settings, sink)
         # A stream adopts each batch that it does not write, and must not list the folder each time.
         goes_on = held and held.run_id == after.run_id and held.window_id < after.window_id
@@ -224,9 +290,13 @@ class SinkRun:
         if findings:
             raise FrameUnsuitable(
                 sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
-            )
+            ).fixed_by(*schema_fixes(self._settings, schema))
+        self._check_path()
+        if not self._settings.single_file:
+            refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+
+    def _check_path(self) -> None:
         refuse_file(self._tree, self._places, self._context.sink)
-        refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
 
     def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
         """Implement `Sink.preflight`."""
@@ -236,10 +306,12 @@ class SinkRun:
                 refuse_published(*about, self._settings.layout, sink, window.id - 1)
         findings.add("unchecked", "The format's writer and the renames need a write to try.")
         check_logs(*about, self._settings, sink)
-        if rows is None:
-            return
-        self._check_schema(rows.schema)
-        warn_of_hidden_files(*about, self._settings, sink)
+        if rows is not None:
+            self._check_schema(rows.schema)
+            warn_of_hidden_files(*about, self._settings, sink)
+            self._try_rows(rows)
+
+    def _try_rows(self, rows: pyarrow.Table) -> None:
         columns = self._columns_to_keep(rows.schema)
         with self._conforming.converted(rows, rows.schema, columns.schema):
             pass
@@ -264,7 +336,11 @@ class SinkRun:
         """Return the staged files, and the folder's columns once these are published."""
         import pyarrow
 
-        schema = frame.schema if isinstance(frame, pyarrow.Table) else self._prepared
+        schema = self._prepared
+        if isinstance(frame, pyarrow.Table):
+            # Parquet would store a source's key, and a later copy of the files would enforce it.
+            schema = without_declarations(frame.schema)
+            frame = pyarrow.table(frame.columns, schema=schema) if schema else frame
         assert schema is not None, "prepare() comes first"
         before = self._columns_to_keep(schema)
         with self._conforming.converted(frame, schema, before.schema) as (rows, after):
@@ -291,11 +367,13 @@ class SinkRun:
         """Return what a frame must fit. An overwrite of all rows brings its own columns."""
         is_free = self._settings.replaces_all and self._settings.evolve != FAIL
         if self._columns is None:
-            path, recorded = self._places.path, self._recorded_columns()
-            self._columns = find_columns(self._tree, path, self._settings, recorded, schema)
+            self._columns = self._find_columns(self._recorded_columns(), schema)
             if not self._settings.replaces_all:
                 self._conforming.compare(schema, self._columns.foreign)
         return FolderColumns(None, self._columns.options) if is_free else self._columns
+
+    def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
+        return find_columns(self._tree, self._places.path, self._settings, recorded, schema)
 
     def _as_overwrite(self, window: Window, staged: Staged) -> Staged:
         """Say what the files replace, and how."""
@@ -322,9 +400,13 @@ class SinkRun:
         if had_no_input or (mode.by and self._context.batch_run is None):
             return False
         if not mode.allow_empty:
-            effect = "write nothing" if mode.by else "empty the folder"
-            remedy = f"Check the source. To {effect} in this case, pass allow_empty=True."
-            raise self._not_replaced("the frame has no rows", remedy)
+            target = "file" if self._settings.single_file else "folder"
+            fix = Fix(
+                "write nothing" if mode.by else f"empty the {target}", {}, {"allow_empty": True}
+            )
+            remedy = f"Check the source. To {fix.why} in this case, pass {words().passing(fix)}."
+            reason = f"the {'source' if self._context.is_copy else 'frame'} has no rows"
+            raise self._not_replaced(reason, remedy).fixed_by(fix)
         return not mode.by
 
     def _warn_of_kept_files(self, staged: Staged) -> None:
@@ -413,6 +495,9 @@ class SinkRun:
             self._staging.drop(self._staged[1])
             self._staged = None
 
+    def idle(self) -> None:
+        """Do nothing, since `committed` has published everything."""
+
     def committed(self, window_id: int) -> None:
         """Publish every move up to this window, in order; then join files, if it is time."""
         self._usable()
@@ -489,18 +574,16 @@ class SinkRun:
         *,
         replaces: bool = False,
     ) -> None:
-        ledgers = dict(newest.ledgers) if newest is not None else {}
-        ledgers[self._context.sink] = after
-        moved = Manifest(
-            0,
-            self._context.pipeline,
-            self._context.sink,
-            ledgers,
-            staged,
-            columns=columns,
-            replaces=replaces,
-        )
+        moved = replace(self._manifest(newest, after, columns), staged=staged, replaces=replaces)
         self._manifests.move_past_roll_ups(newest, moved)
+
+    def _manifest(self, newest: Manifest | None, after: Held, columns: Json) -> Manifest:
+        context = self._context
+        ledgers = {**({} if newest is None else newest.ledgers), context.sink: after}
+        by_copy = newest is None and context.is_copy
+        return Manifest(
+            0, context.pipeline, context.sink, ledgers, columns=columns, by_copy=by_copy
+        )
 
     def _resolve(self, window: Window, before: int, error: Exception) -> None:
         """Find out whether a failed commit took effect, and return only if it did.

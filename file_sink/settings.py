@@ -18,6 +18,7 @@ from windowlog.access.urls import naming_argument, refuse_bare_address, refuse_u
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
 from windowlog.wiring import SinkIdentity
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
@@ -53,6 +54,14 @@ _RESERVED_OPTIONS = {
     "partitionoverwritemode": "Use FileSink's mode=overwrite(by=…) for 'dynamic', or overwrite()",
 }
 _APPEND = WriteMode()
+# What the name of a single file says.
+_FORMAT_OF = {
+    "parquet": "parquet",
+    "txt": "text",
+    **dict.fromkeys(("csv", "tsv"), "csv"),
+    **dict.fromkeys(("json", "jsonl", "ndjson"), "json"),
+}
+_CODEC_OF = {"gz": "gzip", "bz2": "bzip2"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +79,7 @@ class Settings:
     rollup: int | None = None
     evolve: str = WARN
     mode: WriteMode = _APPEND
+    single_file: bool = False
 
     @property
     def overwrites(self) -> bool:
@@ -104,6 +114,10 @@ class Settings:
         name = path.rstrip("/").rpartition("/")[2]
         by = f" by {', '.join(self.partition_by)}" if self.partition_by else ""
         mode = f", {self.mode.describe()}" if self.overwrites else ""
+        if self.single_file:
+            how = [f"{option}={value}" for option, value in sorted(self.options.items())]
+            how += [self.compression] if self.compression and self.format in LINES else []
+            return SinkIdentity(f"file {name}", " ".join([self.format, *how]) + mode)
         return SinkIdentity(f"folder {name}", f"{self.format} {self.layout}{by}{mode}")
 
 
@@ -126,6 +140,7 @@ def checked_settings(**given: Any) -> Settings:
         allowed = "Pass a whole number of windows (2 or more), or None to turn roll-ups off"
         raise BadArgument(argument="rollup", value=rollup, allowed=allowed)
     evolve = given.get("evolve", WARN)
+    evolve = ADD_COLUMNS if evolve == "widen" else evolve  # as the other sinks call it
     if evolve not in (WARN, FAIL, ADD_COLUMNS, ANY):
         allowed = f"Pass {WARN!r}, {FAIL!r}, {ADD_COLUMNS!r} or {ANY!r}"
         raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
@@ -149,6 +164,33 @@ def checked_settings(**given: Any) -> Settings:
     if settings.overwrites:
         _check_overwrite(settings)
     return settings
+
+
+def single_file_settings(path: str, **given: Any) -> Settings:
+    """Like `checked_settings`, for one file whose name gives the defaults."""
+    for argument in ("layout", "partition_by", "max_records_per_file", "rollup"):
+        if given[argument]:
+            allowed = f"The target is one file. Remove {argument}, or write a folder"
+            raise BadArgument(argument=argument, value=given[argument], allowed=allowed)
+    if by := given["mode"].by:
+        allowed = "One file has no partitions to replace. Replace it whole, or write a folder"
+        raise BadArgument(argument="by", value=list(by), allowed=allowed)
+    if given["evolve"] == ANY:
+        allowed = "One file has one type for each column. Remove it, or write a folder"
+        raise BadArgument(argument="evolve", value=ANY, allowed=allowed)
+    _, *endings = path.rpartition("/")[2].lower().split(".")
+    codec = _CODEC_OF[endings.pop()] if endings and endings[-1] in _CODEC_OF else None
+    ending = endings[-1] if endings else ""
+    file_format = given["format"] or _FORMAT_OF.get(ending)
+    if file_format in (None, "orc", "avro") or (codec and file_format == "parquet"):
+        allowed = "One file can be .csv, .tsv, .jsonl, .txt or .parquet. Choose one, or a folder"
+        raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
+    settings = checked_settings(**given | {"format": file_format, "layout": FILES})
+    if settings.format == "csv":
+        settings = settings.with_defaults(
+            {"header": "true", "sep": "\t" if ending == "tsv" else ","}
+        )
+    return replace(settings, compression=settings.compression or codec, single_file=True)
 
 
 def _check_overwrite(settings: Settings) -> None:
@@ -291,6 +333,14 @@ def _lines_in(stream: BinaryIO) -> int:
 def schema_findings(settings: Settings, schema: pyarrow.Schema) -> list[str]:
     """Return every reason why rows of this schema cannot be written."""
     return [*_name_findings(settings, schema.names), *_type_findings(settings, schema)]
+
+
+def schema_fixes(settings: Settings, schema: pyarrow.Schema) -> Iterator[Fix]:
+    """Yield the arguments with which a folder would take a schema that it has refused."""
+    if not schema_findings(replace(settings, layout=FILES), schema):
+        yield Fix("leave out the folders of windows", target={"layout": FILES})
+    if not (settings.single_file or schema_findings(replace(settings, format="json"), schema)):
+        yield Fix("write JSON, which keeps any columns", target={"format": "json"})
 
 
 def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:

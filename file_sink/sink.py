@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from functools import partial
 from os import PathLike, fspath
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary
@@ -22,12 +24,22 @@ from file_sink.publishing import (
 )
 from file_sink.rollup_files import check_rollup
 from file_sink.runs import RedoRun, SinkRun, despite_driver
-from file_sink.settings import checked_settings, tree_of
-from file_sink.tree import ExchangingTree
+from file_sink.settings import checked_settings, single_file_settings, tree_of
+from file_sink.single_file import SingleFileRun
+from file_sink.tree import ExchangingTree, LocalTree
 from windowlog import records
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
-from windowlog.contracts import RedoesRuns, ReplacesWindows, RollsUp, Sink, SinkContext
+from windowlog.contracts import (
+    KnowsColumns,
+    RedoesRuns,
+    ReplacesWindows,
+    RollsUp,
+    RollUp,
+    Sink,
+    SinkContext,
+    StartsOver,
+)
 from windowlog.errors import (
     BadArgument,
     SinkUsedAlone,
@@ -35,7 +47,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
-from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetState
+from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
     import pyarrow
@@ -92,7 +104,7 @@ def check_not_shared(sink: object) -> None:
 
 
 @known_arguments
-class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
+class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsOver):
     """Writes each window as files into a folder that any reader can read at any time.
 
     In a pipeline with one sink, each window is published exactly once, whatever the input and the
@@ -103,7 +115,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
         path: A local folder, a folder that the driver and all executors have mounted, a folder in
             a bucket (`s3://`, `s3a://`, `gs://`, `abfss://`), or an HDFS path as Spark sees it,
             such as `hdfs://namenode:8020/out`.
-        format: "parquet" (default), "orc", "csv", "json", "text" (also "lines") or "avro".
+        format: "parquet" (default for a folder), "orc", "csv", "json", "text" (also "lines") or
+            "avro".
         layout: "windows" publishes each window as a folder such as `window_id=00000042`, which is
             atomic outside buckets. With "files", windows share folders and files appear one by
             one. Default: "windows" for appends. Overwrites have the layout "files".
@@ -131,6 +144,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
         allow_empty: For "overwrite", whether a frame without rows is accepted.
         storage_options: The endpoint, credentials and other settings of a bucket; see
             docs/cloud.md. Default: those in the cloud's usual variables and files.
+        single_file: Whether `path` is one file, locally or in a bucket, which the driver writes.
+            Its name gives the format, and CSV gets a header. Default: False.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -157,7 +172,7 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
     def __init__(
         self,
         path: str | PathLike[str],
-        format: str = "parquet",  # noqa: A002 (as Spark calls it)
+        format: str | None = None,  # noqa: A002 (as Spark calls it)
         layout: str | None = None,
         partition_by: Sequence[str] = (),
         sort_by: Sequence[str] = (),
@@ -173,14 +188,19 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
         by: str | Sequence[str] = (),
         allow_empty: bool | None = None,
         storage_options: Mapping[str, object] | None = None,
+        single_file: bool = False,
     ) -> None:
         check_supported(mode, "FileSink", ("append", "overwrite"))
         self._path, self._tree = tree_of(path, storage, storage_options, BucketTree)
         if isinstance(self._tree, BucketTree) and not self._tree.key(self._path):
             allowed = "Pass a folder in the bucket, because the staging folder lies next to it"
             raise BadArgument(argument="path", value=self._path, allowed=allowed)
-        self._settings = checked_settings(
-            format=format,
+        if single_file and not isinstance(self._tree, LocalTree | BucketTree):
+            allowed = "One file can only be local or in a bucket. Write a folder"
+            raise BadArgument(argument="path", value=self._path, allowed=allowed)
+        check = partial(single_file_settings, self._path) if single_file else checked_settings
+        self._settings = check(
+            format="parquet" if format is None and not single_file else format,
             layout=layout,
             partition_by=partition_by,
             sort_by=sort_by,
@@ -193,6 +213,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
             mode=checked_mode(mode, by=by, allow_empty=allow_empty),
         )
         check_rollup(self._settings, self._tree)
+        if single_file:
+            self.keeps_runs = False
         self._reads = OwnReads(fspath(path))
 
     def __repr__(self) -> str:
@@ -214,6 +236,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
         places = self._places()
         name = layout.file_name(1, 0, 0, f".{self._settings.format}")
         attempt = records.staged_name(1, "0", "0" * 32)
+        if self._settings.single_file:
+            return places.path, layout.join_path(places.staged(attempt), name)
         return (
             places.published(self._settings.layout, 1, name),
             layout.join_path(places.staged(attempt), name),
@@ -234,11 +258,13 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
             allowed = "write_once keeps the files of each run apart. Remove rollup="
             raise BadArgument(argument="rollup", value=self._settings.rollup, allowed=allowed)
         places = self._places(context.batch_run)
-        if places.is_hidden and self._tree.kind(Places(places.path).staging) is not None:
+        is_single = self._settings.single_file
+        if places.is_hidden and not is_single and self._tree.kind(Places(places.path).staging):
             self._may_hide = False  # An earlier version has created it.
             places = self._places(context.batch_run)
         batch = OverwritingRun if self._settings.overwrites else BatchRun
         kind = batch if context.batch_run else RedoRun if context.redo else SinkRun
+        kind = SingleFileRun if is_single else kind
         self._run = kind(self._tree, places, self._settings, self.identity(), context, self._reads)
         remember_open(self, places, context)
 
@@ -249,18 +275,29 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
     def place(self) -> SinkPlace:
         """Return the full paths of the published and the staging folder."""
         places = self._places()
-        return SinkPlace(f"folder {places.path}", f"the folder {places.staging}")
+        kind = "file" if self._settings.single_file else "folder"
+        return SinkPlace(f"{kind} {places.path}", f"the folder {places.staging}")
 
     def free_from(self) -> int:
         """Return the window after the newest published one. An overwrite can repeat any."""
         if self._settings.overwrites:
             return 1
+        if isinstance(self._run, SingleFileRun):
+            return self._run.free_from()
         places = self._places()
         return newest_window(self._tree, places, self._settings.layout) + 1
 
     def target(self) -> TargetState:
         """Return whether the folder exists, and which other sinks of this log wrote to it."""
         return self._opened().target()
+
+    def target_columns(self, table: str | None) -> TargetColumns:
+        """Return the types of the published files, and whether they may change."""
+        return self._opened().target_columns()
+
+    def clearing(self, *, keeps_rows: bool) -> RollUp:
+        """Propose deleting the files that the sink has written. All others stay."""
+        return ([], None) if keeps_rows else self._opened().clearing()
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Move the ledger. Raises FolderTaken if later windows or another sink use the folder."""
@@ -280,6 +317,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
 
     def cannot_redo(self) -> str | None:
         """Require an overwrite, or a folder for each window that can be exchanged."""
+        if self._settings.single_file:
+            return "it writes one file"
         if self._settings.overwrites:
             return None
         if self._settings.layout != layout.WINDOWS:
@@ -329,6 +368,11 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
         """Publish held windows up to this one, in order, then delete what is no longer needed."""
         self._opened().committed(window_id)
 
+    def idle(self) -> None:
+        """Publish the windows of a backlog that a single file still lacks."""
+        if self._run is not None:
+            self._run.idle()
+
     def roll_up(self) -> tuple[Sequence[str], Callable[[], None] | None]:
         """Plan a roll-up. Return its description and a function that runs it, if there is work.
 
@@ -341,15 +385,16 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp):
     def close(self) -> None:
         """Remove what was staged and not held; release the file system."""
         forget_open(self)
-        if self._run is not None:
-            self._run.close()
-            self._run = None
-        self._tree.close()
+        run, self._run = self._run, None
+        with closing(self._tree):
+            if run is not None:
+                run.close()
 
     def _places(self, batch_run: str | None = None) -> Places:
-        """If the path is a partition, readers of its table must not see the staging folder."""
+        """Readers of the folder around a partition or a file must not see the staging folder."""
         path = self._tree.place(self._path)
-        return Places(path, batch_run, is_hidden=self._may_hide and "=" in path.rpartition("/")[2])
+        is_partition = self._may_hide and "=" in path.rpartition("/")[2]
+        return Places(path, batch_run, is_hidden=is_partition or self._settings.single_file)
 
     def _unshared(self) -> SinkRun:
         run = self._opened()

@@ -185,15 +185,19 @@ class Staging:
         number = window_id if self.number is None else self.number
         return records.staged_name(number, self._run_id, uuid4().hex)
 
+    def new_folder(self, window_id: int) -> str:
+        """Create an empty staged folder, and return its name."""
+        name = self._new_name(window_id)
+        self._tree.make(self._places.staged(name))
+        return name
+
     def as_replacement(self, staged: Staged, window_id: int, suffix: str = "") -> Staged:
         """Give the files names that the window never had, and create a folder if there are none.
 
         A reader that has listed the old files then fails instead of mixing old and new rows.
         """
-        name = staged.folder or self._new_name(window_id)
+        name = staged.folder or self.new_folder(window_id)
         folder, files = self._places.staged(name), []
-        if not staged.folder:
-            self._tree.make(folder)
         for file in staged.files:
             below, _, base = file.name.rpartition("/")
             stem, dot, ending = base.partition(".")

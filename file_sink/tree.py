@@ -371,6 +371,14 @@ class LocalTree:
                     " one mount, then start again.",
                 ) from error
 
+    def replace(self, source: str, target: str) -> None:
+        """Rename a file atomically, over any that is there."""
+        with self._explaining(source, f"renaming it to {target}"):
+            try:
+                os.replace(source, target)
+            except FileNotFoundError:
+                raise self._missing(source) from None
+
     def sync(self, path: str) -> None:
         """Call fsync on a file or folder."""
         with self._explaining(path, "syncing it"):

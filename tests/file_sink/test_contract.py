@@ -10,12 +10,18 @@ import pytest
 
 from file_sink import FileSink
 from tests.file_sink.readers import rows_by_pyarrow
-from windowed.testing import RedoesRunsContract, ReplacesWindowsContract, RollsUpContract
+from windowed.testing import (
+    KnowsColumnsContract,
+    RedoesRunsContract,
+    ReplacesWindowsContract,
+    RollsUpContract,
+    StartsOverContract,
+)
 from windowed.testing.sink_contract import SinkContract, SparkSinkContract
 from windowlog.contracts import Sink
 
 
-class Windows(SinkContract):
+class Windows(SinkContract, StartsOverContract):
     """Parquet, a folder for each window."""
 
     @pytest.fixture
@@ -36,7 +42,7 @@ class TestWindows(Windows, RedoesRunsContract, ReplacesWindowsContract, RollsUpC
     """The contract, in layout `windows`."""
 
 
-class TestFiles(Windows, RollsUpContract):
+class TestFiles(Windows, KnowsColumnsContract, RollsUpContract):
     """The contract, in layout `files`."""
 
     def sink(self, place: Any) -> Sink:

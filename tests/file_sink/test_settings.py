@@ -22,7 +22,7 @@ from windowlog.records import staged_name, staged_window
     ("argument", "value"),
     [
         ("format", "xlsx"),
-        ("format", None),
+        ("format", ""),
         ("layout", "folders"),
         ("partition_by", 7),
         ("partition_by", [""]),

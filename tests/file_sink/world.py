@@ -78,6 +78,10 @@ class WatchedTree(LocalTree):
         """Route the step through `moment`."""
         self._moment(f"rename {source}", lambda: LocalTree.rename(self, source, target))
 
+    def replace(self, source: str, target: str) -> None:
+        """Route the step through `moment`."""
+        self._moment(f"replace {target}", lambda: LocalTree.replace(self, source, target))
+
     def sync(self, path: str) -> None:
         """Route the step through `moment`."""
         self._moment(f"sync {path}", lambda: LocalTree.sync(self, path))

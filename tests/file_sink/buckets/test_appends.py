@@ -13,7 +13,7 @@ from tests.file_sink.test_crashes import each
 from tests.file_sink.variants import quick_tests, variants
 from tests.file_sink.world import LAYOUTS, SCHEMA
 from windowed import Pipeline, write_once
-from windowed.testing import RowsInput, SinkContract
+from windowed.testing import RowsInput, SinkContract, StartsOverContract
 from windowed.testing.faults import Crash, Fuse
 from windowed.testing.sink_story import frame
 from windowlog import WindowLog
@@ -23,7 +23,7 @@ from windowlog.storage import MemoryStorage
 ROWS = [("a", 1), ("b", 2), ("c", 3)]
 
 
-class TestWindows(SinkContract):
+class TestWindows(SinkContract, StartsOverContract):
     @pytest.fixture
     def place(self, tmp_path, on_s3):
         return OnS3(tmp_path, on_s3)

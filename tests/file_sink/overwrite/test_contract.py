@@ -5,7 +5,7 @@ import pytest
 from file_sink import overwrite
 from tests.file_sink.outputs import Local, OnHdfs, OnS3
 from tests.file_sink.variants import quick_tests
-from windowed.testing import RedoesRunsContract, SinkContract
+from windowed.testing import RedoesRunsContract, SinkContract, StartsOverContract
 
 ON_SERVERS = quick_tests("test_a_held_window_is_there_for_everybody")
 
@@ -24,7 +24,7 @@ class TestWhole(SinkContract):
         return place.rows()
 
 
-class TestPartitions(TestWhole, RedoesRunsContract):
+class TestPartitions(TestWhole, RedoesRunsContract, StartsOverContract):
     overwrites = False
 
 
