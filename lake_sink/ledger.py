@@ -16,6 +16,8 @@ FORMAT = 1
 KEY = re.compile(r"windowed/[^/]+/[^/]+")
 # In the summary of an Iceberg snapshot with an entry, this names the one with the window's rows.
 ROWS_IN = "windowed.rows-in"
+# The property of a table that a pipeline without a transform has created.
+BY_COPY = "windowed.created-by-copy"
 # A Delta table has the entries' files in this folder.
 FOLDER = "_windowed"
 # A file's number is its version times this, plus a count of the earlier attempts at that version.

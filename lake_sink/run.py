@@ -13,8 +13,10 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeVar
+from uuid import uuid4
 
 import pyarrow
 
@@ -28,23 +30,27 @@ from lake_sink.rows.columns import (
     evolved,
     find_field,
     frame_findings,
+    retyped,
     type_remarks,
 )
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_in_tasks
 from windowlog.caller import words
-from windowlog.contracts import SinkContext
+from windowlog.contracts import RollUp, SinkContext
 from windowlog.errors import (
     CommitUnknown,
     Fenced,
     KitError,
     KitWarning,
     NotHeld,
+    tell,
 )
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
+from windowlog.rows.conversion import normalized
 from windowlog.spark.batches import collected
-from windowlog.wiring import Held, SinkIdentity
+from windowlog.wiring import Held, SinkIdentity, TargetColumns
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -62,6 +68,7 @@ _FIT_COLUMNS = (
     "Select, rename or cast the columns {words.in_transform}, or alter the table. The sink adds"
     ' new columns itself with evolve="add_columns".'
 )
+_ADD = Fix("add the new columns", target={"evolve": "add_columns"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +76,7 @@ class Options:
     """The arguments that both sinks have, besides the mode."""
 
     load: str
-    evolve: str
+    evolve: str | None
     compact_every: int | None
     patience_s: float
 
@@ -101,6 +108,8 @@ class Run:
         self._is_loaded = False
         self._schema: pyarrow.Schema | None = None
         self._layout: object = None
+        # The columns that the table gets together with the rows of the next overwrite.
+        self._next_columns: pyarrow.Schema | None = None
         self._staged: Change | None = None
         self._unsent: Sequence[Any] = ()
 
@@ -187,13 +196,81 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._create(columns))
             self.load()
-        if self._evolved(stored) != table.columns:
+        if self.patiently(lambda: self._renewed(stored)):
+            self._is_loaded = False
+            self.patiently(lambda: self._renew(stored))
+            self.load()
+        self._next_columns, before = self._retyped(stored), table.columns
+        if self._next_columns is None and self._evolved(stored) != before:
             self._refuse_unfit(schema, self._evolved(stored))
             self._is_loaded = False
             self.patiently(lambda: self._alter(stored))
             self.load()
-        self._refuse_unfit(schema, table.columns)
+            self._tell_of_columns(before, table.columns)
+        self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
+
+    def target_columns(self) -> TargetColumns:
+        """Implement `Sink.target_columns`."""
+        columns = self.loaded().columns
+        fields = () if columns is None or self.patiently(self._is_unbound) else columns
+        types = {field.name: normalized(field.type) for field in fields}
+        return TargetColumns(types, follows=self._retypes, adds=self._evolve != "fail")
+
+    @property
+    def _is_copys(self) -> bool:
+        """Whether the table's columns are only those of a copy's source, and so may follow it."""
+        table = self.table
+        return table.by_copy and table.context.is_copy and self._options.evolve != "fail"
+
+    @property
+    def _evolve(self) -> str:
+        return self._options.evolve or (self.table.widest_evolve if self._is_copys else "fail")
+
+    @property
+    def _retypes(self) -> bool:
+        return self._is_copys and self._mode.name == "overwrite" and not self._mode.by
+
+    def _is_unbound(self) -> bool:
+        """Tell whether a copy is at its beginning, with an empty table that it has created."""
+        held = self.table.held
+        return self._is_copys and bool(held and not held.positions) and not self.table.has_rows()
+
+    def _renewed(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
+        """Return the columns of a new table, if an unbound one has others and can get these."""
+        table = self.table
+        if not self._is_copys or table.columns is None or any(frame_findings(frame, None)):
+            return None
+        with suppress(TypeError):  # `_refuse_unfit` names the column
+            columns = table.mode.new_columns(frame, table.smallest_integer_bits)
+            if columns != table.columns and self._is_unbound() and table.can_retype(columns):
+                return columns
+        return None
+
+    def _renew(self, frame: pyarrow.Schema) -> None:
+        """The commit is conditional on the version that had no rows."""
+        self.table.load()
+        if (columns := self._renewed(frame)) and (held := self.table.held):
+            self.table.commit(held, Change(replaces_all=True, columns=columns))
+
+    def _retyped(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
+        """Return the columns for a full load, if it needs types that `alter` cannot give."""
+        table = self.table
+        if not self._retypes or table.columns is None:
+            return None
+        columns = retyped(table.columns, frame, table.smallest_integer_bits)
+        return columns if columns != self._evolved(frame) and table.can_retype(columns) else None
+
+    def _tell_of_columns(self, before: pyarrow.Schema, after: pyarrow.Schema) -> None:
+        changes = [
+            f"{field.name} is now {field.type}"
+            if field.name in before.names
+            else f"{field.name} is new"
+            for field in after
+            if field.name not in before.names or field != before.field(field.name)
+        ]
+        if changes and self._is_copys:
+            tell(f"{self._where} follows its source: column {', '.join(changes)}.", logger)
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
@@ -209,7 +286,8 @@ class Run:
         """Raise what `prepare` and `stage` would, and change nothing."""
         table, schema = self.table, self._load_for(rows.schema)
         stored = table.mode.stored(schema)
-        self._refuse_unfit(schema, columns := self._evolved(stored))
+        columns = self.patiently(lambda: self._renewed(stored)) or self._retyped(stored)
+        self._refuse_unfit(schema, columns := columns or self._evolved(stored))
         if columns is None:
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
         with self._naming(window):
@@ -222,7 +300,7 @@ class Run:
             self._as_overwrite(window, Change(row_count=len(rows)))
 
     def _evolved(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
-        columns, evolve = self.table.columns, self._options.evolve
+        columns, evolve = self.table.columns, self._evolve
         if columns is None or evolve == "fail":
             return columns
         return evolved(columns, frame, widen=evolve == "widen")
@@ -255,9 +333,10 @@ class Run:
         ]
         if findings:
             reason = "; ".join([*findings, *type_remarks(stored, columns)])
+            lacks = columns is not None and any(not find_field(columns, n) for n in stored.names)
             raise TableUnsuitable(
                 table=self._where, reason=reason, remedy=_FIT_COLUMNS.format(words=words())
-            )
+            ).fixed_by(*([_ADD] if lacks and self._evolve == "fail" else []))
 
     # ------------------------------------------------------------------------
     # Staging
@@ -281,10 +360,10 @@ class Run:
             return self._derived.staged(collected(frame), table.context.sink)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):
             return table.staged(frame, self._schema)
-        write = None if table.mode.merges else self.patiently(table.file_writer)
-        if write is None:
+        waits = table.mode.merges or self._next_columns
+        if (write := None if waits else self.patiently(table.file_writer)) is None:
             rows = collected(frame)
-            checked = table.mode.collected(rows, columns)
+            checked = table.mode.collected(rows, self._next_columns or columns)
             return Change(rows=checked if len(rows) else None, row_count=len(rows))
         results: Sequence[tuple[Sequence[Any], int]]
         if in_driver or isinstance(frame, pyarrow.Table):
@@ -308,9 +387,12 @@ class Run:
             if not mode.allow_empty:
                 effect = "write nothing" if mode.by else "empty the table"
                 remedy = f"Check the source. To {effect}, pass mode=overwrite(allow_empty=True)."
-                reason = "the frame for the overwrite has no rows"
-                raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
-        return replace(change, replaces_all=not mode.by)
+                what = "source" if self.table.context.is_copy else "frame for the overwrite"
+                error = TableUnsuitable(
+                    table=self._where, reason=f"the {what} has no rows", remedy=remedy
+                )
+                raise error.fixed_by(Fix(effect, target={"allow_empty": True}))
+        return replace(change, replaces_all=not mode.by, columns=self._next_columns)
 
     @contextmanager
     def _naming(self, window: Window) -> Iterator[None]:
@@ -365,12 +447,55 @@ class Run:
                 raise TableRolledBack(table=self._where, sink=context.sink, window_id=window.id - 1)
             return False
 
+        before = self.table.columns
         with self._naming(window):
             self.commit(follows, window.held_by(identity, context.run_id), change, is_window=True)
+        if change.columns is not None:
+            self._is_loaded = False
+            self._tell_of_columns(before, change.columns)
         self.row_count = self.table.written_count if change.row_count is None else change.row_count
         self.abandon()
         every = self._options.compact_every
         self._is_compaction_due |= every is not None and window.id % every == 0
+
+    def clearing(self, identity: SinkIdentity, *, keeps_rows: bool) -> RollUp:
+        """Implement `Sink.clearing`."""
+        self.load()
+        if self.patiently(lambda: self._drops(keeps_rows)):
+            return [f"drop the empty {self._where}"], partial(self._clear, identity, keeps_rows)
+        if keeps_rows or not self.patiently(self.table.has_rows):
+            return [], None
+        count = self.patiently(self.table.row_count)
+        rows = f"all {count:,} rows" if count and count > 1 else "all rows"
+        line = f"delete {rows} of {self._where}, which keeps its history"
+        return [line], partial(self._clear, identity, keeps_rows)
+
+    def _drops(self, keeps_rows: bool) -> bool:
+        """A drop cannot be conditional. So a run does it only where `_renew` is not enough."""
+        table = self.table
+        if keeps_rows and table.has_given_partitions():
+            return False
+        is_own = table.by_copy and all(entry.key == table.key for entry in table.entries())
+        return is_own and table.can_drop()
+
+    def _clear(self, identity: SinkIdentity, keeps_rows: bool) -> None:
+        def drop_if_unused() -> None:
+            self.table.load()
+            if self._drops(keeps_rows):
+                self.table.drop()
+
+        def empty() -> None:
+            before, context = self.loaded().held, self.table.context
+            # The new id of a run tells this commit from the entry that it repeats.
+            entry = before or Held(context.log_id, 0, "", "", identity)
+            after = replace(entry, run_id=str(uuid4()))
+            self.commit(lambda found: found == before, after, Change(replaces_all=True))
+
+        self._is_loaded = False
+        self.patiently(drop_if_unused)
+        self.load()
+        if not keeps_rows and self.patiently(self.table.has_rows):
+            self.either_way(empty)
 
     def compact_if_due(self) -> None:
         """Join small files. A failure changes no rows, so the run goes on with a warning."""

@@ -19,7 +19,15 @@ from lake_sink.run import BATCH_JOB, Options, Run
 from lake_sink.table import Change, Table
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
-from windowlog.contracts import MirrorsChanges, RedoesRuns, Sink, SinkContext
+from windowlog.contracts import (
+    KnowsColumns,
+    MirrorsChanges,
+    RedoesRuns,
+    RollUp,
+    Sink,
+    SinkContext,
+    StartsOver,
+)
 from windowlog.errors import (
     BadArgument,
     PreviousFailure,
@@ -30,7 +38,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.retry import check_seconds
 from windowlog.sink_place import SinkPlace
-from windowlog.wiring import Held, SinkIdentity, TargetState
+from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -46,7 +54,7 @@ DRIVER_BYTES_MAX = 16 * 2**20
 DRIVER_RECORDS_MAX = 50_000
 
 
-class LakeSink(Sink, RedoesRuns, MirrorsChanges):
+class LakeSink(Sink, RedoesRuns, MirrorsChanges, KnowsColumns, StartsOver):
     """A sink for one table. Subclasses say where it is, and open it in their format.
 
     Args:
@@ -59,7 +67,8 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges):
     def __init__(self, name: str, where: str, mode: Mode, options: Options) -> None:
         load, every = options.load, options.compact_every
         check_choice("load", load, LOADS)
-        check_choice("evolve", options.evolve, ("fail", "add_columns", "widen"))
+        if options.evolve is not None:
+            check_choice("evolve", options.evolve, ("fail", "add_columns", "widen"))
         if load == "executors" and mode.merges:
             allowed = f"mode={mode.name!r} merges the rows in the driver. Remove load="
             raise BadArgument(argument="load", value=load, allowed=allowed)
@@ -142,6 +151,16 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges):
         rows = run.patiently(table.row_count) if table.entry is None else None
         names, windows = tuple(name for name, _ in others), tuple(held for _, held in others)
         return TargetState(table.columns is not None, names, windows, rows)
+
+    def target_columns(self, table: str | None) -> TargetColumns:
+        """Return the table's types, and whether they may change."""
+        run = self._opened()
+        return run.either_way(run.target_columns)
+
+    def clearing(self, *, keeps_rows: bool) -> RollUp:
+        """Propose a commit that deletes all rows. A copy's table that never had any is dropped."""
+        run = self._opened()
+        return run.either_way(lambda: run.clearing(self.identity(), keeps_rows=keeps_rows))
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Move the ledger in a commit without rows."""

@@ -33,6 +33,7 @@ class Change:
         replaces_all: Whether the commit also removes every row that the table has. `rows` are then
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
+        columns: With `replaces_all`, the table's columns from this commit on. See `can_retype`.
     """
 
     files: Sequence[Any] = ()
@@ -41,6 +42,7 @@ class Change:
     frame: Any = None
     replaces_all: bool = False
     derive: Callable[[Table], Change] | None = None
+    columns: pyarrow.Schema | None = None
 
 
 class Table(ABC):
@@ -51,6 +53,7 @@ class Table(ABC):
 
     Attributes:
         smallest_integer_bits: Narrower integers are stored with this width.
+        widest_evolve: The furthest `evolve` that works on a table that the sink has created.
         writes_frames: Whether Spark writes the table. Its commits are then conditional only on this
             sink's ledger, and not on the whole version.
         written_count: How many rows Spark has written in the last commit, if it says so.
@@ -61,9 +64,11 @@ class Table(ABC):
         has_gap: Whether history since the entry has expired, which could hide a rollback.
         columns: The table's columns, or None until it has any.
         layout: Equal for two versions if data files written for one are valid in the other.
+        by_copy: Whether a copy has created the table, or this one is about to.
     """
 
     smallest_integer_bits: ClassVar[int] = 8
+    widest_evolve: ClassVar[str] = "add_columns"
     writes_frames: ClassVar[bool] = False
 
     def __init__(self, context: SinkContext, mode: Mode) -> None:
@@ -76,6 +81,7 @@ class Table(ABC):
         self.in_doubt: Entry | None = None
         self.columns: pyarrow.Schema | None = None
         self.layout: object = None
+        self.by_copy = False
         self.written_count: int | None = None
 
     @property
@@ -124,6 +130,10 @@ class Table(ABC):
         """Like `read`, but in exactly these of the table's columns, and with few large pieces."""
         return gathered(conform(rows, columns) for rows in self.read(columns.names, keys))
 
+    def has_rows(self) -> bool:
+        """Read the first row. The statistics of other writers may lack the count."""
+        return bool(self.columns and any(map(len, self.read(self.columns.names[:1], None))))
+
     @abstractmethod
     def create(self, columns: pyarrow.Schema) -> None:
         """Create the table, or give it its first columns. Never replace another creator's work."""
@@ -131,6 +141,22 @@ class Table(ABC):
     @abstractmethod
     def alter(self, columns: pyarrow.Schema) -> None:
         """Give the table these columns, which `evolved` has made of its present ones."""
+
+    def can_retype(self, columns: pyarrow.Schema) -> bool:
+        """Tell whether a commit that replaces all rows can give the table these columns."""
+        return False
+
+    def has_given_partitions(self) -> bool:
+        """Tell whether the table is partitioned as the sink would create it."""
+        return True
+
+    def can_drop(self) -> bool:
+        """Tell whether `drop` works in one step, and no version of the table has had rows."""
+        return False
+
+    def drop(self) -> None:
+        """Remove the table with its ledger. Needs `can_drop`."""
+        raise NotImplementedError
 
     @abstractmethod
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:

@@ -97,6 +97,7 @@ class DeltaLedger:
 
     def close(self) -> None:
         """Release the connections."""
+        self._written = None
         self._storage.close()
 
     def _numbers(self, key: str) -> list[int]:

@@ -45,19 +45,22 @@ class DeltaSink(LakeSink):
         table: In place of `path`, an existing table's name in the Spark session's catalogs.
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
             adds to its sums, and "overwrite" replaces all rows. The functions of these names mean
-            the same, take the next four arguments themselves, and also have `delete` and `by`.
+            the same, take the next six arguments themselves, and also have `delete`.
             "apply_changes" mirrors a table of ChangeInput, and "history" keeps every version.
         key: The column or columns that identify a row. Default: the source's, for changes.
         order_by: For "upsert", the column whose greatest value wins. Default: the later window.
             For "history", the column that says from when a row is valid.
         add: For "accumulate", the columns to add up.
         insert_only: For "upsert", the columns that are never updated. Default: none.
+        by: For "overwrite", replace only the rows that share these columns' values with new ones.
+        allow_empty: For "overwrite", whether a frame without rows is accepted. Default: False.
         partition_by: The partition columns of a new table. Default: none.
         properties: The table properties of a new table. Default: a checkpoint every 20 commits.
         load: Who writes the files of an append: "driver" or "executors". The default, "auto",
             uses the driver if the window's input is known to be small.
-        evolve: What to do with columns and struct fields that the table lacks: "fail" (default) or
+        evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
+            Default: "fail", but a table that a copy has created follows its source.
         compact_every: Join small data files after every so many windows. Default: never.
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
             Default: those in the cloud's usual variables and files.
@@ -88,10 +91,12 @@ class DeltaSink(LakeSink):
         order_by: str | None = None,
         add: Columns = (),
         insert_only: Columns = (),
+        by: Columns = (),
+        allow_empty: bool | None = None,
         partition_by: Columns = (),
         properties: Mapping[str, object] | None = None,
         load: str = "auto",
-        evolve: str = "fail",
+        evolve: str | None = None,
         compact_every: int | None = None,
         storage_options: Mapping[str, object] | None = None,
         patience_s: float = PATIENCE_S,
@@ -106,7 +111,14 @@ class DeltaSink(LakeSink):
         self._url = table or _location(path, storage_options)
         name = f"Delta table {(self._parts or [self._url])[-1].rpartition('/')[2]}"
         checked = Mode.from_arguments(
-            "DeltaSink", mode, key=key, order_by=order_by, add=add, insert_only=insert_only
+            "DeltaSink",
+            mode,
+            key=key,
+            order_by=order_by,
+            add=add,
+            insert_only=insert_only,
+            by=by,
+            allow_empty=allow_empty,
         )
         options = Options(load, evolve, compact_every, patience_s)
         super().__init__(name, f"Delta table {self._url}", checked, options)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 from urllib.parse import unquote
+from uuid import uuid4
 
 import pyarrow
 from deltalake import (
@@ -20,6 +21,7 @@ from deltalake import (
     DeltaTable,
     PostCommitHookProperties,
     Schema,
+    TableFeatures,
     WriterProperties,
     write_deltalake,
 )
@@ -46,7 +48,7 @@ from lake_sink.errors import (
     TableUnavailable,
     TableUnsuitable,
 )
-from lake_sink.ledger import FOLDER, Entry
+from lake_sink.ledger import BY_COPY, FOLDER, Entry
 from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, evolved, find_field
 from lake_sink.rows.merge import merged
 from lake_sink.rows.modes import Mode
@@ -58,11 +60,13 @@ from windowlog.access.buckets.object_store import ObjectPlace
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.rows import parquet
+from windowlog.rows.conversion import leaves
 from windowlog.rows.pieces import map_slices, piece_bytes, slices
 from windowlog.rows.spill import Spill
 from windowlog.spark.casts import quoted
 from windowlog.storage.local import Disk, explain_os_error
 from windowlog.wiring import Held
+from windowlog.words import Fix
 
 _LOG = "_delta_log"
 # Every commit replays the log since the last checkpoint, and deltalake's default interval is 100.
@@ -85,6 +89,7 @@ _IN_STORE = re.compile(r"[Oo]bject ?[Ss]tore|Generic \w+ error|Error performing"
 _BAD_SQL = re.compile(r"SQL error|ParserError|Invalid function|during planning|Schema error|coerc")
 _UNSUPPORTED = re.compile(r"[Uu]nsupported|not supported")
 _BY_SPARK = re.compile(rb'"engineInfo": ?"Apache-Spark')
+_ADDS_FILE = re.compile(rb'"add"\s*:')
 _RETENTION = "delta.setTransactionRetentionDuration"
 
 
@@ -164,8 +169,10 @@ class Delta(Table):
         self.entry, self.in_doubt = (None, stored) if isinstance(left, str) else (left, None)
         self.rolled_back = self.entry != stored
         self.columns = self.layout = None
+        self.by_copy = self.context.is_copy
         if table is not None:
             about = table.metadata()
+            self.by_copy = BY_COPY in about.configuration
             self.columns = pyarrow.schema(table.schema().to_arrow())
             settings = about.partition_columns, about.configuration, _protocol(table)
             self.layout = about.id, table.schema().to_json(), *settings
@@ -273,11 +280,12 @@ class Delta(Table):
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Commit version 0, which fails if it exists."""
+        origin = {BY_COPY: "true"} if self.context.is_copy else {}
         DeltaTable.create(
             self._place.uri,
             columns,
             partition_by=[f.name for n in self._partition_by if (f := find_field(columns, n))],
-            configuration=_NEW_PROPERTIES | dict(self._properties),
+            configuration=_NEW_PROPERTIES | origin | dict(self._properties),
             storage_options=self._options(),
             commit_properties=CommitProperties(max_commit_retries=0),
             raise_if_key_not_exists=False,
@@ -289,7 +297,8 @@ class Delta(Table):
         assert self.columns is not None
         self._require_features()
         if evolved(self.columns, columns, widen=False) != columns:
-            raise self._needs_spark("a column must get a wider type")
+            fix = Fix("keep the table's types", target={"evolve": "add_columns"})
+            raise self._needs_spark("a column must get a wider type").fixed_by(fix)
         if self._is_mapped():
             raise self._needs_spark("it has column mapping, and must get new columns")
         stored = list(self.columns)
@@ -306,6 +315,51 @@ class Delta(Table):
         finally:
             self._sync_log(self._table.version())
 
+    def can_retype(self, columns: pyarrow.Schema) -> bool:
+        """Require the same partition columns, and no rule that refers to a column."""
+        assert self._table is not None
+        assert self.columns is not None
+        kept = map(self.columns.field, self._table.metadata().partition_columns)
+        return self.file_writer() is not None and all(field in list(columns) for field in kept)
+
+    def _allow_types(self, table: DeltaTable, columns: pyarrow.Schema) -> None:
+        """Add the feature for times without a zone, which an overwrite does not do by itself."""
+        kinds = (kind for field in columns for kind in leaves(field.type))
+        is_needed = any(pyarrow.types.is_timestamp(kind) and not kind.tz for kind in kinds)
+        if is_needed and "timestampNtz" not in (table.protocol().writer_features or ()):
+            version = table.version() + 1
+            self._require_same_table(table)
+            table.alter.add_feature(
+                TableFeatures.TimestampWithoutTimezone,
+                allow_protocol_versions_increase=True,
+                commit_properties=CommitProperties(max_commit_retries=0),
+            )
+            self._move_to(table, version)
+
+    def has_given_partitions(self) -> bool:
+        """Compare the partition columns, ignoring case."""
+        found = self._table.metadata().partition_columns if self._table else self._partition_by
+        return [name.lower() for name in found] == [name.lower() for name in self._partition_by]
+
+    def can_drop(self) -> bool:
+        """Read the whole log. A bucket cannot remove it in one step."""
+        if self._table is None or self._place.bucket is not None:
+            return False
+        commits = map(self._read_commit, range(self._table.version() + 1))
+        return all(commit is not None and not _ADDS_FILE.search(commit) for commit in commits)
+
+    def drop(self) -> None:
+        """Move the log into the ledger's folder, and delete that. Other files stay."""
+        root, ledger = self._place.url, os.path.join(self._place.url, FOLDER)
+        os.makedirs(ledger, exist_ok=True)
+        os.rename(os.path.join(root, _LOG), os.path.join(ledger, f".dropped-{uuid4().hex}"))
+        shutil.rmtree(ledger)
+        with suppress(OSError):
+            os.rmdir(root)
+        self.close()
+        self._last_commit = None
+        self._disk.forget()
+
     def _is_mapped(self) -> bool:
         return any(delta_stored.physical_name(field) != field.name for field in self.columns or ())
 
@@ -317,7 +371,7 @@ class Delta(Table):
             yield f"its property {_RETENTION} would let the ledger expire, so unset that"
         wanted = [name.lower() for name in self._partition_by]
         if about is not None and self.columns is not None:
-            if wanted and wanted != [name.lower() for name in about.partition_columns]:
+            if wanted and not self.has_given_partitions():
                 found = about.partition_columns
                 yield f"it is partitioned by {found}, not by {list(self._partition_by)}"
             return
@@ -397,6 +451,10 @@ class Delta(Table):
         self._require_features()
         if change.replaces_all or (change.rows is not None and self.mode.merges):
             change = self._ready_to_rewrite(table, change)
+        schema = table.schema()
+        if change.columns is not None:
+            self._allow_types(table, change.columns)
+            self.columns, schema = change.columns, Schema.from_arrow(change.columns)
         is_blind = not change.replaces_all and (change.rows is None or not self.mode.merges)
         change, removed = self._as_files(table, change)
         version = table.version() + 1
@@ -414,7 +472,7 @@ class Delta(Table):
         if table.version() < version:
             actions: Any = [*map(_removal, removed), *(AddAction(**f) for f in change.files)]
             partition_by = table.metadata().partition_columns
-            table.create_write_transaction(actions, save_mode, table.schema(), partition_by, **how)
+            table.create_write_transaction(actions, save_mode, schema, partition_by, **how)
         self._move_to(table, version)
         self.entry, self.rolled_back = entry, False
         self._ledger.sweep()

@@ -52,20 +52,23 @@ class IcebergSink(LakeSink):
             in Spark's SQL, such as "lake.shop.orders".
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
             adds to its sums, and "overwrite" replaces all rows. The functions of these names mean
-            the same, take the next four arguments themselves, and also have `delete` and `by`.
+            the same, take the next six arguments themselves, and also have `delete`.
             "apply_changes" mirrors a table of ChangeInput, and "history" keeps every version.
         key: The column or columns that identify a row. Default: the source's, for changes.
         order_by: For "upsert", the column whose greatest value wins. Default: the later window.
             For "history", the column that says from when a row is valid.
         add: For "accumulate", the columns to add up.
         insert_only: For "upsert", the columns that are never updated. Default: none.
+        by: For "overwrite", replace only the rows that share these columns' values with new ones.
+        allow_empty: For "overwrite", whether a frame without rows is accepted. Default: False.
         partition_by: The partitioning of a new table, as columns or transforms such as "day(at)"
             and "bucket(16, id)". Default: none.
         properties: The table properties of a new table. Default: delete old metadata files.
         load: Who writes the files of an append: "driver" or "executors". The default, "auto",
             uses the driver if the window's input is known to be small.
-        evolve: What to do with columns and struct fields that the table lacks: "fail" (default) or
+        evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
+            Default: "fail", but a table that a copy has created follows its source.
         compact_every: Join small data files after every so many windows. Default: never.
         keep_snapshots: Expire the kit's earlier snapshots except so many, and except those that
             the table's settings, branches and tags keep. Default: expire none.
@@ -94,10 +97,12 @@ class IcebergSink(LakeSink):
         order_by: str | None = None,
         add: Columns = (),
         insert_only: Columns = (),
+        by: Columns = (),
+        allow_empty: bool | None = None,
         partition_by: Columns = (),
         properties: Mapping[str, object] | None = None,
         load: str = "auto",
-        evolve: str = "fail",
+        evolve: str | None = None,
         compact_every: int | None = None,
         keep_snapshots: int | None = None,
         patience_s: float = PATIENCE_S,
@@ -113,7 +118,14 @@ class IcebergSink(LakeSink):
             allowed = "Pass a whole number of 1 or more, or None to keep all"
             raise BadArgument(argument="keep_snapshots", value=keep_snapshots, allowed=allowed)
         checked = Mode.from_arguments(
-            "IcebergSink", mode, key=key, order_by=order_by, add=add, insert_only=insert_only
+            "IcebergSink",
+            mode,
+            key=key,
+            order_by=order_by,
+            add=add,
+            insert_only=insert_only,
+            by=by,
+            allow_empty=allow_empty,
         )
         # The ledger has the name without Spark's catalog, as pyiceberg knows it.
         short = ".".join(self._parts[len(self._parts) > 2 :]) or table

@@ -6,6 +6,7 @@ snapshot, even an empty one. Its summary has a copy of the entry, which shows wh
 
 from __future__ import annotations
 
+import itertools
 import re
 import time
 import traceback
@@ -20,7 +21,7 @@ import pyiceberg.table
 from pyiceberg import exceptions, transforms
 from pyiceberg.catalog import Catalog, MetastoreCatalog
 from pyiceberg.io.pyarrow import schema_to_pyarrow
-from pyiceberg.schema import Schema
+from pyiceberg.schema import Schema, assign_fresh_schema_ids
 from pyiceberg.table import update
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
@@ -30,7 +31,7 @@ from lake_sink.iceberg import history
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.rows import StoredRows
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
-from lake_sink.ledger import KEY, Entry
+from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Table
@@ -93,6 +94,7 @@ class Iceberg(Table):
     """An Iceberg table. A catalog that `connect` opens is closed with it if `owns_catalog`."""
 
     smallest_integer_bits = 32
+    widest_evolve = "widen"
 
     def __init__(
         self,
@@ -132,7 +134,7 @@ class Iceberg(Table):
             self._use(table)
             return
         self._table = self.version = self.entry = self.columns = self.layout = None
-        self.rolled_back = False
+        self.rolled_back, self.by_copy = False, self.context.is_copy
         properties = self._settings.properties
         if reason := _unsupported(properties.get("format-version", "2"), properties):
             remedy = "Create it with Spark's CREATE TABLE, and run the job in that session."
@@ -194,6 +196,7 @@ class Iceberg(Table):
     def _use(self, table: pyiceberg.table.Table) -> None:
         metadata, self._seen_at = table.metadata, time.monotonic()
         self._table, self.version = table, table.metadata_location
+        self.by_copy = BY_COPY in metadata.properties
         text = metadata.properties.get(self.key)
         stored = None if text is None else Entry.decode(text)
         self.entry = stored and history.after_rollbacks(metadata, stored)
@@ -226,6 +229,7 @@ class Iceberg(Table):
         """Create the table without columns, because the first entry comes before they are known."""
         self._catalog = self._catalog or self._connect()
         name, properties = self._settings.table, _NEW_PROPERTIES | dict(self._settings.properties)
+        properties |= {BY_COPY: "true"} if self.context.is_copy else {}
         namespace = Catalog.namespace_from(name)
         if not self._catalog.namespace_exists(namespace):
             try:
@@ -253,14 +257,52 @@ class Iceberg(Table):
         """Add and widen columns, on the condition that the schema is still the one we have."""
         self._loaded.update_schema().union_by_name(columns).commit()
 
+    def can_retype(self, columns: pyarrow.Schema) -> bool:
+        """Require the same partition columns, and nothing else that refers to a column's id."""
+        assert self.columns is not None
+        table, schema = self._loaded, self._loaded.schema()
+        sources = {field.source_id for spec in table.specs().values() for field in spec.fields}
+        same = {schema.find_field(f.name).field_id for f in self.columns if f in list(columns)}
+        is_named = table.name_mapping() is not None or bool(schema.identifier_field_ids)
+        return sources <= same and not is_named and table.sort_order().is_unsorted
+
+    def _schema_updates(self, columns: pyarrow.Schema) -> tuple[Any, ...]:
+        """Iceberg cannot change most types, so such a column is a new one with the same name."""
+        metadata, before = self._loaded.metadata, list(self.columns or ())
+        ids = itertools.count(metadata.last_column_id + 1)
+        new = assign_fresh_schema_ids(Catalog._convert_schema_if_needed(columns), ids.__next__)
+        fields = [(metadata.schema() if f in before else new).find_field(f.name) for f in columns]
+        schema = Schema(*fields, schema_id=max(each.schema_id for each in metadata.schemas) + 1)
+        return (
+            update.AddSchemaUpdate.model_validate({"schema": schema}),
+            update.SetCurrentSchemaUpdate.model_validate({"schema-id": -1}),
+        )
+
+    def _partitions(self) -> tuple[list[str], list[str]]:
+        """Return the table's partition fields, and those that the sink was given."""
+        schema, fields = self._loaded.schema(), self._loaded.spec().fields
+        found = [f"{f.transform}({schema.find_column_name(f.source_id)})".lower() for f in fields]
+        return found, [f"{how}({name.lower()})" for how, name in self._settings.partition_by]
+
+    def has_given_partitions(self) -> bool:
+        """A table without columns gets its partition fields with them."""
+        found, wanted = ([], []) if self.columns is None else self._partitions()
+        return found == wanted
+
+    def can_drop(self) -> bool:
+        """Look at the totals of all snapshots."""
+        snapshots = [] if self._table is None else self._table.snapshots()
+        totals = {history.summary(snapshot).get("total-records") for snapshot in snapshots}
+        return self._table is not None and totals <= {"0"}
+
+    def drop(self) -> None:
+        """Remove the table from the catalog, and delete its metadata."""
+        self._loaded.catalog.purge_table(self._loaded.name())
+
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Check the partition fields, and that no column would get NULL in place of its default."""
-        wanted = [f"{how}({name.lower()})" for how, name in self._settings.partition_by]
         if self.columns is not None:
-            schema, fields = self._loaded.schema(), self._loaded.spec().fields
-            found = [
-                f"{f.transform}({schema.find_column_name(f.source_id)})".lower() for f in fields
-            ]
+            schema, (found, wanted) = self._loaded.schema(), self._partitions()
             for name in _lacking_defaults(schema.as_struct(), pyarrow.struct(columns)):
                 raise needs_spark(self._loaded, f"the frame lacks {name!r}, which has a default")
             for ours, theirs in zip(columns, as_in_table(columns, self.columns), strict=True):
@@ -311,18 +353,29 @@ class Iceberg(Table):
         """Commit on the condition that the table is still the one we have."""
         if self._table is None:
             self._create_empty()
-        table = self._loaded
-        snapshot = NextSnapshot(table)
+        table, metadata = self._loaded, self._loaded.metadata
+        ledger = {self.key: self.entry_for(held, metadata.next_sequence_number()).encode()}
+        retyping = () if change.columns is None else self._schema_updates(change.columns)
+        if retyping:
+            table.metadata = update.update_table_metadata(metadata, retyping)
+            self.columns, self.layout = change.columns, None
+        try:
+            snapshot = self._snapshot(change).write(ledger)
+        finally:
+            table.metadata = metadata
+        self._publish(snapshot, *retyping, update.SetPropertiesUpdate(updates=ledger))
+
+    def _snapshot(self, change: Change) -> NextSnapshot:
+        snapshot = NextSnapshot(self._loaded)
         snapshot.added += change.files
         if change.replaces_all:
             snapshot.remove_all()
         if change.rows is not None and change.replaces_all:
             snapshot.added += self.written(self.conformed(change.rows))
         elif change.rows is not None:
-            merged = StoredRows(table, snapshot).merged(self.mode, change.rows)
+            merged = StoredRows(self._loaded, snapshot).merged(self.mode, change.rows)
             snapshot.added += self.written(merged)
-        ledger = {self.key: self.entry_for(held, table.metadata.next_sequence_number()).encode()}
-        self._publish(snapshot.write(ledger), update.SetPropertiesUpdate(updates=ledger))
+        return snapshot
 
     def compact(self) -> None:
         """Join small files. Any commit in the meantime, such as a delete, makes this one fail."""
@@ -341,9 +394,9 @@ class Iceberg(Table):
         main = metadata.refs["main"].model_dump() if "main" in metadata.refs else {}
         head = main | {"ref-name": "main", "type": "branch", "snapshot-id": snapshot.snapshot_id}
         updates = [
+            *more,
             update.AddSnapshotUpdate(snapshot=snapshot),
             update.SetSnapshotRefUpdate.model_validate(head),
-            *more,
         ]
         if expired := history.expired(metadata, self._settings.keep_snapshots):
             updates.append(update.RemoveSnapshotsUpdate.model_validate({"snapshot-ids": expired}))

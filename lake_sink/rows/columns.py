@@ -146,6 +146,19 @@ def _evolved_type(
     return theirs
 
 
+def retyped(table: pyarrow.Schema, frame: pyarrow.Schema, smallest_bits: int) -> pyarrow.Schema:
+    """Like `evolved`, but a column takes the frame's type unless its own is only a wider one."""
+    fields = []
+    for theirs in evolved(table, frame, widen=False):
+        ours, field = find_field(frame, theirs.name), theirs
+        with suppress(TypeError):  # `conform` decides by the values
+            kind = stored_type((ours or theirs).type, smallest_bits)
+            if kind != stored_type(theirs.type) and not _is_wider(theirs.type, kind):
+                field = pyarrow.field(theirs.name, kind)
+        fields.append(field)
+    return pyarrow.schema(fields)
+
+
 def _is_wider(ours: pyarrow.DataType, theirs: pyarrow.DataType) -> bool:
     """These are the changes that both formats make without rewriting files."""
     if types.is_decimal(ours) and types.is_decimal(theirs):

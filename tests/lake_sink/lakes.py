@@ -74,6 +74,9 @@ class DeltaLake(Lake):
     def version(self):
         return DeltaTable(self.url).version()
 
+    def rows_at(self, version):
+        return pyarrow.table(DeltaTable(self.url, version).scan()).to_pylist()
+
     def roll_back(self, version):
         DeltaTable(self.url).restore(version)
 
@@ -130,6 +133,10 @@ class IcebergLake(Lake):
     def version(self):
         with self.table() as table:
             return table.current_snapshot().snapshot_id
+
+    def rows_at(self, version):
+        with self.table() as table:
+            return table.scan(snapshot_id=version).to_arrow().to_pylist()
 
     def roll_back(self, version):
         with self.table() as table:

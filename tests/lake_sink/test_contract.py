@@ -2,7 +2,13 @@
 
 import pytest
 
-from windowed.testing import MirrorsChangesContract, RedoesRunsContract, SinkContract
+from windowed.testing import (
+    KnowsColumnsContract,
+    MirrorsChangesContract,
+    RedoesRunsContract,
+    SinkContract,
+    StartsOverContract,
+)
 
 
 class TestAppend(SinkContract):
@@ -26,6 +32,12 @@ class TestOnS3(TestAppend):
     @pytest.fixture
     def place(self, lake_on_s3):
         return lake_on_s3
+
+
+class TestBeginning(KnowsColumnsContract, StartsOverContract):
+    place = TestAppend.place
+    sink = TestAppend.sink
+    rows = TestAppend.rows
 
 
 class TestMirror(MirrorsChangesContract):
