@@ -6,8 +6,16 @@ import windowlog  # noqa: F401 (first, because it explains a pyarrow that cannot
 from connectors.files import FileInput
 from connectors.kafka import KafkaInput, KafkaSink
 from connectors.rabbit import RabbitInput
-from connectors.table import ChangeInput, TableInput
+from connectors.table import ChangeInput, TableInput, find_tables
 
-__all__ = ["ChangeInput", "FileInput", "KafkaInput", "KafkaSink", "RabbitInput", "TableInput"]
+__all__ = [
+    "ChangeInput",
+    "FileInput",
+    "KafkaInput",
+    "KafkaSink",
+    "RabbitInput",
+    "TableInput",
+    "find_tables",
+]
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -1,6 +1,7 @@
-"""TableInput follows a table or query by a cursor, and ChangeInput tables by their change log."""
+"""TableInput reads tables by a cursor or in full, and ChangeInput by their change log."""
 
 from connectors.table.changes.input import ChangeInput
+from connectors.table.finding import find_tables
 from connectors.table.input import TableInput
 
-__all__ = ["ChangeInput", "TableInput"]
+__all__ = ["ChangeInput", "TableInput", "find_tables"]

@@ -84,6 +84,10 @@ class UnchangedValues(KitWarning):
     """A transform gets updates without the large values that they have not changed."""
 
 
+class NothingExcluded(KitWarning):
+    """A pattern of tables to leave out matches none of those that are read."""
+
+
 class FutureRows(KitWarning):
     """Some rows have a cursor in the future. They are read when that time has come."""
 

@@ -18,14 +18,12 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import TYPE_CHECKING
 
 from connectors.table.errors import ReaderPassed
-from connectors.table.settings import Limit, Value
+from connectors.table.settings import ASSUMED_LAG_S, Limit, Value
 from windowlog.errors import warn
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source, Transactions
 
-# The lag of a cursor that the application sets, unless the user passes one.
-ASSUMED_LAG_S = 10.0
 # No clock is as far behind UTC as this.
 _WESTMOST = timezone(timedelta(hours=-13))
 _HOUR = timedelta(hours=1)

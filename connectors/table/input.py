@@ -1,10 +1,10 @@
-"""TableInput, which follows a table by a cursor column and records what it reads."""
+"""TableInput, which follows a table by a cursor column, or else hands over to a full load."""
 
 from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
@@ -14,36 +14,44 @@ import pyarrow
 
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
-from connectors.table.holdback import ASSUMED_LAG_S, HoldBack, Top
+from connectors.table.full import FullLoads, refuse_arguments
+from connectors.table.holdback import HoldBack, Top
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
+    ASSUMED_LAG_S,
     Limit,
     Position,
     Settings,
     checked_columns,
+    checked_cursor,
     checked_key,
+    checked_tables,
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_window_records, known_arguments
-from windowlog.contracts import Input
+from windowlog.caller import words
+from windowlog.contracts import Input, ReadsBatches
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
+from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from sqlalchemy import Engine
 
     from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Frame, InputContext
+    from windowlog.contracts import Batches, Frame, InputContext
 
 # The id of a plan's only part.
 PART = "rows"
 _WINDOW_ROWS = 1_000_000
+_WINDOW_BYTES = 64 * 2**20
 # A run counts its backlog after each window, which must stay cheap.
 _LAG_ROWS_MAX = 100_000
 # A column of whole seconds may round the present up.
@@ -53,19 +61,21 @@ _CHECK_EVERY_S = 2.0
 
 
 @known_arguments
-class TableInput(Input):
-    """Reads the new and changed rows of a table or query, in the order of a cursor column.
+class TableInput(Input, ReadsBatches):
+    """Reads a table or query: its new and changed rows by a cursor column, or else all rows.
 
-    The position is the (cursor, key) of the last row, so rows with equal cursors are neither
-    repeated nor lost. A window's rows are recorded in the log, and a replay reads that copy. Every
-    insert and update must raise the row's cursor. Deletes are not seen, and of several updates
-    between two windows only the last is. docs/table_input.md lists the assumptions.
+    With a cursor, the position is the (cursor, key) of the last row, so rows with equal cursors are
+    neither repeated nor lost. A window's rows are recorded in the log, and a replay reads that
+    copy. Every insert and update must raise the row's cursor. Deletes are not seen, and of several
+    updates between two windows only the last is. docs/table_input.md lists the assumptions.
+
+    Without a cursor, each run has one window with all rows, for a sink that overwrites.
 
     Args:
         database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
         table: TABLE or SCHEMA.TABLE. It may be a view.
         query: A SELECT statement to read instead of a table.
-        cursor: The column that grows: a timestamp, or a number from a sequence.
+        cursor: The column that grows: a timestamp, or a number from a sequence. Default: none.
         key: The columns that tell rows with equal cursors apart. Default: the primary key.
         password: Replaces the URL's password. A function is called for each connection.
         lag_s: The most seconds from taking a cursor value to committing its row. Required unless
@@ -80,6 +90,10 @@ class TableInput(Input):
         columns: The columns that the transform gets. Default: all, including those added later.
         time_zone: The zone in which a cursor without a zone is written, such as "UTC". Default:
             unknown, so that a row's age counts from when the run first saw it.
+        start: The first cursor value that a new log reads. Default: the lowest.
+        tables: Several tables to read without a cursor, from one snapshot. Each frame is called
+            TABLE. `find_tables` resolves patterns.
+        refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -98,17 +112,20 @@ class TableInput(Input):
         *,
         table: str | None = None,
         query: str | None = None,
-        cursor: str,
+        cursor: str | None = None,
         key: str | Sequence[str] | None = None,
         password: Password = None,
         lag_s: float | None = None,
         on_committed: str | None = None,
         max_rows_per_window: int | None = None,
-        max_bytes_per_window: int = 64 * 2**20,
+        max_bytes_per_window: int = _WINDOW_BYTES,
         lock_wait_s: float = 30.0,
         max_records_per_window: int | None = None,
         columns: Sequence[str] | None = None,
         time_zone: str | None = None,
+        start: object = None,
+        tables: Sequence[str] | None = None,
+        refresh_s: float | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
 
@@ -116,12 +133,38 @@ class TableInput(Input):
             allowed = "Pass 'delete', or 'keep' or None to keep the rows"
             raise BadArgument(argument="on_committed", value=on_committed, allowed=allowed)
         max_rows = check_window_records(max_records_per_window, max_rows_per_window, _WINDOW_ROWS)
+        self.is_full = not (cursor := checked_cursor(cursor))
+        if self.is_full:
+            refuse_arguments(
+                "Without a cursor, each run reads all rows in one window",
+                on_committed=on_committed if on_committed == "delete" else None,
+                key=key, lag_s=lag_s, time_zone=time_zone, start=start,
+                max_rows_per_window=max_rows_per_window,
+                max_records_per_window=max_records_per_window,
+                max_bytes_per_window=(
+                    None if max_bytes_per_window == _WINDOW_BYTES else max_bytes_per_window
+                ),
+            )  # fmt: skip
+        else:
+            refuse_arguments(
+                "It needs an input without a cursor", tables=tables, refresh_s=refresh_s
+            )
+        named = {} if tables is None else checked_tables(tables)
+        if named:
+            refuse_arguments(
+                "tables= reads whole tables", table=table, query=query, columns=columns
+            )
+        self.named_frames = tuple(named)
         self._settings = Settings(
-            table, query, cursor, checked_key(key), lag_s, on_committed == "delete",
+            next(iter(named.values()), table), query, cursor, checked_key(key),
+            0 if self.is_full else lag_s, on_committed == "delete",
             max_rows, max_bytes_per_window, lock_wait_s,
             checked_columns(columns), checked_zone(time_zone),
         )  # fmt: skip
+        self._first_value = None if start is None else str(start)
+        self.plans_afresh = self._first_value != "end"
         self._source = source_of(database, password, self._settings)
+        self._full = FullLoads(self._source, named, refresh_s) if self.is_full else None
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
         self._reset_state()
@@ -151,20 +194,32 @@ class TableInput(Input):
         """Identify the input by its database, its table or a digest of its query, and cursor."""
         query = self._settings.query
         what = f"query {_digest(' '.join(query.split()))}" if query else self._settings.source
-        return InputIdentity(
-            "table", f"{self._source.link.name}, {what} by {self._settings.cursor}"
-        )
+        # Tables can be added to a list.
+        what = "tables" if self.named_frames else what
+        how = "in full" if self.is_full else f"by {self._settings.cursor}"
+        return InputIdentity("table", f"{self._source.link.name}, {what} {how}")
 
     def clashes(self, other: object) -> str | None:
-        """Refuse another input of a table from which this one deletes."""
+        """Refuse any input beside a full load, or of a table from which this one deletes."""
+        if self.is_full:
+            return (
+                "A table without a cursor would be empty in the windows of another input. Give it a"
+                " pipeline of its own, or read several tables with tables="
+            )
         if not (self._settings.deletes and isinstance(other, TableInput)):
             return None
         mine, theirs = ((each._source.link.name, each._settings.table) for each in (self, other))
         advice = "One deletes rows that the other may not have read. Read the table with one input"
         return advice if mine == theirs else None
 
+    def cannot_repeat(self) -> str | None:
+        """Keep an outbox from starting over."""
+        return "it deletes the rows that it has read" if self._settings.deletes else None
+
     def standing(self, position: Json) -> str | None:
         """Describe a position briefly, for `show`."""
+        if self._full:
+            return "reads all rows in each run"
         return None if position is None else str(Position.from_json(position))
 
     def open(self, context: InputContext) -> None:
@@ -173,11 +228,15 @@ class TableInput(Input):
         self._context = context
         self._source.link.input = context.name
         self._reset_state()
+        if self._full:
+            self._full.open(context)
         if self._settings.deletes and context.in_run:
             self._cleanup = Cleanup(self._source, context, _digest(self.identity().place))
 
     def bounds(self) -> Bounds:
         """Return the greatest (cursor, key) that is not in the future. Raises NullInOrder."""
+        if self._full:
+            return self._full.bounds()
         with self._in_use():
             self._source.refuse_null_cursors()
             now, present = self._source.clock(), []
@@ -196,7 +255,8 @@ class TableInput(Input):
                 f"Input {self._opened.name}: {self._settings.source} has rows whose"
                 f" {self._settings.cursor} is after {future.values[0]}, which is in the future."
                 " They are read when that time has come. Check the writer's clock. If the column"
-                " has no time zone, pass the writer's as time_zone=."
+                " has no time zone, pass the writer's, as in"
+                f" {words().passing(Fix('', {'time_zone': 'UTC'}))}."
             )
             warn(FutureRows(text))
 
@@ -214,12 +274,16 @@ class TableInput(Input):
                 self._source.link.run(
                     "read the rights", lambda each: need_rights(findings, each, table, ["DELETE"])
                 )
-        findings.add("unchecked", "Only a run looks for open transactions that hold rows back.")
+        if not self.is_full:
+            findings.add("unchecked", "Only a run looks for open transactions that hold rows back.")
         return True
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Fetch and record the next rows that no open transaction can precede."""
+        if self._full:
+            return self._full.plan(after, bounds)
         with self._in_use():
+            after = self._resumed(after)
             start = self._start(after)
             rows = self._next_rows(start, bounds.detail)
             position = None if after is None else Position.from_json(after)
@@ -230,10 +294,27 @@ class TableInput(Input):
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
             last = Limit(">", self._source.position_of(rows))
             recent = self._recent.after(position, rows)
-            end = Position(order, last, rows.schema, unlisted=unlisted, recent=recent)
+            end = Position(order, last, self._stored(rows.schema), unlisted=unlisted, recent=recent)
         recorded = self._opened.recorder.record(rows)
         part = Part(PART, {"rows": recorded, "origin": _digest(self.identity().place)})
         return Plan((part,), end.to_json(), bytes=rows.nbytes, records=len(rows))
+
+    def _resumed(self, after: Json) -> Json:
+        """Return the position to plan from, and adopt its way of declaring types."""
+        self._follow_declarations(after)
+        if after is None and self._first_value is not None:
+            return self._position_at(self._first_value, "start").to_json()
+        return after
+
+    def _follow_declarations(self, after: Json) -> None:
+        """A job that began without its source's types goes on without them."""
+        self._source.declares = after is None or has_declarations(Position.from_json(after).schema)
+
+    def _stored(self, schema: pyarrow.Schema) -> pyarrow.Schema:
+        """Return the columns as the position holds them, and the sinks get them."""
+        if self._source.declares:
+            return with_declarations(schema, self._source.schema)
+        return without_declarations(schema)
 
     def _unmoved(self, position: Position | None) -> Json:
         """Return the same position with today's columns, or None if it has those already."""
@@ -244,8 +325,10 @@ class TableInput(Input):
         if not source.columns or was == (source.schema, source.unlisted):
             return None
         self._recent.check_columns(position, source.schema)
-        now = replace(position, order=source.order, schema=source.schema, unlisted=source.unlisted)
-        return now.to_json()
+        schema = self._stored(source.schema)
+        return replace(
+            position, order=source.order, schema=schema, unlisted=source.unlisted
+        ).to_json()
 
     def _check_now_and_then(self, position: Position | None) -> None:
         """Warn of rows that may be missed. A run gives each warning about the catalog once."""
@@ -258,8 +341,8 @@ class TableInput(Input):
                 f" {self._settings.cursor} of {self._settings.source} in every insert and update,"
                 " so a row may be saved some time after it got its value. Rows are held back by"
                 f" lag_s={ASSUMED_LAG_S:g} seconds, and a row that is saved later than that is not"
-                " read. Pass lag_s= with the most seconds that your application needs, or 0 if it"
-                " saves rows in order."
+                " read. Pass the most seconds that your application needs, as in"
+                f" {words().passing(Fix('', {'lag_s': 60}))}, or 0 if it saves rows in order."
             )
             doubts.append(LagAssumed(text))
         for doubt in doubts:
@@ -338,10 +421,12 @@ class TableInput(Input):
 
     def knows_columns(self, plan: Plan) -> bool:
         """Return False while a query whose types are inferred has no rows."""
-        return len(Position.from_json(plan.end).schema) > 0
+        return self.is_full or len(Position.from_json(plan.end).schema) > 0
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the recorded rows, which does not need the database."""
+        if self._full:
+            return next(iter(self._full.read(plan, skips).values()))
         context = self._opened
         # If this began with the plan, its transaction would hold back the pipeline's other inputs.
         self._read_ahead.begin()
@@ -350,14 +435,36 @@ class TableInput(Input):
             rows = end.schema.empty_table()
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
+        rows = pyarrow.table(rows.columns, schema=with_declarations(rows.schema, end.schema))
         rows = rows.drop_columns(list(end.unlisted))
         if context.spark is None:
             return rows
         return self._handover.keep(_frame(context.spark, rows), rows)
 
+    def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
+        """Return the rows of each of `tables`."""
+        assert self._full is not None, "only a full load has tables"
+        return self._full.read(plan, skips)
+
+    def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
+        """Offer the rows of a full load that is not recorded."""
+        return self._full.read_batches(plan, skips) if self._full else None
+
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
-        return self._handover.take(frame)
+        return self._full.take_rows(frame) if self._full else self._handover.take(frame)
+
+    def record_count(self) -> int | None:
+        """Return the rows of a full load, whose plan may not know them."""
+        return self._full.row_count if self._full else None
+
+    def reads_differently(self, plan: Plan) -> str | None:
+        """Say so if the plan is a full load that was not recorded."""
+        return self._full.unrecorded(plan) if self._full else None
+
+    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
+        """Keep a redo from replacing a past load with today's rows."""
+        return self.reads_differently(plan)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
@@ -365,6 +472,8 @@ class TableInput(Input):
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Note the newest window. Its plan's end is the whole position."""
         self._handover.clear()
+        if self._full:
+            self._full.committed()
         for window_id, _ in windows:
             self._last_committed = max(window_id, self._last_committed or 0)
 
@@ -380,11 +489,13 @@ class TableInput(Input):
             return self._last_committed
         return min(self._last_committed, self._cleanup.finished_window()) or None
 
-    def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
+    def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
         """Count the unread rows. A run stops counting at 100,000."""
+        if self.is_full:
+            return None
         top = bounds.detail
         with self._in_use():
-            start = self._start(after)
+            start = self._start(self._resumed(after))
             if not isinstance(top, Top) or start == [Limit(">", top.values)]:
                 return Lag(records=0)
             at_most = _LAG_ROWS_MAX if self._opened.in_run else None
@@ -392,15 +503,13 @@ class TableInput(Input):
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning", "end", or the first cursor value to read."""
+        if self._full:
+            return self._full.seek(to, after)
         source = self._source
         with self._in_use():
-            start = None
-            if to == "end":
-                top = self.bounds().detail
-                start = Limit(">", top.values) if isinstance(top, Top) else None
-            elif to != "beginning":
-                start = Limit(">=", [source.cursor_value(to)])
-            end = Position(source.order, start, source.schema, True, source.unlisted).to_json()
+            self._follow_declarations(after)
+            position = self._position_at(to, "to")
+            start, end = position.start, position.to_json()
             before = None if after is None else Position.from_json(after)
             if before is not None and (
                 list(before.order) != source.order or self._has_other_time_type(before)
@@ -413,10 +522,21 @@ class TableInput(Input):
             again, passed_over = (max(0, source.count(each) - both) for each in (new, old))
         return Seek(end, again, passed_over)
 
+    def _position_at(self, to: str, argument: str) -> Position:
+        source, start = self._source, None
+        if to == "end":
+            top = self.bounds().detail
+            start = Limit(">", top.values) if isinstance(top, Top) else None
+        elif to != "beginning":
+            start = Limit(">=", [source.cursor_value(to, argument)])
+        return Position(source.order, start, self._stored(source.schema), True, source.unlisted)
+
     def close(self) -> None:
         """Close the connection. The input can be opened again."""
         self._read_ahead.cancel()
         self._source.close()
+        if self._full:
+            self._full.close()
         self._handover.clear()
         self._context = None
 

@@ -82,16 +82,36 @@ class Link:
                 return result
             except BaseException as error:
                 self.drop()
-                driver_error = self.engine.dialect.loaded_dbapi.Error
-                known = (sql.exc.SQLAlchemyError, driver_error, OSError, ValueError)
-                if isinstance(error, KitError) or not isinstance(error, known):
+                if (reason := self._reason(error)) is None:
                     raise
-                reason = " ".join(redacted(getattr(error, "orig", None) or error).split())
                 trouble = self._trouble(error, reason)
             # A connection that died while it was idle says nothing about the server.
             if not (reused and trouble is UNREACHABLE):
                 self._pause_or_raise(backoff, trouble, action, reason.rstrip(" .!"))
         raise CancelledError
+
+    @contextmanager
+    def once(self, action: str) -> Iterator[sql.Connection]:
+        """Lend the connection for work that cannot be repeated, and close it afterwards."""
+        try:
+            yield self._connect(action)
+        except Exception as error:
+            if (reason := self._reason(error)) is None:
+                raise
+            trouble, reason = self._trouble(error, reason), reason.rstrip(" .!")
+            if not trouble.transient:
+                raise self.unreadable(action, reason, trouble.remedy) from None
+            raise self.unavailable(0, reason, trouble.remedy) from None
+        finally:
+            self.drop()
+
+    def _reason(self, error: BaseException) -> str | None:
+        """Return the text of an error from the database or the way to it, and None for others."""
+        driver_error = self.engine.dialect.loaded_dbapi.Error
+        known = (sql.exc.SQLAlchemyError, driver_error, OSError, ValueError)
+        if isinstance(error, KitError) or not isinstance(error, known):
+            return None
+        return " ".join(redacted(getattr(error, "orig", None) or error).split())
 
     def _trouble(self, error: BaseException, reason: str) -> Trouble:
         if self._in_file:
@@ -102,13 +122,12 @@ class Link:
         if not trouble.transient:
             raise self.unreadable(action, reason, trouble.remedy)
         if not backoff.wait(reason):
-            raise TableUnavailable(
-                input=self.input,
-                database=self.name,
-                waited_s=f"{backoff.timeout_s:g}",
-                reason=reason,
-                remedy=trouble.remedy,
-            )
+            raise self.unavailable(backoff.timeout_s, reason, trouble.remedy)
+
+    def unavailable(self, waited_s: float, reason: str, remedy: str) -> TableUnavailable:
+        """Build TableUnavailable."""
+        place = {"input": self.input, "database": self.name}
+        return TableUnavailable(waited_s=f"{waited_s:g}", reason=reason, remedy=remedy, **place)
 
     def unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
         """Build TableUnreadable."""

@@ -19,11 +19,16 @@ from windowlog.values import Json
 
 # A value of the cursor or the key. Anything but a plain number is written as text.
 Value: TypeAlias = int | float | str
+# The lag of a cursor that the application sets, unless the user passes one.
+ASSUMED_LAG_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What TableInput was given. `key` is None for the primary key, and `columns` for all."""
+    """What TableInput was given.
+
+    `cursor` is empty for a full load. `key` is None for the primary key, and `columns` for all.
+    """
 
     table: str | None
     query: str | None
@@ -39,9 +44,6 @@ class Settings:
 
     def __post_init__(self) -> None:
         self._check_source()
-        if not _is_name(self.cursor):
-            allowed = "Pass the name of a column that grows with each change, such as updated_at"
-            raise BadArgument(argument="cursor", value=self.cursor, allowed=allowed)
         if self.lag_s is not None:
             check_seconds("lag_s", self.lag_s)
         check_seconds("lock_wait_s", self.lock_wait_s)
@@ -66,6 +68,36 @@ class Settings:
     def source(self) -> str:
         """What is read, for messages."""
         return "the query" if self.table is None else f"table {self.table}"
+
+
+def checked_cursor(cursor: object) -> str:
+    """Accept a column's name, or None, which becomes empty."""
+    if cursor is not None and not _is_name(cursor):
+        allowed = "Pass the name of a column that grows with each change, such as updated_at"
+        raise BadArgument(argument="cursor", value=cursor, allowed=allowed)
+    return str(cursor or "")
+
+
+def checked_tables(tables: object) -> dict[str, str]:
+    """Return the tables by the names of their frames."""
+    names = [tables] if isinstance(tables, str) else tables
+    if not (isinstance(names, list | tuple) and names and all(isinstance(n, str) for n in names)):
+        allowed = 'Pass a list of names, such as ["orders", "crm.customers"]'
+        raise BadArgument(argument="tables", value=tables, allowed=allowed)
+    found: dict[str, str] = {}
+    for name in names:
+        if (other := found.get(frame_name(name))) is not None:
+            allowed = (
+                "A frame has its table's name. Read tables of the same name in separate pipelines"
+            )
+            raise BadArgument(argument="tables", value=[other, name], allowed=allowed)
+        found[frame_name(name)] = name
+    return found
+
+
+def frame_name(table: str) -> str:
+    """Return a table's name without its schema."""
+    return table.rpartition(".")[2]
 
 
 def checked_key(key: object) -> tuple[str, ...] | None:

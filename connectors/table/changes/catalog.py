@@ -20,6 +20,7 @@ from connectors.table.changes.server import Server
 from connectors.table.errors import ColumnLeftOut, CopiedAgain
 from windowlog.errors import warn
 from windowlog.rows.changes import RESERVED
+from windowlog.rows.declared import has_declarations
 
 # Column lists and row filters came with PostgreSQL 15, so the view's row is read as JSON.
 _TABLES = sql.text("""
@@ -78,6 +79,7 @@ class Catalog:
 
         `publishes` allows creating the publication, and `owns` also adding tables to it.
         """
+        self._server.declares = all(has_declarations(t.schema) for t in position.tables.values())
         found = self._look_up(position.publication)
         known = {n: old for n, old in position.tables.items() if n in found and old.definition}
         for name, old in known.items():

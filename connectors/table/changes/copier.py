@@ -12,6 +12,7 @@ from connectors.table.changes.server import Server
 from connectors.table.databases.base import Column, schema_of
 from connectors.table.databases.postgresql import PostgreSql
 from connectors.table.settings import Limit, Settings, Value
+from windowlog.rows.declared import declared_type, without_declarations
 
 _WRITERS = sql.text(
     "SELECT virtualtransaction, pid FROM pg_locks WHERE mode = 'RowExclusiveLock' AND granted"
@@ -36,13 +37,17 @@ class Copier(PostgreSql):
 
     def schema_now(self, names: Sequence[str]) -> pyarrow.Schema:
         """Return the types that TableInput would give these columns."""
-        return schema_of(self._read(lambda connection: self.describe(connection, names)))
+        schema = schema_of(self._read(lambda connection: self.describe(connection, names)))
+        return schema if self.link.declares else without_declarations(schema)
 
     def use(self, table: Followed) -> None:
         """Read with these columns from now on."""
         assert table.definition is not None
         self._oid = table.definition.oid
-        self._columns = {each.name: Column(each.name, each.type) for each in table.schema}
+        self._columns = {
+            each.name: Column(each.name, each.type, declared=declared_type(each))
+            for each in table.schema
+        }
         self._order = self._primary_key = list(table.definition.key)
         self._relation = self.relation(table.schema.names)
 

@@ -14,7 +14,7 @@ import pyarrow
 
 from connectors.table.changes.position import Position
 from connectors.table.errors import ChangesLost, UnchangedValues
-from connectors.table.settings import Settings
+from connectors.table.settings import Settings, checked_tables, frame_name
 from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import Input
@@ -93,14 +93,14 @@ class ChangeInput(Input):
         from connectors.table.changes.copier import Copier
         from connectors.table.changes.server import Server
 
-        self._tables = _checked_tables(tables)
+        self._tables = checked_tables(tables)
         self.named_frames = tuple(self._tables)
         self._slot = _checked_name("slot", slot)
         self._publication = _checked_name("publication", publication)
         check_count("max_records_per_window", max_records_per_window)
         limits = max_records_per_window, max_bytes_per_window, lock_wait_s
         names = list(self._tables.values())
-        settings = [Settings(name, None, "key", None, 0, False, *limits) for name in names]
+        settings = [Settings(name, None, "", None, 0, False, *limits) for name in names]
         self._limits = settings[0]
         self._server = Server(_engine(database, password), lock_wait_s)
         self._copiers = {n: Copier(self._server, s) for n, s in zip(names, settings, strict=True)}
@@ -161,7 +161,7 @@ class ChangeInput(Input):
         found = Position(name, name) if after is None else Position.from_json(after)
         slot, publication = self._slot or found.slot, self._publication or found.publication
         # A table may have been given with or without its schema before.
-        tables = {self._tables.get(_frame_name(n), n): each for n, each in found.tables.items()}
+        tables = {self._tables.get(frame_name(n), n): each for n, each in found.tables.items()}
         return replace(found, slot=slot, publication=publication, tables=tables)
 
     @property
@@ -217,7 +217,7 @@ class ChangeInput(Input):
         for name, rows in planner.rows.tables.items():
             if rows.row_count:
                 recorded = self._opened.recorder.record(rows.all())
-                parts.append(Part(_frame_name(name), {"rows": recorded}))
+                parts.append(Part(frame_name(name), {"rows": recorded}))
                 records += rows.row_count
                 size_bytes += rows.size_bytes
                 self._warn_transform(name, rows)
@@ -269,7 +269,7 @@ class ChangeInput(Input):
     def _no_rows(self, position: Position, name: str) -> pyarrow.Table:
         table = position.tables.get(name)
         if table is None or table.definition is None:
-            fresh = replace(position, tables={})
+            fresh = position.forgetting(list(position.tables))
             table = self._catalog.followed(fresh, publishes=False, owns=False)[name]
         assert table.definition is not None
         return with_change_columns(table.schema.empty_table(), table.definition.key, [], [], [], [])
@@ -368,23 +368,6 @@ class ChangeInput(Input):
         for each in self._handovers.values():
             each.clear()
         self._context = None
-
-
-def _checked_tables(tables: object) -> dict[str, str]:
-    """Return the tables by the names of their frames."""
-    names = [tables] if isinstance(tables, str) else tables
-    if not (isinstance(names, list | tuple) and names and all(isinstance(n, str) for n in names)):
-        allowed = 'Pass a list of names, such as ["orders", "crm.customers"]'
-        raise BadArgument(argument="tables", value=tables, allowed=allowed)
-    found = {_frame_name(name): name for name in names}
-    if len(found) < len(names):
-        allowed = "A frame has its table's name. Read tables of the same name in separate pipelines"
-        raise BadArgument(argument="tables", value=tables, allowed=allowed)
-    return found
-
-
-def _frame_name(table: str) -> str:
-    return table.rpartition(".")[2]
 
 
 def _checked_name(argument: str, name: object) -> str | None:

@@ -78,12 +78,14 @@ class Server(Link):
     Attributes:
         role: The user, as SQL. It is known after the first request, and so is the `version`.
         filling_count: How many messages filled the last window, or 0 if it had room for more.
+        declares: As in `Source`, for all tables.
     """
 
     def __init__(self, engine: sql.Engine, wait_s: float) -> None:
         super().__init__(engine, wait_s, self._check)
         self.role, self.version = "", 0
         self.filling_count = 0
+        self.declares = True
         self._grant: Callable[[], str] | None = None
 
     def _check(self, connection: sql.Connection) -> None:
@@ -122,7 +124,7 @@ class Server(Link):
 
     def begin(self, connection: sql.Connection) -> None:
         """Fix how values are printed in this transaction."""
-        fix_settings(connection, self._wait_s)
+        fix_settings(connection, self._wait_s, declares=self.declares)
         connection.execute(_SETTINGS)
 
     def ask(

@@ -7,11 +7,12 @@ import operator
 import re
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from difflib import get_close_matches
 from itertools import chain
 from typing import Any, TypeVar
 
@@ -21,10 +22,12 @@ import sqlalchemy as sql
 
 from connectors.table.errors import NullInOrder, OrderUnsuitable, ValueUnsupported
 from connectors.table.link import Link
-from connectors.table.settings import Limit, Settings, Value
-from windowlog.errors import BadArgument, Choice, KitWarning
+from connectors.table.settings import ASSUMED_LAG_S, Limit, Settings, Value
+from windowlog.errors import BadArgument, Choice, KitError, KitWarning
+from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
+from windowlog.words import Fix
 
 TEXT = pyarrow.string()
 INSTANT = pyarrow.timestamp("us", "UTC")
@@ -41,8 +44,11 @@ ROWS_AT_ONCE = 32
 # SQLite refuses an expression that is more than 1,000 levels deep.
 _DELETED_AT_ONCE = 200
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
+WAITING = Fix(f"wait {ASSUMED_LAG_S:g} s for rows that commit late", {"lag_s": int(ASSUMED_LAG_S)})
+_NOT_WAITING = Fix("do not wait, if only one connection writes", {"lag_s": 0})
 _IS_DATE = "is a date, which later rows of that day share"
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_SYSTEM = ("information_schema", "sys")
 _NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)
 _NUMBERED = re.compile(r"[A-Za-z]\D*\d+")
 _RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
@@ -51,6 +57,8 @@ _CLOCK = re.compile(r"\bnow\b|(current_|local|_)timestamp|unixepoch|strftime", r
 _Result = TypeVar("_Result")
 Select = sql.Select[Any]
 Expression = sql.ColumnElement[Any]
+# Takes the next piece of a statement's rows.
+Add = Callable[[pyarrow.Table], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,12 +67,23 @@ class Column:
 
     Attributes:
         unordered: Why it cannot be part of the cursor or key, if that is so.
+        declared: Its type for the sinks, unless the kit does not know the database.
     """
 
     name: str
     type: pyarrow.DataType
     native: str = ""
     unordered: str = ""
+    declared: Declared | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """A table in the catalog. `parents` are the (schema, name) of which it is a partition."""
+
+    schema: str
+    name: str
+    parents: Sequence[tuple[str, str]] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +137,8 @@ class Source(ABC):
         quotes: True quotes every name, and None only those for which SQLAlchemy sees a need.
         setters: The SQL by which the database sets the cursor, or "" if the catalog shows none.
         reuses_ids: A new row can get the cursor of a deleted last row.
+        declares: The sinks get the columns' declared types. Jobs that began without them do not.
+        snapshot_level: The isolation level in which several statements see one state.
     """
 
     needs_lag = True
@@ -127,6 +148,8 @@ class Source(ABC):
     reads_ahead = False
     may_disconnect = True
     quotes: bool | None = True
+    declares = True
+    snapshot_level = "SERIALIZABLE"
 
     def __init__(self, engine: sql.Engine, settings: Settings) -> None:
         if self.needs_lag and settings.lag_s is None:
@@ -135,7 +158,9 @@ class Source(ABC):
                 " commits late could be lost. Pass the seconds that the longest writing"
                 " transaction may take, or 0 if only one connection writes"
             )
-            raise BadArgument(argument="lag_s", value=None, allowed=allowed)
+            raise BadArgument(argument="lag_s", value=None, allowed=allowed).fixed_by(
+                WAITING, _NOT_WAITING
+            )
         self.settings = settings
         self.link = Link(engine, settings.lock_wait_s, self.set_up)
         self.setters = ""
@@ -168,6 +193,31 @@ class Source(ABC):
     def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
         """Return the table's primary key, or an empty list."""
         return sql.inspect(connection).get_pk_constraint(name, schema)["constrained_columns"]
+
+    def unique_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Return the primary key if it holds for all rows that a SELECT of the table returns."""
+        return self.primary_key(connection, name, schema)
+
+    def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
+        """Return the default schema, and the users' tables in all schemas."""
+        catalog = sql.inspect(connection)
+        default = catalog.default_schema_name or ""
+        schemas = [each for each in catalog.get_schema_names() if each.lower() not in _SYSTEM]
+        found = [Listed(s, name) for s in schemas for name in catalog.get_table_names(s)]
+        return default, found
+
+    def begin_snapshot(self, connection: sql.Connection) -> None:
+        """Begin a transaction whose statements all see one state of the database."""
+        connection.rollback()
+        connection.execution_options(isolation_level=self.snapshot_level)
+
+    def outdates_snapshot(self, connection: sql.Connection) -> bool:
+        """Tell whether a table that was described has been replaced since the snapshot began."""
+        return False
+
+    def hidden_rows(self, column: str) -> list[KitWarning]:
+        """Report what may hide rows from a SELECT of this column."""
+        return []
 
     def set_up(self, connection: sql.Connection) -> None:  # noqa: B027 (optional)
         """Configure a new connection."""
@@ -206,7 +256,7 @@ class Source(ABC):
         return limits
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
     ) -> None:
         """Run a statement that selects these columns, and add its rows in at least one piece."""
         with self.streamed(connection, select) as result:
@@ -216,10 +266,25 @@ class Source(ABC):
                 rows += some
                 size_bytes += sum(map(operator.length_hint, chain.from_iterable(some)))
                 if size_bytes + 8 * len(rows) * len(columns) >= PIECE_BYTES:
-                    into.add(self._table(rows, columns))
+                    add(self._table(rows, columns))
                     rows = []
                     size_bytes = 0
-        into.add(self._table(rows, columns))
+        add(self._table(rows, columns))
+
+    def fetch_all(self, connection: sql.Connection, columns: Sequence[Column], add: Add) -> None:
+        """Like `fetch`, for all rows in any order, however many they are."""
+        self.fetch(connection, self.selecting(columns), columns, add)
+
+    @property
+    def streams(self) -> bool:
+        """Whether `stream` is defined, and may be used while a sink writes."""
+        return False
+
+    def stream(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> Iterator[pyarrow.Table]:
+        """Like `fetch`, but yield the pieces."""
+        raise NotImplementedError
 
     def streamed(self, connection: sql.Connection, select: Select) -> AbstractContextManager[Any]:
         """Return a result whose rows the driver fetches on demand, if it can."""
@@ -298,6 +363,20 @@ class Source(ABC):
         self._relation = self.relation(list(columns))
         self._columns = columns
 
+    def look_up_all(self, connection: sql.Connection) -> tuple[list[Column], list[str]]:
+        """Return the columns for a full load, and the primary key if they include it."""
+        listed, key = self.describe(connection, self.settings.columns), []
+        if self.settings.table is not None:
+            schema, _, name = self.settings.table.rpartition(".")
+            key = self.unique_key(connection, name, schema or None)
+        if not self.settings.columns:
+            listed += self._describe_missing(connection, listed, key)
+        names = {name.lower(): name for name in self._by_name(listed)}
+        self._relation = self.relation([each.name for each in listed])
+        if not all(name.lower() in names for name in key):
+            return listed, []
+        return listed, [n if n in self._relation.c else names[n.lower()] for n in key]
+
     def _describe_missing(
         self, connection: sql.Connection, found: Sequence[Column], needed: Sequence[str]
     ) -> list[Column]:
@@ -316,7 +395,9 @@ class Source(ABC):
         alike = [each for each in columns if each.lower() == name.lower()]
         if name not in columns and len(alike) != 1:
             remedy = f"Its columns are {', '.join(columns)}."
-            raise self.unsuitable(f"it has no column {name}", remedy)
+            near = get_close_matches(name, columns, 1) if name == self.settings.cursor else []
+            fixes = (Fix(f"follow the column {each}", {"cursor": each}) for each in near)
+            raise self.unsuitable(f"it has no column {name}", remedy).fixed_by(*fixes)
         return name if name in columns else alike[0]
 
     def check_order(self, connection: sql.Connection, order: Sequence[Column]) -> None:
@@ -374,6 +455,11 @@ class Source(ABC):
             return sql.select(self.relation(names))
         return sql.select(sql.literal_column("*")).select_from(self.relation([]))
 
+    def selecting(self, columns: Sequence[Column]) -> Select:
+        """Return the SELECT by which these columns are fetched."""
+        # Unique labels keep ORDER BY on the table's columns, not on their casts.
+        return sql.select(*(self.selected(c).label(f"value_{at}") for at, c in enumerate(columns)))
+
     def column(self, name: str) -> Expression:
         """Return a column for use in a statement."""
         return self._relation.c[name]
@@ -411,15 +497,13 @@ class Source(ABC):
         """
         columns = [self.columns[name] for name in (self.columns if bytes_max else self.order)]
         order = [self.column(name).desc() if last else self.column(name) for name in self.order]
-        # Unique labels keep ORDER BY on the table's columns, not on their casts.
-        labelled = (self.selected(each).label(f"value_{at}") for at, each in enumerate(columns))
-        select = sql.select(*labelled).where(*self._where(limits)).order_by(*order).limit(count)
+        select = self.selecting(columns).where(*self._where(limits)).order_by(*order).limit(count)
         pieces: list[pyarrow.Table] = []
 
         def attempt(connection: sql.Connection) -> None:
             pieces.clear()
             into = Fetched(bytes_max or sys.maxsize, self.may_disconnect, pieces)
-            self.fetch(connection, select, columns, into)
+            self.fetch(connection, select, columns, into.add)
 
         with suppress(Enough):
             self._read(attempt)
@@ -502,6 +586,10 @@ class Source(ABC):
                 reason = f"the type of {column.name} has changed from {was} to {column.type}"
                 remedy = "Start the run again, and it will use the new type."
                 raise self.link.unreadable(f"read {self.settings.source}", reason, remedy)
+        for name in found.keys() & self._columns.keys():
+            # A longer varchar has the same type in Arrow.
+            if found[name].type == self._columns[name].type:
+                self._columns[name] = replace(self._columns[name], declared=found[name].declared)
         if found.keys() <= self._columns.keys():
             return False
         # In the table's order, which the next run will use too.
@@ -551,19 +639,19 @@ class Source(ABC):
         has_zone = self.columns[self.order[0]].type.tz
         return as_value(moment if has_zone else moment.replace(tzinfo=None))
 
-    def cursor_value(self, text: str) -> Value:
+    def cursor_value(self, text: str, argument: str = "to") -> Value:
         """Check the user's value of the cursor. A time without a zone is UTC for an INSTANT."""
         kind = self.columns[self.order[0]].type if self.columns else TEXT
         try:
             value = parsed(kind, text)
         except (ValueError, ArithmeticError):
             allowed = f"Pass 'beginning', 'end' or a value of {self.settings.cursor} ({kind})"
-            raise BadArgument(argument="to", value=text, allowed=allowed) from None
+            raise BadArgument(argument=argument, value=text, allowed=allowed) from None
         if isinstance(value, datetime) and kind.tz:
             value = value.astimezone(UTC) if value.tzinfo else value.replace(tzinfo=UTC)
         elif isinstance(value, datetime) and value.tzinfo:
             allowed = f"Column {self.settings.cursor} has no time zone. Pass a time without one"
-            raise BadArgument(argument="to", value=text, allowed=allowed)
+            raise BadArgument(argument=argument, value=text, allowed=allowed)
         return as_value(value)
 
     def delete(self, rows: pyarrow.Table) -> None:
@@ -593,7 +681,7 @@ class Source(ABC):
 
     # Errors
 
-    def unsuitable(self, reason: str, remedy: str, choices: Sequence[Choice] = ()) -> Exception:
+    def unsuitable(self, reason: str, remedy: str, choices: Sequence[Choice] = ()) -> KitError:
         """Build OrderUnsuitable."""
         place = {"input": self.link.input, "source": self.settings.source}
         return OrderUnsuitable(choices=choices, reason=reason, remedy=remedy, **place)
@@ -620,7 +708,12 @@ class Source(ABC):
 
 def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
     """Return the Arrow schema of these columns."""
-    return pyarrow.schema([(column.name, column.type) for column in columns])
+    return pyarrow.schema(map(_field, columns))
+
+
+def _field(column: Column) -> pyarrow.Field:
+    plain = pyarrow.field(column.name, column.type)
+    return with_declared(plain, column.declared) if column.declared else plain
 
 
 def is_computed(default: str) -> bool:

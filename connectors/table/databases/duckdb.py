@@ -17,15 +17,17 @@ from connectors.table.databases.base import (
     INSTANT,
     LOCAL_TIME,
     TEXT,
+    Add,
     Column,
     Expression,
-    Fetched,
+    Listed,
     Select,
     Source,
     schema_of,
 )
 from connectors.table.settings import Limit, Value
 from windowlog.access.sql.embedded.duckdb_engines import doublewrite_of
+from windowlog.rows.declared import Declared
 
 # Spark has no such types, but wider ones.
 _WIDER = {
@@ -44,6 +46,11 @@ _AS_TEXT = re.compile(
 )
 # Without a last key, DuckDB reads a whole row group. From this width on, finding one saves time.
 _WIDE_ROW_BYTES = 500
+# DuckDB holds this many rows at once in any case.
+_VECTOR_ROWS = 2048
+_TABLES = sql.text(
+    "SELECT schema_name, table_name FROM duckdb_tables() WHERE database_name = current_database()"
+)
 
 
 class DuckDb(Source):
@@ -58,7 +65,8 @@ class DuckDb(Source):
             kind = TEXT if _AS_TEXT.search(native) else field.type
             if arrow.is_fixed_size_list(kind):
                 kind = pyarrow.list_(kind.value_type)
-            columns.append(Column(field.name, _WIDER.get(native, kind), native))
+            declared = Declared("duckdb", native.lower())
+            columns.append(Column(field.name, _WIDER.get(native, kind), native, declared=declared))
         return columns
 
     def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
@@ -70,6 +78,16 @@ class DuckDb(Source):
             " AND lower(schema_name) = lower(coalesce(:schema, current_schema()))"
         )
         return list(connection.execute(select, {"name": name, "schema": schema}).scalar() or ())
+
+    def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
+        """Leave out attached databases."""
+        default = connection.exec_driver_sql("SELECT current_schema()").scalar_one()
+        return default, [Listed(*row) for row in connection.execute(_TABLES)]
+
+    def begin_snapshot(self, connection: sql.Connection) -> None:
+        """Begin a transaction, which has a snapshot. The driver alone would begin none."""
+        connection.rollback()
+        connection.begin()
 
     def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
         """Read the clock as text, since the driver needs pytz for an instant."""
@@ -119,18 +137,26 @@ class DuckDb(Source):
         return [*limits, Limit("<=", self.position_of(keys))] if keys else limits
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
     ) -> None:
         """Take DuckDB's Arrow table."""
-        rows = _execute(connection, select).to_arrow_table()
+        add(self._checked(_execute(connection, select).to_arrow_table(), columns))
+
+    def fetch_all(self, connection: sql.Connection, columns: Sequence[Column], add: Add) -> None:
+        """Take DuckDB's batches as it computes them."""
+        with _execute(connection, self.selecting(columns)).to_arrow_reader(_VECTOR_ROWS) as batches:
+            for batch in batches:
+                add(self._checked(pyarrow.Table.from_batches([batch]), columns))
+
+    def _checked(self, rows: pyarrow.Table, columns: Sequence[Column]) -> pyarrow.Table:
         for column, values in zip(columns, rows.columns, strict=True):
             if not all(map(_has_real_times, values.chunks)):
                 raise self.unsupported(column, "it is infinite, or not in the years 1 to 9999")
-        into.add(rows.rename_columns([each.name for each in columns]).cast(schema_of(columns)))
+        return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
 
     def close(self) -> None:
         """Also delete the doublewrite file if it is no longer needed."""
-        was_used = bool(self._columns)
+        was_used = bool(self._columns) or not self.settings.cursor
         super().close()
         copy = doublewrite_of(self.link.engine)
         if was_used and copy is not None:

@@ -45,7 +45,7 @@ class Generic(Source):
     may_round = False
 
     def describe(self, connection: sql.Connection, names: Sequence[str] | None) -> list[Column]:
-        """Return no columns for a query without rows."""
+        """Return no columns for a query without rows, or text columns in a full load."""
         if self.settings.table is not None:
             schema, _, name = self.settings.table.rpartition(".")
             found = sql.inspect(connection).get_columns(name, schema or None)
@@ -55,6 +55,8 @@ class Generic(Source):
         with self.streamed(connection, self.select(names).limit(_SAMPLE_ROWS)) as result:
             for row in result.yield_per(ROWS_AT_ONCE):
                 first |= {at: value for at, value in enumerate(row) if first.get(at) is None}
+            if not (first or self.settings.cursor):
+                first = dict.fromkeys(range(len(result.keys())))
             return list(map(_inferred, result.keys(), first.values()))
 
     def bound(self, column: Column, value: Value) -> Expression:

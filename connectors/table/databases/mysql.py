@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -16,6 +17,7 @@ from connectors.table.databases.base import (
     TEXT,
     Column,
     Expression,
+    Listed,
     Select,
     Source,
     decimal_or_text,
@@ -24,6 +26,7 @@ from connectors.table.databases.base import (
 from connectors.table.errors import NullInOrder
 from connectors.table.settings import Value
 from windowlog.retry import Backoff
+from windowlog.rows.declared import Declared
 
 # By the type numbers of the protocol. Every other type is text or binary.
 _TYPES = {
@@ -44,13 +47,29 @@ _DECIMALS, _TIME, _BIT, _JSON = (0, 246), 11, 16, 245
 _UNSIGNED, _ENUM_OR_SET = 32, 256 | 2048
 _BINARY_CHARSET = 63
 # By default, ORDER BY looks at only 1,024 bytes of a text, while a comparison looks at all.
+# A server's sql_select_limit would cut a full load short.
 _SETTINGS = sql.text(
     "SET time_zone = '+00:00', lock_wait_timeout = :s, innodb_lock_wait_timeout = :s,"
-    " max_sort_length = CAST(GREATEST(@@max_sort_length, 8192) AS UNSIGNED)"
+    " max_sort_length = CAST(GREATEST(@@max_sort_length, 8192) AS UNSIGNED),"
+    " sql_select_limit = 18446744073709551615"
 )
 _PRIMARY_KEY = sql.text(
     "SELECT column_name FROM information_schema.statistics WHERE index_name = 'PRIMARY'"
     " AND table_schema = COALESCE(:schema, DATABASE()) AND table_name = :name ORDER BY seq_in_index"
+)
+_DECLARED = sql.text(
+    "SELECT column_name, column_type FROM information_schema.columns"
+    " WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name = :name"
+)
+# MariaDB's JSON is a text with this check.
+_JSON_CHECKS = sql.text(
+    "SELECT check_clause FROM information_schema.check_constraints"
+    " WHERE constraint_schema = COALESCE(:schema, DATABASE()) AND table_name = :name"
+)
+_TABLES = sql.text(
+    "SELECT table_schema, table_name FROM information_schema.tables"
+    " WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')"
+    " AND table_schema NOT IN ('mysql', 'performance_schema', 'sys')"
 )
 _SET_BACK = sql.text(
     "SELECT 3660 - TIMESTAMPDIFF(SECOND, CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', :zone),"
@@ -62,6 +81,7 @@ _UNKNOWN_COLUMN = 1054
 class MySql(Source):
     """A table or query in MySQL or MariaDB. A TIMESTAMP is an instant, and a DATETIME is not."""
 
+    snapshot_level = "REPEATABLE READ"
     _zone = "SYSTEM"
 
     def set_up(self, connection: sql.Connection) -> None:
@@ -76,9 +96,32 @@ class MySql(Source):
         result = connection.execute(self.select(names).limit(0))
         cursor: Any = result.cursor
         # The public description does not tell unsigned from signed, or bytes from text.
-        columns = [_column(field) for field in cursor._result.fields]
+        fields = cursor._result.fields
         result.close()
+        known, columns = self._declared_types(connection), []
+        for field in fields:
+            declared = Declared("mysql", known.get(field.name.lower()) or _type_name(field))
+            columns.append(replace(_column(field), declared=declared))
         return columns
+
+    def _declared_types(self, connection: sql.Connection) -> dict[str, str]:
+        """Return a table's types by the names of its columns, both in lower case."""
+        if self.settings.table is None or not self.declares:
+            return {}
+        schema, _, name = self.settings.table.rpartition(".")
+        table = {"name": name, "schema": schema or None}
+        found = {row[0].lower(): row[1].lower() for row in connection.execute(_DECLARED, table)}
+        if getattr(connection.dialect, "is_mariadb", False) and "longtext" in found.values():
+            checks = {each.lower() for each in connection.execute(_JSON_CHECKS, table).scalars()}
+            for column, kind in found.items():
+                if kind == "longtext" and f"json_valid(`{column}`)" in checks:
+                    found[column] = "json"
+        return found
+
+    def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
+        """Ask the catalog once, since the server may have many databases."""
+        default = connection.exec_driver_sql("SELECT DATABASE()").scalar() or ""
+        return default, [Listed(*row) for row in connection.execute(_TABLES)]
 
     def describe_invisible(self, connection: sql.Connection, names: Sequence[str]) -> list[Column]:
         """Select them by name, since the catalog can be set to hide a generated primary key."""
@@ -154,11 +197,22 @@ class MySql(Source):
         return super().array(column, values)
 
 
+def _precision(field: Any) -> int:
+    # The length counts the sign and the point.
+    return int(field.length - (not field.flags & _UNSIGNED) - (field.scale > 0))
+
+
+def _type_name(field: Any) -> str:
+    """Name the types that a query's result shows, and that arrive as text."""
+    if field.type_code in _DECIMALS:
+        return f"decimal({_precision(field)},{field.scale})"
+    return {_JSON: "json", _TIME: f"time({min(field.scale, 6)})"}.get(field.type_code, "")
+
+
 def _column(field: Any) -> Column:
     code, is_unsigned = field.type_code, bool(field.flags & _UNSIGNED)
     if code in _DECIMALS:
-        # The length counts the sign and the point.
-        kind = decimal_or_text(field.length - (not is_unsigned) - (field.scale > 0), field.scale)
+        kind = decimal_or_text(_precision(field), field.scale)
         return Column(field.name, kind, "decimal" if kind == TEXT else "")
     if code in _TYPES:
         kind = _UNSIGNED_TYPES.get(code, _TYPES[code]) if is_unsigned else _TYPES[code]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 import re
 import selectors
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -23,9 +23,11 @@ from connectors.table.databases.base import (
     LOCAL_TIME,
     PIECE_BYTES,
     TEXT,
+    WAITING,
+    Add,
     Column,
     Expression,
-    Fetched,
+    Listed,
     Select,
     Source,
     Transactions,
@@ -37,6 +39,7 @@ from connectors.table.settings import Value
 from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitWarning
 from windowlog.retry import Backoff
+from windowlog.rows.declared import Declared
 
 # By type id. Every other type arrives as the text that PostgreSQL prints.
 _TYPES = {
@@ -52,6 +55,8 @@ _TYPES = {
     1184: INSTANT,
 }
 _NUMERIC = 1700
+# char, varchar, their arrays and that of numeric. psycopg2 reports their modifier as the size.
+_SIZED = (1042, 1043, 1014, 1015, 1231)
 _ELEMENTS = sql.text("SELECT typarray, oid FROM pg_type WHERE typarray <> 0 AND typdelim = ','")
 # These last for one transaction, so they also work behind pgbouncer.
 _SETTINGS = sql.text(
@@ -59,6 +64,8 @@ _SETTINGS = sql.text(
     " set_config('extra_float_digits', '3', true), set_config('bytea_output', 'hex', true),"
     " set_config('lock_timeout', :wait_ms, true)"
 )
+# In the style sql_standard, a server with another style would read some intervals differently.
+_INTERVALS = sql.text("SET LOCAL IntervalStyle = postgres")
 _SET_BACK = sql.text(
     "SELECT extract(timezone FROM now()) - extract(timezone FROM now() + interval '61 minutes')"
 )
@@ -76,6 +83,7 @@ class PostgreSql(Source):
     needs_lag = False
     # A session reads the clock for now() a moment before its transaction shows in pg_locks.
     margin_s = 0.1
+    snapshot_level = "REPEATABLE READ"
     _cached: Sequence[str] = ()
     _secured: Sequence[catalog.Secured] = ()
 
@@ -88,28 +96,42 @@ class PostgreSql(Source):
                 "the server is a standby, which cannot see the primary's open transactions",
                 "Read from the primary, or pass lag_s= with the seconds that the longest writing"
                 " transaction and the replication may take together.",
-            )
+            ).fixed_by(WAITING)
 
     def begin(self, connection: sql.Connection) -> None:
         """Fix how values are printed, and how long a lock is waited for."""
-        fix_settings(connection, self.settings.lock_wait_s)
+        fix_settings(connection, self.settings.lock_wait_s, declares=self.declares)
 
     def describe(self, connection: sql.Connection, names: Sequence[str] | None) -> list[Column]:
         """Take the types from an empty result, where a domain has its base type."""
         elements = {row[0]: row[1] for row in connection.execute(_ELEMENTS)}
         result = connection.execute(self.select(names).limit(0))
         cursor: Any = result.cursor
+        found = list(cursor.description or ())
+        types = [(each.type_code, _modifier(cursor, at)) for at, each in enumerate(found)]
         columns = []
-        for at, each in enumerate(cursor.description):
+        for at, name in enumerate(catalog.type_names(connection, types)):
+            each = found[at]
             element = elements.get(each.type_code, each.type_code)
             kind = _TYPES.get(element, TEXT)
             if element == _NUMERIC:
                 kind = decimal_or_text(*_precision_and_scale(cursor, at))
-            columns.append(
-                Column(each.name, kind if element == each.type_code else pyarrow.list_(kind))
-            )
+            kind = kind if element == each.type_code else pyarrow.list_(kind)
+            columns.append(Column(each.name, kind, declared=Declared("postgresql", name.lower())))
         result.close()
         return columns
+
+    def unique_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Return no key for a table that others inherit from, since their rows may repeat it."""
+        return catalog.unique_key(connection, name, schema)
+
+    def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
+        """Also name the tables of which each is a partition."""
+        return catalog.tables(connection)
+
+    def outdates_snapshot(self, connection: sql.Connection) -> bool:
+        """A table that was truncated or rewritten looks empty to an older snapshot."""
+        return catalog.outdates_snapshot(connection)
 
     def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
         """Read the clock in the session's own zone, in which a column's default is stored."""
@@ -130,11 +152,15 @@ class PostgreSql(Source):
 
     def doubts(self) -> list[KitWarning]:
         """Report a cached sequence and row-level security. Refuse a table that shows no row."""
-        select = self.select(self.order[:1])
         # The table may have had its first update.
         self.setters = self._read(partial(self.find_setters, cursor=self.order[0]))
+        return [*self.hidden_rows(self.order[0]), *map(self._cached_sequence, self._cached)]
+
+    def hidden_rows(self, column: str) -> list[KitWarning]:
+        """Report row-level security. Refuse a table that shows no row."""
+        select = self.select([column])
         self._secured = self._read(lambda each: catalog.secured(each, select, self._secured))
-        return [*map(self._hidden_rows, self._secured), *map(self._cached_sequence, self._cached)]
+        return list(map(self._hidden_rows, self._secured))
 
     def _hidden_rows(self, secured: catalog.Secured) -> KitWarning:
         remedy = (
@@ -145,10 +171,11 @@ class PostgreSql(Source):
         if secured.hides_all and self.settings.table is not None:
             reason = f"row-level security hides every row from role {secured.role}"
             raise self.link.unreadable(f"read {self.settings.source}", reason, remedy)
+        later = ", and once the position has passed them, only a reset reads them"
         return HiddenRows(
             f"Input {self.link.input}: row-level security on {secured.table} may hide rows from"
-            f" role {secured.role}. They are not read, and once the position has passed them, only"
-            f" a reset reads them. {remedy}"
+            f" role {secured.role}. They are not read{later if self.settings.cursor else ''}."
+            f" {remedy}"
         )
 
     def _cached_sequence(self, sequence: str) -> KitWarning:
@@ -181,25 +208,38 @@ class PostgreSql(Source):
         return found
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
     ) -> None:
         """Have the server send CSV, and let Arrow parse it."""
-        compiled = select.compile(connection)
-        statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
-        driver: Any = connection.connection.driver_connection
-        copy = _copy_psycopg2 if connection.dialect.driver == "psycopg2" else _copy_psycopg
         parsing: list[Future[pyarrow.Table]] = []
 
         def parse(piece: bytearray) -> None:
             # The server is the slowest part, so it must not wait while a piece is parsed.
             parsing.append(parser.submit(self._parse, memoryview(piece), columns))
             if len(parsing) > 2:
-                into.add(parsing.pop(0).result())
+                add(parsing.pop(0).result())
 
         with ThreadPool(1) as parser:
-            copy(driver, statement, compiled.params, parse)
+            if connection.dialect.driver == "psycopg2":
+                _copy_psycopg2(*_copy_of(connection, select), parse)
+            else:
+                for piece in _copy_psycopg(*_copy_of(connection, select)):
+                    parse(piece)
         for each in parsing:
-            into.add(each.result())
+            add(each.result())
+
+    @property
+    def streams(self) -> bool:
+        """psycopg2 cannot pause a COPY."""
+        return self.reads_ahead and self.link.engine.driver == "psycopg"
+
+    def stream(
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column]
+    ) -> Iterator[pyarrow.Table]:
+        """Parse each piece while the next one arrives."""
+        pieces = map(memoryview, _copy_psycopg(*_copy_of(connection, select)))
+        with ThreadPool(1) as parser:
+            yield from parser.map_ahead(partial(self._parse, columns=columns), pieces, 2)
 
     def _parse(self, data: memoryview, columns: Sequence[Column]) -> pyarrow.Table:
         if len(data) == len(_FIRST_LINE):
@@ -221,10 +261,12 @@ class PostgreSql(Source):
         return pyarrow.table(arrays, schema=schema_of(columns))
 
 
-def fix_settings(connection: sql.Connection, lock_wait_s: float) -> None:
+def fix_settings(connection: sql.Connection, lock_wait_s: float, *, declares: bool) -> None:
     """Fix how values are printed in this transaction, and how long a lock is waited for."""
     wait_ms = min(max(1, int(Backoff(lock_wait_s).timeout_s * 1000)), 2**31 - 1)
     connection.execute(_SETTINGS, {"wait_ms": str(wait_ms)})
+    if declares:
+        connection.execute(_INTERVALS)
 
 
 class _Untyped(sql.types.UserDefinedType[str]):
@@ -233,8 +275,15 @@ class _Untyped(sql.types.UserDefinedType[str]):
     cache_ok = True
 
 
-def _copy_psycopg(driver: Any, statement: str, values: object, parse: _Parse) -> None:
-    """Pass on pieces of whole rows. psycopg's own loop costs several times as much per row."""
+def _copy_of(connection: sql.Connection, select: Select) -> tuple[Any, str, object]:
+    """Return the driver's connection, the COPY statement and its parameters."""
+    compiled = select.compile(connection)
+    statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
+    return connection.connection.driver_connection, statement, compiled.params
+
+
+def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
+    """Yield pieces of whole rows. psycopg's own loop costs several times as much per row."""
     import psycopg
 
     line = driver.pgconn
@@ -251,7 +300,7 @@ def _copy_psycopg(driver: Any, statement: str, values: object, parse: _Parse) ->
             if size < 0:
                 result = line.get_result()
             elif len(piece) >= PIECE_BYTES:
-                parse(piece)
+                yield piece
                 piece = bytearray(_FIRST_LINE)
             else:
                 socket.select()
@@ -261,7 +310,7 @@ def _copy_psycopg(driver: Any, statement: str, values: object, parse: _Parse) ->
         raise error if error.sqlstate else psycopg.OperationalError(str(error))
     while line.get_result() is not None:
         pass
-    parse(piece)
+    yield piece
 
 
 def _copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -> None:
@@ -277,6 +326,17 @@ def _copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -
     with driver.cursor() as cursor:
         cursor.copy_expert(cursor.mogrify(statement, values), SimpleNamespace(write=write))
     parse(piece)
+
+
+def _modifier(cursor: Any, at: int) -> int:
+    """Return the number that holds a type's length or precision, or -1 if there is none."""
+    if hasattr(cursor, "pgresult"):
+        return int(cursor.pgresult.fmod(at))
+    column = cursor.description[at]
+    if column.type_code == _NUMERIC and (column.precision or 0xFFFF) != 0xFFFF:
+        return int(column.precision << 16 | column.scale) + 4
+    is_sized = column.type_code in _SIZED and (column.internal_size or 0) > 0
+    return column.internal_size + 4 if is_sized else -1
 
 
 def _precision_and_scale(cursor: Any, at: int) -> tuple[int | None, int | None]:

@@ -1,4 +1,4 @@
-"""What PostgreSQL's catalog shows of open transactions, a column's origin and row security.
+"""What PostgreSQL's catalog shows of tables, types, open transactions and row security.
 
 Every role may run these statements.
 """
@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Select, Transactions, is_computed
+from connectors.table.databases.base import Listed, Select, Transactions, is_computed
 
 # A transaction has its now() before it has an xid, but never before its virtual xid. A write and
 # nextval() both take a lock that is stronger than a reader's, and keep it until the end.
@@ -96,6 +96,43 @@ _SECURED = sql.text("""
 """)
 _NO_PRIVILEGE = "42501"
 
+# A result names the base type of a domain, but not that of the elements of an array.
+_TYPE_NAMES = sql.text("""
+    SELECT CASE WHEN element.typtype = 'd'
+        THEN format_type(element.typbasetype, element.typtypmod) || '[]'
+        ELSE format_type(id, modifier) END
+    FROM unnest(CAST(:ids AS oid[]), CAST(:modifiers AS int[]))
+      WITH ORDINALITY AS given (id, modifier, place)
+    LEFT JOIN pg_type whole ON whole.oid = id
+    LEFT JOIN pg_type element ON element.oid = whole.typelem
+    ORDER BY place
+""")
+_UNIQUE_KEY = sql.text("""
+    SELECT attname FROM pg_class c JOIN pg_constraint ON conrelid = c.oid AND contype = 'p',
+        unnest(conkey) WITH ORDINALITY AS k (number, place), pg_attribute
+    WHERE c.oid = to_regclass(
+        concat_ws('.', quote_ident(CAST(:schema AS text)), quote_ident(CAST(:name AS text))))
+    AND (attrelid, attnum) = (c.oid, number)
+    AND (relkind = 'p' OR NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid))
+    ORDER BY place
+""")
+_TABLES = sql.text("""
+    SELECT nspname, relname, ARRAY(
+        SELECT ARRAY[an.nspname::text, a.relname::text] FROM pg_partition_ancestors(c.oid)
+        JOIN pg_class a ON a.oid = relid JOIN pg_namespace an ON an.oid = a.relnamespace
+        WHERE a.oid <> c.oid)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
+""")
+# pg_class shows the relations that this transaction has locked as its snapshot has them, and the
+# functions show them as they are now.
+_OUTDATED = sql.text("""
+    SELECT EXISTS (SELECT FROM pg_locks LEFT JOIN pg_class c ON c.oid = relation
+        WHERE pid = pg_backend_pid() AND locktype = 'relation' AND (c.oid IS NULL
+          OR relfilenode NOT IN (0, pg_relation_filenode(c.oid))
+          OR quote_ident(relname) <> (pg_identify_object(c.tableoid, c.oid, 0)).name))
+""")
+
 
 class Secured(NamedTuple):
     """A table whose policies do not show every row to a role."""
@@ -103,6 +140,29 @@ class Secured(NamedTuple):
     table: str
     role: str
     hides_all: bool
+
+
+def type_names(connection: sql.Connection, types: Sequence[tuple[int, int]]) -> list[str]:
+    """Return the names of types, given as their ids and modifiers."""
+    values = {"ids": [each[0] for each in types], "modifiers": [each[1] for each in types]}
+    return list(connection.execute(_TYPE_NAMES, values).scalars())
+
+
+def unique_key(connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+    """Return the primary key, unless other tables inherit from this one."""
+    return list(connection.execute(_UNIQUE_KEY, {"name": name, "schema": schema}).scalars())
+
+
+def tables(connection: sql.Connection) -> tuple[str, list[Listed]]:
+    """Return the default schema, and the users' tables."""
+    default = connection.exec_driver_sql("SELECT current_schema()").scalar() or ""
+    rows = connection.execute(_TABLES)
+    return default, [Listed(schema, name, list(map(tuple, above))) for schema, name, above in rows]
+
+
+def outdates_snapshot(connection: sql.Connection) -> bool:
+    """Tell whether a table that this transaction has used is newer than its snapshot."""
+    return bool(connection.execute(_OUTDATED).scalar())
 
 
 def transactions(connection: sql.Connection, *, with_readers: bool, lag_s: float) -> Transactions:

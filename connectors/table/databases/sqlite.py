@@ -12,9 +12,10 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import TEXT, Column, Fetched, Select, Source, is_computed
+from connectors.table.databases.base import TEXT, Add, Column, Select, Source, is_computed
 from connectors.table.settings import Value
 from windowlog.errors import BadArgument
+from windowlog.rows.declared import Declared
 
 _PROBE = "temp.windowed_probe"
 # By affinity. A column of any other affinity arrives as text.
@@ -57,13 +58,22 @@ class Sqlite(Source):
             is_blob = not copied.type and "BLOB" in viewed.type.upper()
             kind = pyarrow.binary() if is_blob else _TYPES.get(copied.type, TEXT)
             reason = "" if copied.type or is_blob else "has no declared type"
-            columns.append(Column(copied.name, kind, unordered=reason))
+            declared = Declared("sqlite", viewed.type.lower())
+            columns.append(Column(copied.name, kind, unordered=reason, declared=declared))
         return columns
 
     def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
         """Return the declared primary key."""
         select = sql.text("SELECT name FROM pragma_table_info(:name, :schema) WHERE pk ORDER BY pk")
         return list(connection.execute(select, {"name": name, "schema": schema}).scalars())
+
+    def begin_snapshot(self, connection: sql.Connection) -> None:
+        """Begin a transaction, which the driver does only before a write."""
+        connection.rollback()
+        connection.begin()
+        driver: Any = connection.connection.driver_connection
+        if not driver.in_transaction:
+            connection.exec_driver_sql("BEGIN")
 
     def find_setters(self, connection: sql.Connection, cursor: str) -> str:
         """Look at each table from which a column of this name is read, also through a view."""
@@ -130,11 +140,11 @@ class Sqlite(Source):
             )
 
     def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column], into: Fetched
+        self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
     ) -> None:
         """Name the column of a text that the driver cannot decode."""
         try:
-            super().fetch(connection, select, columns, into)
+            super().fetch(connection, select, columns, add)
         except sql.exc.OperationalError as error:
             if found := _NOT_UTF8.match(str(error.orig)):
                 reason = "it is not UTF-8, and can only be read with a cast to BLOB"
@@ -164,12 +174,12 @@ class Sqlite(Source):
         text = moment.replace(tzinfo=None).isoformat(self._separator, "microseconds")
         return text.rstrip("0").rstrip(".")
 
-    def cursor_value(self, text: str) -> Value:
+    def cursor_value(self, text: str, argument: str = "to") -> Value:
         """Spell a time as the table does, because it is compared as text."""
         if self.clock() is None:
-            return super().cursor_value(text)
+            return super().cursor_value(text, argument)
         try:
             return self.time_value(datetime.fromisoformat(text))
         except ValueError:
             allowed = "Pass 'beginning', 'end' or a time such as '2026-01-31 12:00:00'"
-            raise BadArgument(argument="to", value=text, allowed=allowed) from None
+            raise BadArgument(argument=argument, value=text, allowed=allowed) from None

@@ -1,0 +1,164 @@
+"""Resolves patterns such as `public.*` to the tables of a database."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from difflib import get_close_matches
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Any
+
+from connectors.table.errors import NothingExcluded, TableUnreadable
+from connectors.table.settings import Settings, frame_name
+from windowlog.arguments import known_arguments
+from windowlog.errors import BadArgument, warn
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, Engine
+
+    from connectors.table.databases.base import Listed, Source
+    from windowlog.access.sql.servers import Password
+
+_WILDCARD = re.compile(r"[*?\[]")
+_STAGING = re.compile(r"windowed_[a-z]+_[0-9a-f]{8}")
+# The user may name a ledger and a log, so they are known by these columns.
+_OWN_COLUMNS = (
+    {"pipeline", "sink", "log_id", "window_id", "digest", "run_id"},
+    {"pipeline", "folder", "name", "write_id", "data"},
+)
+_LOCK_WAIT_S = 30.0
+
+
+@known_arguments
+def find_tables(
+    database: str | Engine | Any,
+    patterns: str | Sequence[str],
+    exclude: str | Sequence[str] = (),
+    password: Password = None,
+) -> list[str]:
+    """Return the tables that match the patterns, for the argument `tables` of an input.
+
+    A wildcard matches neither views, nor the kit's own ledgers, logs and staging tables, nor the
+    partitions of a table that is matched too.
+
+    Args:
+        database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
+        patterns: TABLE or SCHEMA.TABLE, with the wildcards of a shell. Without a schema, they match
+            in the default schema, and the result has none.
+        exclude: Patterns of tables to leave out. Without a schema, they match in every schema.
+        password: Replaces the URL's password.
+
+    Raises:
+        BadArgument: A pattern matches no table, or all tables are excluded.
+        TableUnreadable: A table that matches cannot be read.
+
+    Example:
+        >>> import duckdb
+        >>> shop = duckdb.connect().execute("CREATE TABLE orders (n int); CREATE TABLE tmp (n int)")
+        >>> find_tables(shop, ["main.*"], exclude=["tmp*"])
+        ['main.orders']
+    """
+    from connectors.table.databases.by_url import source_of
+
+    patterns, exclude = _checked("tables", patterns), _checked("exclude", exclude)
+    settings = Settings("tables", None, "", None, 0, False, 1, 1, _LOCK_WAIT_S)
+    with closing(source_of(database, password, settings)) as source:
+        source.link.input = "tables"
+        default, listed = source.link.run("list the tables", source.list_tables)
+        found = _without(_matches(source, patterns, default, listed), exclude)
+        names = [
+            name
+            for table, name in found.items()
+            if name in patterns or not _is_own(source, table, name)
+        ]
+    if not names:
+        allowed = "No table is left without the excluded ones and those of the kit itself"
+        raise BadArgument(argument="tables", value=patterns, allowed=allowed)
+    return names
+
+
+def _checked(argument: str, given: object) -> list[str]:
+    patterns = [given] if isinstance(given, str) else given
+    if not isinstance(patterns, list | tuple) or not all(isinstance(p, str) for p in patterns):
+        allowed = 'Pass a list of patterns, such as ["public.*"]'
+        raise BadArgument(argument=argument, value=given, allowed=allowed)
+    return list(patterns)
+
+
+def _matches(
+    source: Source, patterns: Sequence[str], default: str, listed: Sequence[Listed]
+) -> dict[tuple[str, str], str]:
+    """Return the name for an input of each (schema, table) that matches."""
+    tables = {(each.schema, each.name): each for each in listed}
+    found: dict[tuple[str, str], str] = {}
+    for pattern in patterns:
+        schema, dot, name = pattern.rpartition(".")
+        named = schema or default, name
+        # A plain name may be a view, or have a letter case that the database ignores.
+        if named in tables or (not _WILDCARD.search(pattern) and _exists(source, pattern)):
+            found.setdefault(named, pattern)
+            continue
+        within = [each for each in sorted(tables) if dot or each[0] == default]
+        if not (matched := [each for each in within if _fits(each, pattern)]):
+            raise _no_match(pattern, [".".join(each) if dot else each[1] for each in within])
+        for each in matched:
+            found.setdefault(each, ".".join(each) if dot else each[1])
+    partitions = {key for key, each in tables.items() if found.keys() & set(each.parents)}
+    return {key: name for key, name in found.items() if name in patterns or key not in partitions}
+
+
+def _fits(table: tuple[str, str], pattern: str) -> bool:
+    schema, dot, name = pattern.rpartition(".")
+    is_named = pattern in (table[1], ".".join(table))
+    return is_named or (
+        fnmatchcase(table[1], name) and fnmatchcase(table[0], schema if dot else "*")
+    )
+
+
+def _no_match(pattern: str, names: Sequence[str]) -> BadArgument:
+    near = get_close_matches(pattern, names, 3, 0.0)
+    others = (
+        f"The nearest names are {', '.join(near)}" if near else "This user sees no tables there"
+    )
+    return BadArgument(argument="tables", value=pattern, allowed=f"No table matches it. {others}")
+
+
+def _without(
+    found: dict[tuple[str, str], str], exclude: Sequence[str]
+) -> dict[tuple[str, str], str]:
+    for pattern in exclude:
+        if not any(_fits(table, pattern) for table in found):
+            text = f"No table is left out by {pattern!r}. If one should be, correct the pattern."
+            warn(NothingExcluded(text))
+    return {t: name for t, name in found.items() if not any(_fits(t, one) for one in exclude)}
+
+
+def _is_own(source: Source, table: tuple[str, str], name: str) -> bool:
+    if frame_name(name) != table[1] or "." in table[0]:
+        allowed = f"A name with a dot cannot be read. Exclude {table[1]!r}, or read it with a query"
+        raise BadArgument(argument="tables", value=name, allowed=allowed)
+    if _STAGING.match(table[1]):
+        return True
+    columns = _columns(source, name)
+    return any(own <= columns for own in _OWN_COLUMNS)
+
+
+def _exists(source: Source, name: str) -> bool:
+    try:
+        _columns(source, name)
+    except TableUnreadable:
+        return False
+    return True
+
+
+def _columns(source: Source, name: str) -> set[str]:
+    table = type(source)(source.link.engine, replace(source.settings, table=name))
+
+    def ask(connection: Connection) -> set[str]:
+        table.begin(connection)
+        with connection.execute(table.select(None).limit(0)) as result:
+            return {column.lower() for column in result.keys()}  # noqa: SIM118 (it is no dict)
+
+    return source.link.run(f"read table {name}", ask)

@@ -1,0 +1,112 @@
+"""Reads all rows of some tables, or of a query, as they were at one moment."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+import pyarrow
+
+from connectors.table.databases.base import Column, Source, schema_of
+from windowlog.errors import warn
+from windowlog.rows.declared import with_key_position
+from windowlog.rows.spill import Spill
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# Each attempt locks the tables within moments, so only constant rewriting can spoil them all.
+_ATTEMPTS = 5
+
+
+class Snapshot:
+    """The tables of a full load by the names of their parts. They share the link of `source`."""
+
+    def __init__(self, source: Source, tables: Mapping[str, str | None]) -> None:
+        self._link = source.link
+        self._first = source
+        self._sources = {}
+        for part, table in tables.items():
+            each = type(source)(source.link.engine, replace(source.settings, table=table))
+            each.link = source.link
+            self._sources[part] = each
+        what = source.settings.source if len(tables) == 1 else f"{len(tables)} tables"
+        self._action = f"read {what}"
+        self.warned: set[str] = set()
+
+    def schemas(self) -> dict[str, pyarrow.Schema]:
+        """Return today's columns, and warn of rows that the database may hide."""
+        found = {}
+        with self._link.in_use():
+            for part, source in self._sources.items():
+                action = f"read {source.settings.source}"
+                found[part] = self._link.run(action, partial(_schema, source))
+                for doubt in source.hidden_rows(found[part].names[0]):
+                    if str(doubt) not in self.warned:
+                        self.warned.add(str(doubt))
+                        warn(doubt)
+        return found
+
+    def tables(self) -> dict[str, pyarrow.Table]:
+        """Return all rows. Beyond the budget for memory, they are mapped from a temporary file."""
+        self.schemas()
+        try:
+            for _ in range(_ATTEMPTS):
+                if (found := self._link.run(self._action, self._fetch)) is not None:
+                    return found
+        finally:
+            # The next load is far off, and needs another isolation level at first.
+            self._link.drop()
+        reason = f"a table was truncated or replaced at the start of each of {_ATTEMPTS} attempts"
+        raise self._link.unavailable(0, reason, "Run again when that work has ended.")
+
+    def _fetch(self, connection: Connection) -> dict[str, pyarrow.Table] | None:
+        # One statement sees one state anyway, and sees a table that was replaced while it waited.
+        is_several = len(self._sources) > 1
+        if is_several:
+            self._first.begin_snapshot(connection)
+        self._first.begin(connection)
+        # This also locks the tables against changes of their columns.
+        found = {part: source.look_up_all(connection) for part, source in self._sources.items()}
+        if is_several and self._first.outdates_snapshot(connection):
+            return None
+        spill = Spill()
+        for part, source in self._sources.items():
+            source.fetch_all(connection, found[part][0], partial(spill.add, group=part))
+        return {part: _table(spill, part, _marked(*found[part])) for part in found}
+
+    def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
+        """Yield the rows of the only table while they arrive. `schema` comes from `schemas`."""
+        (source,) = self._sources.values()
+        with self._link.once(self._action) as connection:
+            source.begin(connection)
+            columns, key = source.look_up_all(connection)
+            if _marked(columns, key) != schema:
+                reason = f"the columns of {source.settings.source} changed as the load began"
+                raise self._link.unavailable(0, reason, "Run again.")
+            for rows in source.stream(connection, source.selecting(columns), columns):
+                for batch in rows.to_batches():
+                    yield pyarrow.record_batch(batch.columns, schema=schema)
+
+
+def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
+    source.begin(connection)
+    columns, key = source.look_up_all(connection)
+    if not columns:
+        action = f"read {source.settings.source}"
+        raise source.link.unreadable(action, "it has no columns", "Leave it out.")
+    return _marked(columns, key)
+
+
+def _marked(columns: list[Column], key: list[str]) -> pyarrow.Schema:
+    return pyarrow.schema(
+        with_key_position(field, key.index(field.name)) if field.name in key else field
+        for field in schema_of(columns)
+    )
+
+
+def _table(spill: Spill, part: str, schema: pyarrow.Schema) -> pyarrow.Table:
+    batches = spill.batches_of([part])
+    return pyarrow.Table.from_batches(batches, schema) if batches else schema.empty_table()
