@@ -6,7 +6,7 @@ import logging
 import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -75,11 +75,13 @@ from windowlog.access.hdfs.paths import (
     HdfsPlace,
 )
 from windowlog.arguments import known_arguments
+from windowlog.caller import words
 from windowlog.contracts import InfersSchema, Input
 from windowlog.errors import BadArgument, SourceChanged, tell, warn
 from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
@@ -371,6 +373,9 @@ class FileInput(Input, InfersSchema):
             is_full=self.is_full,
         )
 
+    def _advising(self) -> AbstractContextManager[None]:
+        return self._schemas.advising() if self._schemas else nullcontext()
+
     def _format_at(self, position: Json) -> Format:
         return self._schemas.format_at(position) if self._schemas else self._settings.format
 
@@ -497,10 +502,11 @@ class FileInput(Input, InfersSchema):
         self._index.expect(after, self._name)
         self._format = self._format_at(after)
         self._withdrawn = set()  # replays are over
-        if self._settings.scope == "new":
-            plan = self._completed(after, self._plan_new(bounds))
-        else:
-            plan = self._plan_whole(after, bounds)
+        with self._advising():
+            if self._settings.scope == "new":
+                plan = self._completed(after, self._plan_new(bounds))
+            else:
+                plan = self._plan_whole(after, bounds)
         if after is None and self._tree is not None and not self._tree.files:
             self._warn_no_match()
         self._planned = plan
@@ -641,7 +647,7 @@ class FileInput(Input, InfersSchema):
         _, request = self._request(plan, self._pieces(plan, skips), is_new=False)
         request = replace(request, skips=names)
         self._warn_of_folders(request)
-        with self._following_changes(plan):
+        with self._following_changes(plan), self._advising():
             return self._reader.read(self._spark, request, self._checker(request.pieces))
 
     @contextmanager
@@ -663,10 +669,11 @@ class FileInput(Input, InfersSchema):
         file_format = file_format.replace(schema=request.schema, guesses=request.guesses)
         for path in {os.path.dirname(piece.path): piece.path for piece in request.pieces}.values():
             for column, value in changed_folders(file_format, path):
+                as_text = words().passing(Fix("", {f"types.{column}": "string"}))
                 text = (
                     f"the inferred type of column {column} changes the value {value!r} of the"
                     f" folder of {printable(path)}. To keep such values, pass"
-                    f" types={{{column!r}: 'string'}}. To accept this, name its present type there."
+                    f" {as_text}. To accept this, name its present type there."
                 )
                 self._notices.give(FolderValueChanged, column, text)
 

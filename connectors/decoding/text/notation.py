@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import tzinfo
 from functools import partial
@@ -11,6 +11,7 @@ from typing import Any
 
 from connectors.decoding.text.date_patterns import DatePattern
 from connectors.decoding.times import zone_named
+from windowlog.words import Fix
 
 
 class BadValue(Exception):
@@ -25,11 +26,15 @@ class AmbiguousValue(Exception):
         remedy: A clause that names the option that decides.
         value: The text.
         row: Its first position in the column.
+        fixes: That option, with the value for each meaning.
     """
 
-    def __init__(self, reason: str, remedy: str, value: str = "", row: int = 0) -> None:
+    def __init__(
+        self, reason: str, remedy: str, value: str = "", row: int = 0, fixes: Sequence[Fix] = ()
+    ) -> None:
         super().__init__(reason, remedy, value, row)
         self.reason, self.remedy, self.value, self.row = reason, remedy, value, row
+        self.fixes = fixes
 
     def __str__(self) -> str:
         return f"{self.value!r} {self.reason}: {self.remedy}"

@@ -23,6 +23,7 @@ from connectors.decoding.text.parser import (
     rows_of,
     trimmed,
 )
+from windowlog.words import Fix
 
 # The most digits of a decimal in Spark. With more, Arrow's cast can overflow without an error.
 MAX_DIGITS = 38
@@ -113,7 +114,18 @@ def looks_numeric(texts: pa.Array, *, point_is_usual: bool, is_stated: bool = Fa
         and not any_matches(texts, f"{IDENTIFIER}|{_DASH_FOR_CENTS}")
         and any_matches(texts, _PRINTED)
         and not list_rows(texts, pairs=point_is_usual, is_stated=is_stated)
+        and (is_stated or not _may_be_tuples(texts, point_is_usual))
     )
+
+
+def _may_be_tuples(texts: pa.Array, point_is_usual: bool) -> bool:
+    """Tell whether nothing shows that (1,2) or (3) is a ledger's negative amount."""
+    enclosed = matches(texts, r"[(]\d+(?:,\d+)*[)]")
+    if not enclosed.true_count or not enclosed.false_count:
+        return bool(enclosed.true_count)
+    shows_comma = r"[^(].*[.]\d{3},.*" if point_is_usual else r"[^(].*,.*"
+    is_pair = any_matches(texts, r"[(]\d+,(?:\d\d?|\d{4,})[)]")
+    return is_pair and not any_matches(texts, f"{shows_comma}|\\d+,0\\d")
 
 
 def list_rows(texts: pa.Array, *, pairs: bool, is_stated: bool) -> list[int]:
@@ -244,6 +256,7 @@ class NumberParser(Parser):
         raise AmbiguousValue(
             f"can be {readings['.']} or {readings[',']}, depending on the decimal mark ({shown})",
             'pass options={"decimal": "."} for the first, or {"decimal": ","} for the second',
+            fixes=[Fix(f"read {text} as {readings[m]}", {"options.decimal": m}) for m in ".,"],
         )
 
     def _mark(self, *, has_comma: bool) -> str | None:

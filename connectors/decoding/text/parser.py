@@ -71,7 +71,7 @@ class Parser(ABC):
                 reasons[code] = f"{error}{_null_hint(text)}"
             except AmbiguousValue as error:
                 row = encoded.indices.index(code).as_py()
-                raise AmbiguousValue(error.reason, error.remedy, text, row) from None
+                raise AmbiguousValue(error.reason, error.remedy, text, row, error.fixes) from None
         bad = {}
         if reasons:
             rows = pc.indices_nonzero(pc.is_in(encoded.indices, pa.array(list(reasons))))

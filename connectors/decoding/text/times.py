@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
 from connectors.decoding.text.parser import GLANCE_ROWS, Parser, Shortcut, any_matches
 from connectors.decoding.times import parse_time
+from windowlog.words import Fix
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 TIMESTAMP_NTZ = pa.timestamp("us")
@@ -109,10 +110,11 @@ class TimeParser(Parser):
                 "has a year of two digits, so the order of its parts is unknown",
                 f'pass a pattern, such as options={{"{self._option}": "{pattern}"}}, '
                 "in which yy stands for 2000 to 2099",
+                fixes=self._pattern_fixes(found),
             )
         day_first = self._stated_order(separator)
         if day_first is None:
-            day_first = self._shown_order(int(first), separator, int(second))
+            day_first = self._shown_order(found)
         day, month = (first, second) if day_first else (second, first)
         return f"{year}-{month}-{day} {clock}".rstrip()
 
@@ -123,8 +125,24 @@ class TimeParser(Parser):
                 return day_first
         return True if separator == "." else None
 
-    def _shown_order(self, first: int, separator: str, second: int) -> bool:
+    def _pattern_fixes(self, found: re.Match[str]) -> list[Fix]:
+        """Offer the patterns with the year last that can read a text."""
+        first, separator, second, year, clock = found.groups("")
+        orders = [(("d", "M"), first, second), (("M", "d"), second, first)]
+        option = "timestampFormat" if clock and len(year) == 2 else "dateFormat"
+        time_of_day = " H:mm[:ss]" * (option == "timestampFormat")
+        return [
+            Fix(
+                f"read {found[0]} as {int(day)} {calendar.month_name[int(month)]}",
+                {f"options.{option}": separator.join([*parts, "y" * len(year)]) + time_of_day},
+            )
+            for parts, day, month in orders
+            if 1 <= int(month) <= 12
+        ]
+
+    def _shown_order(self, found: re.Match[str]) -> bool:
         """Return whether the day is first by the date itself, or by the file's other dates."""
+        first, separator, second = int(found[1]), found[2], int(found[3])
         if first == second or not (1 <= first <= 12 and 1 <= second <= 12):
             return first > second
         seen = self._seen_orders()
@@ -136,6 +154,7 @@ class TimeParser(Parser):
             f"can be {first} {names[second]} or {second} {names[first]} ({shown})",
             'pass options={"dateFormat": "dd/MM/yyyy"} for the first, or '
             '{"dateFormat": "MM/dd/yyyy"} for the second'.replace("/", separator),
+            fixes=self._pattern_fixes(found),
         )
 
     def _in_utc(self, found: datetime) -> datetime:
@@ -145,6 +164,7 @@ class TimeParser(Parser):
                     "has no time zone, which the type timestamp needs",
                     'pass the zone of the file, such as options={"timeZone": "UTC"} or '
                     '{"timeZone": "Europe/Berlin"}, or use the type timestamp_ntz',
+                    fixes=[Fix("read such times as UTC", {"options.timeZone": "UTC"})],
                 )
             found = found.replace(tzinfo=self._zone)
             if found.utcoffset() != found.replace(fold=1).utcoffset():

@@ -20,6 +20,7 @@ from connectors.decoding.text.parser import rows_of
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import Ambiguous, WrongColumns
 from windowlog.rows.schema import LISTS, WIDER, is_uuid
+from windowlog.words import Fix
 
 # The converted values, and the reason for each bad row.
 Converted = tuple[pyarrow.Array, dict[int, str]]
@@ -137,7 +138,8 @@ class Caster:
                 items, bad = self._convert(elements, target.value_type, f"{name}[]")
                 result = pyarrow.ListArray.from_arrays(offsets, items, target, mask=mask)
         except Ambiguous as fault:
-            raise Ambiguous(fault.reason, fault.remedy, rows[fault.offset].as_py()) from None
+            row = rows[fault.offset].as_py()
+            raise Ambiguous(fault.reason, fault.remedy, row, fault.fixes) from None
         return result, {rows[at].as_py(): bad[at] for at in sorted(bad, reverse=True)}
 
     def _scalars(self, values: pyarrow.Array, target: pyarrow.DataType, name: str) -> Converted:
@@ -158,9 +160,11 @@ class Caster:
             # The shortest text of a double is what its writer meant: 0.1 fits decimal(3,1).
             numbers = Converter(Notation.from_options({"decimal": "."}))
             return numbers.convert(values.cast(_TEXT), target)
+        is_printable = name in self.guesses and not types.is_nested(kind)
         raise WrongColumns(
             f"its column {name!r} has the type {kind}, but the schema has {target}",
             "change the column's type in the schema, and convert it in the transform",
+            fixes=[Fix(f"read {name} as text", {f"types.{name}": "string"})] * is_printable,
         )
 
     def _texts(self, data: pyarrow.Array, target: pyarrow.DataType, name: str) -> Converted:
@@ -173,7 +177,7 @@ class Caster:
             values, bad = self.texts.convert(texts, target, name)
         except AmbiguousValue as doubt:
             reason = f"{doubt.value!r} in column {name} {doubt.reason}"
-            raise Ambiguous(reason, doubt.remedy, doubt.row) from None
+            raise Ambiguous(reason, doubt.remedy, doubt.row, doubt.fixes) from None
         return values, bad | invalid
 
     def _times(self, values: pyarrow.Array, target: pyarrow.DataType, name: str) -> Converted:
@@ -182,7 +186,9 @@ class Caster:
             if self.truncate_nanos:
                 floor = compute.floor_temporal(values.view("timestamp[ns]"), unit="microsecond")
                 values = floor.view(values.type)
-            reason = "has nanoseconds, which options={'truncateNanos': True} would drop"
+            reason = (
+                "has nanoseconds (if they may be dropped, pass options={'truncateNanos': True})"
+            )
             micros = pyarrow.timestamp("us", values.type.tz)
             values, bad = _checked(values, micros, compute.cast, reason)
         reason = ""
@@ -196,6 +202,7 @@ class Caster:
                     " column's type in the schema",
                     f"pass the zone, as in options={{'timeZone': 'UTC'}}, or use the type {own}",
                     row,
+                    [Fix("convert such times in UTC", {"options.timeZone": "UTC"})],
                 )
             if _has_zone(target):
                 reason = f"occurs twice or never in the time zone {self.time_zone}"

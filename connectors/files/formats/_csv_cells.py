@@ -13,6 +13,7 @@ from itertools import accumulate
 import pyarrow.compute
 import pyarrow.csv
 
+from connectors.decoding.text.parser import without
 from connectors.files.formats._csv_layout import Layout, first_value, is_empty
 from connectors.files.formats._csv_syntax import Record, Syntax
 from connectors.files.formats._encodings import encoding_advice
@@ -26,6 +27,7 @@ class Cells:
 
     Attributes:
         columns: A string array for each name of the layout. An empty field is null.
+        quoted_empty: For each column with a field of two quotes, which rows have one.
         bad: The records that could not be split into these columns.
         left_out: The lines that are no records.
         end: The offset after the block.
@@ -41,6 +43,12 @@ class Cells:
         self.bad: list[Bad] = []
         self.left_out: list[LeftOut] = []
         self.columns: list[pyarrow.Array] = _split_in_arrow(layout, data) or self._split()
+        self.quoted_empty: dict[int, pyarrow.Array] = {}
+        quotes = layout.syntax.encoding.encode(layout.syntax.quote * 2)
+        for at, column in enumerate(self.columns if quotes and quotes in data else ()):
+            if (empty := pyarrow.compute.equal(column, "").fill_null(False)).true_count:
+                self.quoted_empty[at] = empty
+                self.columns[at] = without(column, empty)
 
     def __len__(self) -> int:
         return len(self.columns[0])
@@ -73,6 +81,7 @@ class Cells:
         indices = pyarrow.array(kept, pyarrow.int32())
         self._offsets = [offsets[row] for row in kept]
         self.columns = [column.take(indices) for column in self.columns]
+        self.quoted_empty = {at: rows.take(indices) for at, rows in self.quoted_empty.items()}
         return indices
 
     def leave_out(self, offset: int, what: str, text: str) -> None:
@@ -82,7 +91,7 @@ class Cells:
 
     def _split(self) -> list[pyarrow.Array]:
         layout, syntax, count = self._layout, self._layout.syntax, len(self._layout.names)
-        values: list[str] = []
+        values: list[str | None] = []
         self._offsets = []
         for record in syntax.records(self._offset, self._data):
             fields = [record.text] if record.malformed else syntax.fields(record.text)
@@ -95,12 +104,12 @@ class Cells:
                 continue
             if layout.spaced and record.text.count(syntax.sep + " ") >= count - 1:
                 fields[1:] = [field.removeprefix(" ") for field in fields[1:]]
-            values += fields[:count] + [""] * (count - len(fields))
+            row = [field or None for field in fields] + [None] * (count - len(fields))
+            for at in syntax.quoted_empty(record.text):
+                row[at] = ""
+            values += row[:count]
             self._offsets.append(record.start)
-        return [
-            pyarrow.array([value or None for value in values[at::count]], pyarrow.string())
-            for at in range(count)
-        ]
+        return [pyarrow.array(values[at::count], pyarrow.string()) for at in range(count)]
 
     def _fault(self, record: Record, fields: list[str]) -> str | None:
         layout, syntax, count = self._layout, self._layout.syntax, len(self._layout.names)
@@ -151,6 +160,7 @@ def _split_in_arrow(layout: Layout, data: bytes) -> list[pyarrow.Array] | None:
                 column_types=dict.fromkeys(names, pyarrow.string()),
                 null_values=[""],
                 strings_can_be_null=True,
+                quoted_strings_can_be_null=False,
                 check_utf8=not data.isascii(),
             ),
         )

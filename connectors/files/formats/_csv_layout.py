@@ -25,8 +25,15 @@ _EXCEL_HINT = re.compile(r'"?sep=([^\r\n"])"?\1*(?:\r\n?|\n)', re.IGNORECASE)
 _NUMBER_OR_DATE = re.compile(r"\s*[-+]?\d[-+\d.,:/TZ ]*")
 # With a decimal comma or groups of digits, one number looks like several fields.
 _ONE_NUMBER = re.compile(r"[-+]?(?:\d+(?:\.\d{3})*,\d+|\d{1,3}(?:,\d{3})+(?:\.\d+)?)")
+_DECIMAL_COMMA = re.compile(
+    r"\s*[-+]?(?:\d+|\d{1,3}(?:[.' ]\d{3})+),\d+(?:\.\d+)?(?: ?[^\d\s.:/-]\D*|-)?"
+)
 _YEAR = re.compile(r"(?:19|20)\d\d")
 _DATE = re.compile(r"\d+([-./])\d\d?\1\d+.*|\d{4}[-/]\d\d+")
+# Values that are no numbers, and yet hardly names: codes, amounts, addresses and truth values.
+_UNLIKE_A_NAME = re.compile(r".*\d{3}.*|\W*\d.*|.*\d\W\w*\d.*|.+@.+\..+|\w+://.+|(?i:true|false)")
+_TOKEN = re.compile(r"[^\W_]+")
+_UUID = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}", re.IGNORECASE)
 _MISSING = re.compile(r"\W*|#?n/?a|nan|null|none|\\N", re.IGNORECASE)
 
 
@@ -111,7 +118,7 @@ def find_layout(
     # pandas calls its index "" and numbers its other columns, unless they have names.
     of_pandas = not layout.names[0] or list(layout.names) == [*map(str, range(len(layout.names)))]
     may_be_record = value and is_unnamed and not (index or of_pandas or "header" in options)
-    if may_be_record and "word" not in map(_kind, layout.names):
+    if may_be_record and "word" not in map(kind_of, layout.names):
         return _without_header({syntax: rows}, columns, start)
     return replace(layout, doubtful_title=_is_doubtful_title(rows, index), value=value)
 
@@ -196,10 +203,10 @@ def _header_index(rows: list[_Row], keys: set[str]) -> int:
 def _record_value(rows: list[_Row]) -> str | None:
     """Return a number or date in the first row, unless the rows below show that it is a name."""
     if not first_value(rows[0].fields):
-        return None
+        return _like_those_below(rows)
     suspects, named = [], 0
     for name, *cells in zip_longest(*(row.fields for row in rows), fillvalue=""):
-        kind, kinds = _kind(name), [kind for cell in cells if (kind := _kind(cell))]
+        kind, kinds = kind_of(name), [kind for cell in cells if (kind := kind_of(cell))]
         named += bool(
             kind == "word" and kinds and "word" not in kinds and not _MISSING.fullmatch(name)
         )
@@ -211,18 +218,40 @@ def _record_value(rows: list[_Row]) -> str | None:
     counts = [_counts_up(row.fields) for row in rows[:2]]
     is_numbered = counts == [True, False] and (len(suspects) > 3 or named or not rows[0].fields[0])
     # One word above numbers can as well be a record's "unknown".
-    is_named = named and named >= sum(_kind(name) != "year" for name in suspects)
+    is_named = named and named >= sum(kind_of(name) != "year" for name in suspects)
     return None if is_numbered or is_named else next(iter(suspects), None)
+
+
+def _like_those_below(rows: list[_Row]) -> str | None:
+    """Return a value such as A-1001 or $5 in the first row, if no column shows a name there."""
+    suspects = []
+    for name, *cells in zip_longest(*(row.fields for row in rows), fillvalue=""):
+        values = [cell.strip() for cell in cells if kind_of(cell)]
+        if not (values and kind_of(name)):
+            continue
+        if _UNLIKE_A_NAME.fullmatch(name.strip()) and _shape(name.strip()) in map(_shape, values):
+            suspects.append(name)
+        elif all(_UNLIKE_A_NAME.fullmatch(value) for value in values):
+            return None
+    return next(iter(suspects), None)
+
+
+def _shape(cell: str) -> str:
+    """Reduce each run of digits to 9, of letters to a, and of both to x."""
+    if _UUID.fullmatch(cell) or "@" in cell or "://" in cell:
+        return re.sub(r"[^@:]+", "", cell) or "uuid"
+    return _TOKEN.sub(lambda run: "9" if run[0].isdigit() else "ax"[not run[0].isalpha()], cell)
 
 
 def _counts_up(fields: list[str]) -> bool:
     numbers = fields[1:]
-    return _kind(fields[0]) in ("", "word") and any(
+    return kind_of(fields[0]) in ("", "word") and any(
         numbers == [str(first + at) for at in range(len(numbers))] for first in (0, 1)
     )
 
 
-def _kind(cell: str) -> str:
+def kind_of(cell: str) -> str:
+    """Return "year", "date", "number", "word", or "" for a missing value."""
     kinds = {"": _MISSING, "year": _YEAR, "date": _DATE, "number": _NUMBER_OR_DATE}
     return next((kind for kind, form in kinds.items() if form.fullmatch(cell.strip())), "word")
 
@@ -245,7 +274,7 @@ def _fit(syntax: Syntax, rows: list[_Row], index: int, keys: set[str]) -> tuple[
     width, used = len(header.fields), header.used
     alike = sum(1 if used <= len(row.fields) and row.used <= width else -1 for row in rows[index:])
     # Decimal commas in a single column are no table below a title.
-    decimals = syntax.sep == "," and width == 2 and all(map(_NUMBER_OR_DATE.match, header.fields))
+    decimals = syntax.sep == "," and width == 2 and _DECIMAL_COMMA.fullmatch(header.record.text)
     is_plain = alike > 0, not _is_doubtful_title(rows, index)
     has_names = not first_value(header.fields)
     return _matches(header, keys), width > 1 and not decimals, *is_plain, alike, has_names, width

@@ -15,6 +15,7 @@ from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_cells import Cells
 from connectors.files.formats._csv_layout import Layout, is_empty
 from connectors.files.formats._typed import Ambiguous, WrongColumns
+from windowlog.words import Fix
 
 # Python's and Arrow's regular expressions both use this pattern, ignoring case.
 SUM_LABEL = (
@@ -33,6 +34,10 @@ _NAMES_IN_PATTERN, _NAME_CHARACTERS = 200, 40
 _REMEDY = (
     "pass options={'sumRow': True} to leave out such rows, or options={'sumRow': False} to read"
     " them as records"
+)
+_FIXES = (
+    Fix("leave out rows of sums", {"options.sumRow": True}),
+    Fix("read such rows as records", {"options.sumRow": False}),
 )
 
 
@@ -113,7 +118,7 @@ class NonRecords:
         adds_up = checked and _adds_up(numbers, self._columns_before(offset), least)
         if adds_up and label is None and not self.sum_row:
             reason = f"{cells.text(row)!r} can be a record or a row of sums"
-            raise Ambiguous(reason, _REMEDY, offset)
+            raise Ambiguous(reason, _REMEDY, offset, _FIXES)
         return adds_up
 
     def _is_label(self, cells: Cells, row: int, at: int) -> bool:

@@ -3,7 +3,8 @@
 The syntax is that of RFC 4180, with these additions:
 
 - A line ends with LF, CRLF or CR.
-- Spaces may surround a quoted field, and a quote inside an unquoted field is data.
+- Spaces may surround a quoted field, and tabs may follow it.
+- A quote inside an unquoted field is data.
 - If a quote is not closed just before a separator or a line end, the record is malformed. It ends
   with its first line, so that a stray quote does not swallow the records after it.
 """
@@ -112,13 +113,15 @@ class Syntax:
 
         s, q, e = re.escape(sep), re.escape(quote or '"'), re.escape(self.escape)
         spaces = "" if sep.startswith(" ") else " *+"
+        # Banks add a tab so that a spreadsheet keeps a long number as text.
+        after = "[ \t]*+" if spaces and "\t" not in sep else spaces
         pair = f"{q}{q}|{e}(?s:.)" if e else f"{q}{q}"
         inside = f"[^{q}{e}]*+(?:(?:{pair})[^{q}{e}]*+)*"
         plain = rf"[^{s}\r\n]*+" if len(sep) == 1 else rf"(?:(?!{s})[^\r\n])*"
-        field = f"(?:{spaces}{q}{inside}{q}{spaces}|(?!{spaces}{q}){plain})"
+        field = f"(?:{spaces}{q}{inside}{q}{after}|(?!{spaces}{q}){plain})"
         self._record = re.compile(rf"({field}(?:{s}{field})*)(?:\r\n?|\n|\Z)")
         self._unclosed = re.compile(rf"(?:{field}{s})*{spaces}{q}{inside}\Z")
-        self._field = re.compile(f"{s}(?:{spaces}{q}({inside}){q}{spaces}|({plain}))")
+        self._field = re.compile(f"{s}(?:{spaces}{q}({inside}){q}{after}|({plain}))")
         self._escaped = re.compile(f"[{q}{e}]([{q}{e}])")
 
     def blocks(
@@ -186,6 +189,13 @@ class Syntax:
         if self.escape:
             return [plain or self._escaped.sub(r"\1", quoted) for quoted, plain in found]
         return [plain or quoted.replace(self.quote * 2, self.quote) for quoted, plain in found]
+
+    def quoted_empty(self, text: str) -> list[int]:
+        """Return the positions of the fields that are two quotes."""
+        if not self.quote or self.quote * 2 not in text:
+            return []
+        fields = islice(self._field.finditer(self.sep + text), FIELDS_MAX)
+        return [at for at, field in enumerate(fields) if field[1] == ""]
 
     def _whole_bytes(self, data: bytes, *, exact: bool) -> int:
         """Return a late record end in the data, or 0. With `exact`, it is the last one."""

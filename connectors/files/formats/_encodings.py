@@ -7,6 +7,7 @@ import re
 from contextlib import suppress
 from typing import Any
 
+from connectors.files.formats._encoding_guesses import guessed_encodings
 from windowlog.errors import BadArgument
 
 UTF_8 = "utf-8"
@@ -69,6 +70,6 @@ def encoding_advice(data: bytes) -> str:
     """Return a remedy for invalid text, with an encoding in which `data` is valid."""
     if b"\0" in data:
         return "correct the file, or pass its encoding="
-    # Mac Roman has a character for every byte.
-    name = next(n for n in (UTF_8, "cp1252", "mac_roman") if first_invalid(data, n) is None)
+    guesses = guessed_encodings(data) if first_invalid(data, UTF_8) is not None else []
+    name = guesses[0].encoding if guesses else UTF_8
     return f"pass the file's encoding. It decodes with encoding={name!r}, but check the letters"

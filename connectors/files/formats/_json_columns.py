@@ -228,7 +228,7 @@ class Columns:
             array, bad = converter.convert(texts, kind, column.name, inferred=inferred)
         except AmbiguousValue as fault:
             reason = f"{_shown(fault.value)} in column {column.name} {fault.reason}"
-            raise Ambiguous(reason, fault.remedy, column.offsets[fault.row]) from None
+            raise Ambiguous(reason, fault.remedy, column.offsets[fault.row], fault.fixes) from None
         for row, why in sorted(bad.items()):
             self._reject(column, row, why + hint)
         return array

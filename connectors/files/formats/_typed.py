@@ -32,6 +32,10 @@ class LeftOut(NamedTuple):
     text: str
 
 
+# As `LeftOut.what`, this marks no line. It says that the column `text` has both "" and NULL.
+EMPTY_TEXT = "empty text"
+
+
 class Decoded(NamedTuple):
     """Consecutive records of a file.
 

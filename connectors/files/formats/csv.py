@@ -30,6 +30,7 @@ from connectors.decoding.text.parser import rows_of
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import distinct_names, match_columns
 from connectors.files.formats._csv_cells import Cells, printable
+from connectors.files.formats._csv_footer import footer, likely_footer
 from connectors.files.formats._csv_layout import (
     Layout,
     find_layout,
@@ -41,6 +42,7 @@ from connectors.files.formats._csv_non_records import NonRecords
 from connectors.files.formats._csv_syntax import FIELDS_MAX, Encoding, Record, Syntax
 from connectors.files.formats._encodings import encoding_advice
 from connectors.files.formats._typed import (
+    EMPTY_TEXT,
     Ambiguous,
     Bad,
     Decoded,
@@ -50,6 +52,7 @@ from connectors.files.formats._typed import (
     WrongColumns,
     text,
 )
+from windowlog.words import Fix
 
 # Planning looks for the header in this much of a file, wherever the window ends.
 _HEAD_BYTES = 64 * 2**10
@@ -59,6 +62,8 @@ _NO_HEADER = (
     "pass options={'header': False} if the files have no header (the default of FileSink, and of"
     r" Spark, whose files also need 'escape': '\\')"
 )
+WITHOUT_HEADER = Fix("read this line as a record", {"options.header": False})
+WITH_HEADER = Fix("take this line for the header", {"options.header": True})
 _CONTINUED = (
     "This is the rest of a record whose beginning was already read or skipped. If the writer"
     " paused in the middle of it, check the record before this one and increase quiet_s"
@@ -86,9 +91,9 @@ def _character(value: Any) -> str:
     return character
 
 
-def _count(value: Any) -> int:
+def _count(where: str, value: Any) -> int:
     if not str(value).isdecimal():
-        raise ValueError("Pass the number of lines above the header")
+        raise ValueError(f"Pass the number of lines {where}")
     return int(value)
 
 
@@ -106,18 +111,20 @@ class Csv(TypedFormat):
         "multiLine": flag,
         "ignoreLeadingWhiteSpace": flag,
         "ignoreTrailingWhiteSpace": flag,
-        "skipRows": _count,
+        "skipRows": partial(_count, "above the header"),
+        "skipFooter": partial(_count, "below the table"),
+        "emptyValue": text,
         "sumRow": flag,
         "padRows": flag,
         **OPTION_PARSERS,
     }
 
     def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
-        """Refuse a character that would have two meanings."""
+        """Refuse a character that would have two meanings. Only a whole file has a footer."""
         for name, default in (("quote", '"'), ("escape", ""), ("comment", "")):
             if (mark := options.get(name, default)) and mark in options.get("sep", ""):
                 raise ValueError(f"The options sep and {name} cannot both use {mark!r}")
-        return super().with_options(options)
+        return self.replace(options=options, read_whole=bool(options.get("skipFooter")))
 
     def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
         """Yield the rows, the bad records and the other lines of each block of the range."""
@@ -158,6 +165,11 @@ class Csv(TypedFormat):
         records = (record for block in blocks for record in syntax.records(*block))
         return sum(not is_empty(record.text.split(syntax.sep)) for record in records)
 
+    def surroundings(self, read: Read, end: int, bad_offset: int) -> tuple[int, int]:
+        """Return the header's offset, and the lines of a footer that has this bad record, or 0."""
+        layout = self._layout(read, end)
+        return layout.header_start, len(likely_footer(layout, read, end, bad_offset))
+
     def _layout(self, read: Read, end: int) -> Layout:
         columns = [
             name for name in self.all_names or self.schema.names if name not in self.optional
@@ -195,21 +207,36 @@ class Csv(TypedFormat):
             return layout
         is_stated = "header" in self.options
         if not is_stated and (header.startswith(('{"', "[{")) or header in ("{", "[")):
-            raise NotThisFormat("it looks like JSON", "read it with format='json'", at)
+            fix = Fix("read the file as JSON", {"format": "json"})
+            raise NotThisFormat("it looks like JSON", "read it with format='json'", at, [fix])
         if layout.doubtful_title:
             raise Ambiguous(
                 "this line can be the header below a title, or a record with too many fields",
                 "pass options={'skipRows': N} with the number of lines above the header, which may"
                 f" be 0, or {_NO_HEADER}",
                 at,
+                [
+                    _below_title(WITH_HEADER, layout, read),
+                    _below_title(WITHOUT_HEADER, layout, read),
+                    Fix("take the first line for the header", {"options.skipRows": 0}),
+                ],
             )
         if not is_stated and (value := layout.value):
             raise Ambiguous(
                 f"this line can be the header or a record, as {value!r} is an unusual column name",
                 f"{_NO_HEADER}, or options={{'header': True, 'skipRows': N}} if it follows N lines",
                 at,
+                [_below_title(fix, layout, read) for fix in (WITHOUT_HEADER, WITH_HEADER)],
             )
         return layout
+
+
+def _below_title(fix: Fix, layout: Layout, read: Read) -> Fix:
+    """Add the number of lines above the supposed header, if there are any."""
+    lines = Syntax(layout.syntax.encoding, ",", "", "", "", multiline=False)
+    above = list(records_of(lines, read, 0, layout.header_start))
+    count = len(above) if any(line.text.strip("\ufeff") for line in above) else 0
+    return Fix(fix.why, {**fix.source, "options.skipRows": count}) if count else fix
 
 
 class _Range:
@@ -221,7 +248,12 @@ class _Range:
         self._read = read
         self._above = start, min(layout.header_start, end)
         self._start = max(start, layout.data_start)
-        self._end = end
+        most = csv.options.get("skipFooter") if layout.names else 0
+        self._footer = footer(layout, read, end, most) if most else []
+        self._end = self._footer[0].start if self._footer else end
+        # The text columns that have had a quoted empty field, and an unquoted one.
+        self._with_empty: set[str] = set()
+        self._with_null: set[str] = set()
         self._names = distinct_names(layout.names, csv.schema)
         self._types: dict[int, pyarrow.DataType | None] = dict.fromkeys(range(len(self._names)))
         notation = Notation.from_options(csv.options)
@@ -242,6 +274,7 @@ class _Range:
         bad, left_out = self._lines_above_header(positions)
         if self._names and (rest := self._skip_rest_of_record()):
             bad.append(rest)
+        left_out += [LeftOut(r.start, "a footer", printable(r.text)) for r in self._footer]
         if bad or left_out:
             yield nothing._replace(bad=bad, left_out=left_out)
         textual = (pyarrow.string(), pyarrow.binary())
@@ -250,6 +283,8 @@ class _Range:
             if not all(self._layout.names):
                 self._positions({at for at, c in enumerate(cells.columns) if c.null_count < len(c)})
             yield self._convert(cells, positions)
+        if both := sorted(self._with_empty & self._with_null):
+            yield nothing._replace(left_out=[LeftOut(self._start, EMPTY_TEXT, n) for n in both])
 
     def infer(self) -> pyarrow.Schema:
         types = [pyarrow.null()] * len(self._names)
@@ -276,8 +311,9 @@ class _Range:
             found = match_columns(names, csv.schema, csv.outer_evolve, csv.optional)
         except WrongColumns as fault:
             remedy = fault.remedy if self._layout.known else f"{_NO_HEADER}, or {fault.remedy}"
-            at = self._layout.header_start
-            raise WrongColumns(fault.reason, remedy, at, fault.fixes) from None
+            is_foreign = not (self._layout.known or csv.guesses.columns)
+            fixes = [WITHOUT_HEADER] if is_foreign else fault.fixes
+            raise WrongColumns(fault.reason, remedy, self._layout.header_start, fixes) from None
         return [None if at is None else present[at] for at in found]
 
     def _lines_above_header(
@@ -362,6 +398,7 @@ class _Range:
                     r"pass options={'escape': '\\'}, or"
                     f" options={{'escape': {usual.quote!r}}} if this is a bad record",
                     offset,
+                    [Fix("let a backslash escape quotes", {"options.escape": "\\"})],
                 )
 
     def _evidence(self) -> Iterator[list[tuple[pyarrow.Array, pyarrow.DataType | None]]]:
@@ -403,7 +440,9 @@ class _Range:
             values, faults = self._converter.convert(texts, field.type, field.name)
         except AmbiguousValue as error:
             reason = f"{error.value!r} in the column {field.name!r} {error.reason}"
-            raise Ambiguous(reason, error.remedy, cells.offsets()[error.row]) from None
+            raise Ambiguous(reason, error.remedy, cells.offsets()[error.row], error.fixes) from None
+        if field.type == pyarrow.string():
+            values = self._with_empty_texts(cells, at, field.name, values)
         reasons = {
             row: f"Column {field.name}: {texts[row].as_py()[:_VALUE_CHARACTERS_SHOWN]!r} {fault}"
             for row, fault in faults.items()
@@ -412,6 +451,21 @@ class _Range:
             for row in rows_of(values.is_null()):
                 reasons.setdefault(row, f"Column {field.name} is NOT NULL, but has no value")
         return values, reasons
+
+    def _with_empty_texts(
+        self, cells: Cells, at: int, name: str, values: pyarrow.Array
+    ) -> pyarrow.Array:
+        """Apply `emptyValue`, or note which kinds of empty field the column has."""
+        options, empty = self._csv.options, cells.quoted_empty.get(at)
+        if "emptyValue" in options:
+            kept = options["emptyValue"]
+            return values if empty is None else pyarrow.compute.if_else(empty, kept, values)
+        count = 0 if empty is None else empty.true_count
+        if count and "" not in Notation.from_options(options).null_values:
+            self._with_empty.add(name)
+        if cells.columns[at].null_count > count:
+            self._with_null.add(name)
+        return values
 
 
 FORMAT = Csv()

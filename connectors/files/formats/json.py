@@ -40,6 +40,7 @@ from connectors.files.formats._json_records import (
 )
 from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, WrongColumns
 from connectors.files.formats.lines import Lines
+from windowlog.words import Fix
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
 
@@ -132,6 +133,7 @@ class Json(TypedFormat):
             raise NotThisFormat(
                 f"it begins with {head[:40]!r}, and no JSON object follows",
                 "correct format=, or pass options={'multiLine': False} to get bad records instead",
+                fixes=[Fix("read the file as CSV", {"format": "csv"})],
             )
         source = Source(read, start, end, self.encoding)
         return gathered((document_blocks if self._begins_documents(head) else line_blocks)(source))

@@ -21,11 +21,17 @@ from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.locator import Locator
 from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, merged_fields, name_key
-from connectors.files.formats._rows import Problem, with_folder_columns
+from connectors.files.formats._rows import BAD_RECORD, Problem, with_folder_columns
 from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
+from connectors.files.formats.csv import WITH_HEADER, WITHOUT_HEADER
 from connectors.files.planning.index import FileRange, printable
 from connectors.files.planning.planner import encoding_of
-from connectors.files.read_errors import AmbiguousFile, ColumnsMismatch, WrongFormat
+from connectors.files.read_errors import (
+    AmbiguousFile,
+    AmbiguousNumber,
+    ColumnsMismatch,
+    WrongFormat,
+)
 from connectors.files.reading.notations import shown_in
 from connectors.files.reading.problems import LineFinder, Reporter
 from connectors.files.reading.reader import infer_file
@@ -39,7 +45,7 @@ from connectors.files.reading.sampled_texts import (
 )
 from connectors.files.reading.target_types import TargetTypes
 from windowlog.caller import words
-from windowlog.errors import KitError
+from windowlog.errors import KitError, KitWarning, warn
 from windowlog.wiring import TargetColumns
 
 # The driver reads the sample before the first window, which should not take more than seconds.
@@ -89,6 +95,7 @@ class Sampler:
         is_complete: Tells whether a file's last line is finished.
         declared: The argument `types`: the types of some columns, or one type for all.
         target: As in `InputContext`.
+        warn: Issues a warning.
     """
 
     name: str
@@ -98,6 +105,7 @@ class Sampler:
     is_complete: Callable[[OpenFile], bool]
     declared: pyarrow.Schema | pyarrow.DataType | None = None
     target: Callable[[], TargetColumns] = TargetColumns
+    warn: Callable[[KitWarning], None] = warn
 
     def declared_type(self, name: str) -> pyarrow.DataType | None:
         """Return the type that `types` gives to a column, if any."""
@@ -181,6 +189,8 @@ class Sampler:
             else field
             for field in self.with_types(f.with_name(clean_name(f.name)) for f in fields)
         ]
+        for doubt in target.doubts:
+            self.warn(AmbiguousNumber(f"Input {self.name}: {doubt}"))
         return typed, tuple(target.taken)
 
     def infer_one(self, file: OpenFile) -> Inferred | None:
@@ -217,7 +227,11 @@ class Sampler:
             texts = read_texts(self.format.with_encoding(encoding), schema, file.read, end)
         if fault := self._fault(file.path, texts, has_values=has_values):
             reporter = Reporter(self.name, self.format, LineFinder())
-            raise reporter.error(Problem.of(fault, file.path, 0), file, encoding)
+            error = reporter.error(Problem.of(fault, file.path, 0), file, encoding)
+            if texts.bad and not has_values:
+                offset, reason, _ = texts.bad
+                error.problem = Problem(file.path, 0, offset, BAD_RECORD, reason)
+            raise error
         cut = (
             f"{file.status.id}@{file.status.size}" if SAMPLE_BYTES < end < file.status.size else ""
         )
@@ -237,6 +251,7 @@ class Sampler:
                 " and FileSink, which write no header by default",
                 "pass options={'header': False} or options={'header': True}",
                 0,
+                [WITHOUT_HEADER, WITH_HEADER],
             )
         return None
 

@@ -6,10 +6,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from windowlog.errors import tell
+from connectors.files.formats._typed import EMPTY_TEXT, LeftOut
+from connectors.files.planning.index import printable
+from connectors.files.read_errors import EmptyTextLost
+from windowlog.caller import words
+from windowlog.errors import tell, warn
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
-    from connectors.files.formats._typed import LeftOut
     from connectors.files.planning.index import FileRange
 
 # Lines of one kind in one range: (path, start, kind, their number, the first offsets and texts).
@@ -50,7 +54,10 @@ class LeftOutReport:
         ranges = {(piece.path, piece.start): piece for piece in pieces}
         by_file: dict[str, list[Lines]] = {}
         for lines in found:
-            by_file.setdefault(lines[0], []).append(lines)
+            if lines[2] == EMPTY_TEXT:
+                self._warn_of_empty_text(lines[0], [column for _, column in lines[4]])
+            else:
+                by_file.setdefault(lines[0], []).append(lines)
         if len(self._told) > _REMEMBERED_MAX:
             self._told.clear()
         for of_file in by_file.values():
@@ -67,3 +74,15 @@ class LeftOutReport:
                 more = sum(lines[3] for lines in of_file) - len(shown)
                 rest = f"; and {more:,} more" if more else ""
                 tell(f"Input {self._name}: left out {'; '.join(texts)}{rest}")
+
+    def _warn_of_empty_text(self, path: str, columns: Sequence[str]) -> None:
+        if (EMPTY_TEXT,) in self._told:
+            return
+        keep, accept = (Fix("", {f"options.{name}": ""}) for name in ("emptyValue", "nullValue"))
+        text = (
+            f'Input {self._name}: {printable(path)} has both "" and empty fields in'
+            f" {', '.join(map(repr, columns))}, and both are read as NULL. To keep them apart,"
+            f" pass {words().passing(keep)}. To accept this, pass {words().passing(accept)}."
+        )
+        warn(EmptyTextLost(text))
+        self._told.add((EMPTY_TEXT,))

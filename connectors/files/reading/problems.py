@@ -22,12 +22,13 @@ from connectors.files.read_errors import (
     AmbiguousFile,
     BadFileRecord,
     ColumnsMismatch,
+    ContentError,
     TooManyRejects,
     WrongFormat,
 )
 from connectors.files.reading.checker import Checker, leaving_out, skip_command
 from windowlog.caller import words
-from windowlog.errors import Choice, KitError, pipeline_command
+from windowlog.errors import Choice, pipeline_command
 from windowlog.words import Fix
 
 REJECTS = pyarrow.schema(
@@ -39,13 +40,17 @@ REJECTS = pyarrow.schema(
         "text": pyarrow.string(),
     }
 )
-_ERRORS: dict[str, type[KitError]] = {
+_ERRORS: dict[str, type[ContentError]] = {
     BAD_RECORD: BadFileRecord,
     Ambiguous.kind: AmbiguousFile,
     WrongColumns.kind: ColumnsMismatch,
 }
 # How many rejects an error lists: enough to see whether they have the same cause.
 _SHOWN = 3
+# A bad record's reason can end with advice. An error's first sentence only says what happened.
+_ADVICE = re.compile(
+    r" \(((?:if|choose|evolve=)[^=]*=.*)\)$|; ((?:pass|correct|for a time) .*=.*)$"
+)
 _SCAN_BYTES = 2**20
 _REMEMBERED_FILES_MAX = 1000
 
@@ -78,6 +83,11 @@ def record_named(name: str, pieces: Sequence[FileRange]) -> tuple[str, int] | No
     if found is None:
         return None
     return next(((p.path, int(found[2])) for p in pieces if printable(p.path) == found[1]), None)
+
+
+def _as_sentence(found: re.Match[str]) -> str:
+    advice = found[1] or found[2]
+    return f". {advice if advice.startswith('evolve') else advice[0].upper() + advice[1:]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +124,7 @@ class Reporter:
                 ]
         return pyarrow.Table.from_pylist(rows, REJECTS)
 
-    def error(self, problem: Problem, file: OpenFile, encoding: str | None) -> KitError:
+    def error(self, problem: Problem, file: OpenFile, encoding: str | None) -> ContentError:
         """Return the error for a problem of this file, with the ways out."""
         line = self._line(problem, file, encoding)
         choices = [(problem.remedy.rstrip("."), "")] if problem.remedy else []
@@ -122,17 +132,22 @@ class Reporter:
             choices += self._record_choices(problem)
         if problem.kind in (BAD_RECORD, WrongColumns.kind):
             choices += self._schema_choices()
-        return _ERRORS.get(problem.kind, WrongFormat)(
+        error = _ERRORS.get(problem.kind, WrongFormat)(
             choices=choices + self._file_choices(problem.path),
             input=self.name,
             format=self.format.name,
             path=printable(problem.path),
             line=line,
             place=self._place(problem.path, line),
-            reason=storable(problem.reason).rstrip("."),
+            reason=_ADVICE.sub(_as_sentence, storable(problem.reason).rstrip(".")),
             text=problem.text,
             outcome=self._outcome(),
-        ).fixed_by(*(Fix(**fix) for fix in problem.fixes))
+        )
+        error.problem = problem
+        fixes = [Fix(**fix) for fix in problem.fixes]
+        if problem.kind == BAD_RECORD:
+            fixes.append(Fix("set bad records aside", {"on_bad_record": "set_aside"}))
+        return error.fixed_by(*fixes)
 
     def too_many(
         self, count: int, limit: int, problems: Sequence[Problem], checker: Checker
@@ -152,7 +167,7 @@ class Reporter:
             max_rejects=limit,
             first="; ".join(each.rstrip(".") for each in shown),
             outcome=self._outcome(),
-        )
+        ).fixed_by(Fix("set all of them aside", {"max_rejects": count}))
 
     def place_at(self, piece: FileRange, file: OpenFile, offset: int) -> str:
         """Return the path and the line of the record at this offset."""

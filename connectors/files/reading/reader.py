@@ -21,7 +21,7 @@ from connectors.files.filesystems.object_readers import CHANGED
 from connectors.files.formats import Format
 from connectors.files.formats._columns import FOLLOW
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
-from connectors.files.formats._typed import FileFault, LeftOut, TypedFormat
+from connectors.files.formats._typed import EMPTY_TEXT, FileFault, LeftOut, TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.planning.planner import encoding_of
 from connectors.files.reading.checker import Checker
@@ -188,7 +188,7 @@ class Reader:
 
     def left_out_count(self) -> int:
         """Return how many lines the driver or the executors have left out."""
-        return sum(count for _, _, _, count, _ in self._counts()[1])
+        return sum(count for _, _, what, count, _ in self._counts()[1] if what != EMPTY_TEXT)
 
     def _counts(self) -> tuple[int, list[Lines]]:
         if self._driver_records is None:

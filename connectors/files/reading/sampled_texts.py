@@ -19,6 +19,8 @@ from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_non_records import SUM_LABEL
 from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.planning.index import printable
+from windowlog.caller import words
+from windowlog.words import Fix
 
 # A JSON document is sampled whole, and the texts of all files are in memory at once.
 _BYTES_MAX = 4 * 2**20
@@ -29,16 +31,8 @@ _DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
 # A double has room for 15 digits.
 _LONG_INTEGER = r"[-+]?\d{15,}[1-9]0*"
 _PART_FILE = re.compile(r"(?:^|/)part-\d{5}[^/]*$")
-_SUMS, _NAME = "a row of sums", "a value"
-_REMEDIES = {
-    _SUMS: "a record. To leave such rows out, pass options={'sumRow': True}",
-    _NAME: "the name of a column. If the files have no header, pass options={'header': False}",
-}
-_OTHER_REMEDY = (
-    "a record, and any column in which it has a word is a string. To keep such rows out, remove"
-    " them from the files, or pass on_bad_record='set_aside' and a schema= with a NOT NULL column"
-    " of numbers or dates"
-)
+_SUMS, _NAME, _FOOTER = "a row of sums", "a value", "a footer"
+_AS_RECORD = "a record, and any column in which it has a word is a string"
 
 
 class Texts(NamedTuple):
@@ -48,11 +42,13 @@ class Texts(NamedTuple):
         columns: The values, by the key of their column.
         bad: The first bad record.
         odd_rows: For each row that may not be a record, what it looks like and its values.
+        footer_rows: How many rows at the end look like a footer.
     """
 
     columns: Mapping[str, pyarrow.Array]
     bad: Bad | None
     odd_rows: Sequence[tuple[str, str]] = ()
+    footer_rows: int = 0
 
 
 def read_texts(
@@ -79,13 +75,14 @@ def read_texts(
     values = {name_key(name): one.drop_null() for name, one in zip(flat, columns, strict=False)}
     if file_format.sparse:
         return Texts(values, bad)
-    odd = list(_odd_rows(columns))
+    below = _footer_rows(columns)
+    odd = list(_odd_rows(columns, len(table) - below))
     if "sumRow" not in file_format.options:
         labels = columns[0].filter(matches(columns[0], f"(?i:{SUM_LABEL})"))
         odd += [(_SUMS, label) for label in labels[:1].to_pylist()]
     if "header" not in file_format.options:
         odd += [(_NAME, name) for name in flat if re.fullmatch(_NUMBER_OR_DATE, name)][:1]
-    return Texts(values, bad, odd)
+    return Texts(values, bad, odd, below)
 
 
 def sampled_values(name: str, files: Sequence[Texts]) -> pyarrow.Array | None:
@@ -95,16 +92,21 @@ def sampled_values(name: str, files: Sequence[Texts]) -> pyarrow.Array | None:
     return pyarrow.concat_arrays(columns) if columns else None
 
 
-def _odd_rows(columns: Sequence[pyarrow.Array]) -> Iterator[tuple[str, str]]:
-    """Find last rows with only a first field of words, and a first row of words above numbers."""
-    first, end = columns[0], len(columns[0])
-    if len(columns) > 1:
-        others = pyarrow.compute.coalesce(*columns[1:])
-        full = end - others.null_count
-        only_at_end = 0 < full < end and not others[:full].null_count
-        if only_at_end and any_matches(first[full : full + 1], r".*\pL.*"):
-            yield "a footer", first[full].as_py()
-            end = full
+def _footer_rows(columns: Sequence[pyarrow.Array]) -> int:
+    """Count the last rows that have only a first field, of words."""
+    if len(columns) == 1:
+        return 0
+    others = pyarrow.compute.coalesce(*columns[1:])
+    full = len(others) - others.null_count
+    only_at_end = 0 < full < len(others) and not others[:full].null_count
+    return others.null_count * (only_at_end and any_matches(columns[0][full:][:1], r".*\pL.*"))
+
+
+def _odd_rows(columns: Sequence[pyarrow.Array], end: int) -> Iterator[tuple[str, str]]:
+    """Name the footer, which begins at row `end`, and a first row of words above numbers."""
+    first = columns[0]
+    if end < len(first):
+        yield _FOOTER, first[end].as_py()
     # Compiling the pattern costs more than matching it, so all columns share one call.
     figures = matches(pyarrow.concat_arrays(columns), f"{_NUMBER_OR_DATE}|{_AMOUNT}")
     by_column = (figures.slice(at * len(first), end) for at in range(len(columns)))
@@ -119,10 +121,26 @@ def row_warnings(files: Mapping[str, Texts]) -> tuple[str, ...]:
     for path, texts in files.items():
         for kind, text in texts.odd_rows:
             found.setdefault(kind, f"{text[:_CHARACTERS_SHOWN]!r} in {printable(path)}")
+    below = max((texts.footer_rows for texts in files.values()), default=0)
+    remedies = {
+        _SUMS: f"a record. To leave such rows out, pass {_passing('options.sumRow', True)}",
+        _NAME: "the name of a column. If the files have no header, pass"
+        f" {_passing('options.header', False)}",
+        _FOOTER: f"{_AS_RECORD}. To leave it out, pass {_passing('options.skipFooter', below)}",
+    }
+    other = (
+        f"{_AS_RECORD}. To keep such rows out, remove them from the files, or pass"
+        f" {_passing('on_bad_record', 'set_aside')} and a {words().schema} with a NOT NULL column"
+        " of numbers or dates"
+    )
     return tuple(
-        f"{place} looks like {kind}, but is read as {_REMEDIES.get(kind, _OTHER_REMEDY)}"
+        f"{place} looks like {kind}, but is read as {remedies.get(kind, other)}"
         for kind, place in found.items()
     )
+
+
+def _passing(argument: str, value: object) -> str:
+    return words().passing(Fix("", {argument: value}))
 
 
 def may_lack_header(file_format: TypedFormat, path: str, texts: Texts) -> bool:
@@ -150,25 +168,39 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
     if field.type == pyarrow.string() and any_matches(texts, r"(?s:.*\d.*)"):
         has_sign = any_matches(texts, f".*{CURRENCY_SIGN}.*")  # This is far faster than _AMOUNT.
         if has_sign and 2 * matches(texts, _AMOUNT).true_count > len(texts):
+            amount = texts.filter(matches(texts, _AMOUNT))[0].as_py()
+            sign = re.findall(CURRENCY_SIGN, amount)[0]
+            fix = Fix("", {"options.currency": sign, f"types.{field.name}": "decimal(38,9)"})
             return field, (
                 f"{subject} it has amounts such as {_first(columns, _AMOUNT, matching=True)}; if"
-                " all are in one currency, name it in the option currency, and declare the column"
-                " as decimal in types="
+                f" all are in one currency, pass {words().passing(fix)}"
             )
         usual = matches(texts, _NUMBER_OR_DATE)
         if usual.true_count >= usual.false_count > 0:
             place = _first(columns, _NUMBER_OR_DATE, matching=False)
+            word = texts.filter(pyarrow.compute.invert(usual))[0].as_py()[:_CHARACTERS_SHOWN]
             return field, (
                 f"{subject} of {place}, although {usual.true_count} of its {len(texts)} values look"
-                " like numbers or dates; to change that, give its type in types=, and name"
-                " words for a missing value in the option nullValue"
+                " like numbers or dates; if that stands for a missing value, pass"
+                f" {_passing('options.nullValue', word)}"
             )
         if len(texts) and not matches(texts, _DATE).false_count:
             return field, (
                 f"{subject} a date in it is invalid or has a two-digit year, or the order of day"
-                " and month is unclear; to change that, pass the option dateFormat"
+                " and month is unclear; to change that, pass a pattern such as"
+                f" {_passing('options.dateFormat', _date_pattern(texts))}"
             )
     return field, ""
+
+
+def _date_pattern(dates: pyarrow.Array) -> str:
+    """Describe texts that match _DATE. The day comes first unless one of them rules that out."""
+    first = dates[0].as_py()
+    if "-" in first:
+        return "yyyy-MM-dd"
+    month_first = any_matches(dates, r"\d+[./](?:1[3-9]|[23]\d)[./]\d+")
+    year = "y" * len(re.split("[./]", first)[-1])
+    return ("/" if "/" in first else ".").join([*("Md" if month_first else "dM"), year])
 
 
 def _first(columns: Mapping[str, pyarrow.Array], pattern: str, *, matching: bool) -> str:

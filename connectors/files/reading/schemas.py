@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from typing import Any
@@ -34,6 +35,7 @@ from connectors.files.filesystems.base import FileId, Seen
 from connectors.files.formats._columns import name_key
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
+from connectors.files.reading.advice import Adviser
 from connectors.files.reading.inference import Inferred, Sampler, with_columns
 from connectors.files.reading.notations import shown_by_window
 from connectors.files.reading.target_types import TargetTypes
@@ -49,7 +51,7 @@ from windowlog.words import Fix
 logger = logging.getLogger("connectors.files.input")
 
 # Raise this when the same bytes, schema and options may give other rows than before.
-RULES = 2
+RULES = 3
 # What each position passes on to the next, besides the schema.
 _NOTES = ("shown", "widens", "declared", "taken", "follows")
 
@@ -120,6 +122,10 @@ class Schemas:
         """Tell whether the window that ends here may have other columns than the one before."""
         return self.evolve is None and "follows" in _notes_at(position)
 
+    def advising(self) -> AbstractContextManager[None]:
+        """Give the errors that a block raises for a file the arguments that would read it."""
+        return Adviser(self.sampler, self.given, self.listed).advising()
+
     def format_at(self, position: Json) -> TypedFormat:
         """Return the format with the columns known so far, which help it to find a header."""
         ddl = logged_schema(position)
@@ -134,7 +140,7 @@ class Schemas:
             self._notes.pop("follows", None)
             # The first files must fit a declared schema, in which a name may be misspelt.
             may_follow = self.evolve is None and (schema is None or _bytes_at(after))
-            if may_follow and self._target.follows:
+            if may_follow and (self._target.follows or self._target.adds):
                 self._notes["follows"] = True
         if schema is None or self._adds or self.follows(self._notes):
             ddl = self._resolve(self._known(after, pieces), pieces)

@@ -14,7 +14,9 @@ from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converte
 from connectors.decoding.text.numbers import CURRENCY_SIGN, IDENTIFIER, rounded_rows
 from connectors.decoding.text.parser import any_matches, matches
 from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
+from connectors.files.formats._columns import JSON
 from connectors.files.formats._typed import TypedFormat
+from windowlog.caller import words
 from windowlog.rows.conversion import inner_types, is_number, is_text, shape_of
 from windowlog.wiring import TargetColumns
 
@@ -27,6 +29,7 @@ class TargetTypes:
 
     Attributes:
         taken: The columns whose types the target has decided. They are no guesses, and never widen.
+        doubts: A warning for each column whose numbers the sink may misread.
     """
 
     def __init__(self, file_format: TypedFormat, target: TargetColumns) -> None:
@@ -34,6 +37,7 @@ class TargetTypes:
         self._target = target
         self._folded = {name.lower(): kind for name, kind in target.types.items()}
         self.taken: list[str] = []
+        self.doubts: list[str] = []
 
     def of(self, name: str) -> pyarrow.DataType | None:
         """Return the type of the target's column, which sinks find by its name in any case."""
@@ -45,7 +49,8 @@ class TargetTypes:
         if not self._format.is_text:
             return field  # The file declares its types, and the sink converts them.
         if wanted is None:
-            return field
+            is_json = self._target.nests_as_json and _has_objects(found)
+            return self._take(field, pyarrow.string(), JSON) if is_json else field
         if is_text(wanted):
             return self._take(field, pyarrow.string())
         if shape_of(wanted) or shape_of(found):
@@ -55,7 +60,21 @@ class TargetTypes:
         if is_number(found) and types.is_floating(wanted) and not rounded_rows(texts):
             return field.with_type(pyarrow.float64())
         kind = None if _family(found) == _family(wanted) else self._parsed_as(wanted, texts)
+        if kind is None and is_number(wanted) and is_text(found) and not self._format.sparse:
+            self._note_doubt(field.name, texts)
         return field if kind is None else self._take(field, kind)
+
+    def _note_doubt(self, name: str, texts: pyarrow.Array) -> None:
+        converter = Converter(Notation.from_options(self._format.options))
+        try:
+            converter.convert(texts, DECIMAL)
+        except AmbiguousValue as doubt:
+            point, comma = map(words().passing, doubt.fixes)
+            self.doubts.append(
+                f"{doubt.value!r} in the column {name!r} {doubt.reason}. The target gets it as text,"
+                f" and a database takes the point for the decimal mark. If it groups digits, pass"
+                f" {comma} and load the rows again. Otherwise pass {point}."
+            )
 
     def _take(
         self, field: pyarrow.Field, kind: pyarrow.DataType, mark: dict[bytes, bytes] | None = None

@@ -1,0 +1,216 @@
+"""Finds the arguments with which a file that stopped the input can be read.
+
+One export often needs several options, each of which shows only once the one before is right. So
+the file is read again with each fix, and what that still needs is added to it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Any
+
+import pyarrow
+
+from connectors.decoding.text.notation import Guesses
+from connectors.files.errors import NotText
+from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
+from connectors.files.filesystems.compression import Undecodable
+from connectors.files.formats._encoding_guesses import guessed_encodings
+from connectors.files.formats._rows import BAD_RECORD, Problem, Rows, Stopped
+from connectors.files.formats._typed import FileFault, TypedFormat
+from connectors.files.formats.csv import Csv
+from connectors.files.planning.index import printable
+from connectors.files.planning.planner import encoding_of
+from connectors.files.read_errors import ContentError
+from connectors.files.reading.inference import SAMPLE_BYTES, Sampler
+from connectors.files.reading.problems import LineFinder
+from connectors.files.reading.target_types import TargetTypes
+from windowlog.errors import KitError
+from windowlog.rows.conversion import is_text
+from windowlog.words import Fix
+
+_FIXES_MAX = 3
+_STEPS_MAX = 6
+# Larger files get the fix for their first problem only, because each trial reads the file.
+_TRIAL_BYTES_MAX = 8 * SAMPLE_BYTES
+# What a bad record's reason says, and the options that answer it. {0} is the pattern's group.
+_ANSWERS: tuple[tuple[str, str, str, object], ...] = (
+    (r"'padRows': True", "read missing fields as NULL", "padRows", True),
+    (r"'escape': ", "let a backslash escape quotes", "escape", "\\"),
+    (r"'quote': ''", "read quotes as text", "quote", ""),
+    (r"'currency': '(.+?)'", "read amounts in {0}", "currency", "{0}"),
+    (r"'epochUnit'", "read times as seconds since 1970", "epochUnit", "s"),
+    (r"'epochUnit'", "read times as milliseconds since 1970", "epochUnit", "ms"),
+    (r"more exact than micro|has nanoseconds", "drop nanoseconds", "truncateNanos", True),
+)
+_NULL_WORD = re.compile(r"'nullValue': '(.+?)'")
+_COLUMN = re.compile(r"Column ([^:\[]+): ")
+
+
+@dataclass(frozen=True)
+class Adviser:
+    """Attaches fixes to the errors of one input.
+
+    Attributes:
+        given: The argument `schema`.
+        listed: Returns the files of the folder.
+    """
+
+    sampler: Sampler
+    given: pyarrow.Schema | None
+    listed: Callable[[], Mapping[FileId, Seen]]
+
+    @contextmanager
+    def advising(self) -> Iterator[None]:
+        """Complete the fixes of an error that the block raises."""
+        try:
+            yield
+        except (ContentError, NotText) as error:
+            # Advice must not hide the error, for example if the file has just vanished.
+            with suppress(Gone, Undecodable, EOFError, OSError, KitError):
+                self._advise(error)
+            raise
+
+    def _advise(self, error: ContentError | NotText) -> None:
+        path = error.values.get("path")
+        files = ((i, seen) for i, seen in self.listed().items() if printable(seen.path) == path)
+        for file_id, seen in islice(files, 1):
+            with self.sampler.locator().open(seen.path, file_id, None) as file:
+                if file is None:
+                    return
+                trials = _Trials(self.sampler, self.given, file)
+                if isinstance(error, NotText):
+                    first = trials.encodings(0)
+                else:
+                    first = trials.answers(error.problem, Fix("")) if error.problem else []
+                fixes = (whole for fix in first for whole in trials.completed(fix, _STEPS_MAX))
+                found = list(islice(fixes, _FIXES_MAX))
+                error.fixed_by(*found, *(fix for fix in error.fixes if fix not in first))
+
+
+@dataclass(frozen=True)
+class _Trials:
+    sampler: Sampler
+    given: pyarrow.Schema | None
+    file: OpenFile
+
+    def completed(self, fix: Fix, steps: int) -> Iterator[Fix]:
+        """Yield the fix with all that it needs besides. There are several if that is a choice."""
+        problem = self._problem(fix) if steps and _is_notation(fix) else None
+        more = [
+            each
+            for each in (self.answers(problem, fix) if problem else ())
+            if _is_notation(each) and not each.source.items() <= fix.source.items()
+        ]
+        if problem is None or not more:
+            yield fix
+            return
+        for each in more[: 1 if problem.kind == BAD_RECORD else None]:
+            is_same = each.source.keys() <= fix.source.keys()
+            why = fix.why if is_same else f"{fix.why}, and {each.why}"
+            yield from self.completed(Fix(why, {**fix.source, **each.source}), steps - 1)
+
+    def answers(self, problem: Problem, before: Fix) -> list[Fix]:
+        """Return the fixes for one problem of the file, which was read with the fix `before`."""
+        if re.search(
+            r"(is not valid|has invalid bytes).*encoding", problem.reason + problem.remedy
+        ):
+            return [] if "encoding" in before.source else self.encodings(problem.offset or 0)
+        if problem.kind != BAD_RECORD:
+            return [Fix(**fix) for fix in problem.fixes]
+        file_format = self._sampler(before).format
+        fixes = self._around_table(problem, before)
+        if word := _NULL_WORD.search(problem.reason):
+            known = file_format.options.get("nullValue", [])
+            words = [*([known] if isinstance(known, str) else known), word[1].replace("\\\\", "\\")]
+            value = words if known else words[0]
+            fixes.append(Fix(f"read {words[-1]} as NULL", {"options.nullValue": value}))
+        for pattern, why, option, answer in _ANSWERS:
+            if found := re.search(pattern, problem.reason):
+                filled = answer.format(*found.groups()) if isinstance(answer, str) else answer
+                fixes.append(Fix(why.format(*found.groups()), {f"options.{option}": filled}))
+        if (column := _COLUMN.match(problem.reason)) and self._may_be_text(column[1]):
+            fixes.append(Fix(f"read {column[1]} as text", {f"types.{column[1]}": "string"}))
+        return fixes
+
+    def _may_be_text(self, name: str) -> bool:
+        """Tell whether `types` can name this column, and the target would then take it."""
+        if self.given is not None or ("." in name and not isinstance(self.sampler.format, Csv)):
+            return False
+        wanted = TargetTypes(self.sampler.format, self.sampler.target()).of(name)
+        return wanted is None or is_text(wanted)
+
+    def encodings(self, offset: int) -> list[Fix]:
+        """Offer the encodings that fit the file's head and the lines from this offset on."""
+        data = self._lines(0)
+        if offset >= len(data):
+            data += self._lines(offset)
+        return [
+            Fix(f"read the file as {encoding}, in which it has {word!r}", {"encoding": encoding})
+            for encoding, word in guessed_encodings(data)
+        ]
+
+    def _lines(self, start: int) -> bytes:
+        data = self.file.read(SAMPLE_BYTES, start)
+        return data[: data.rfind(b"\n") + 1 or None] if len(data) == SAMPLE_BYTES else data
+
+    def _around_table(self, problem: Problem, before: Fix) -> list[Fix]:
+        """Offer to leave out a bad record with the other lines above or below the table."""
+        sampler, at = self._sampler(before), problem.offset or 0
+        encoding = encoding_of(sampler.format, self.file, sampler.encoding)
+        csv = sampler.format.with_encoding(encoding).replace(
+            schema=self.given or pyarrow.schema([])
+        )
+        if not isinstance(csv, Csv):
+            return []
+        read, end, fixes = self.file.read, self.file.status.size, []
+        with suppress(FileFault):
+            header_start, below = csv.surroundings(read, end, at)
+            if below:
+                why = f"leave out the {below} line(s) below the table"
+                fixes.append(Fix(why, {"options.skipFooter": below}))
+            elif "'skipRows'" in problem.reason:
+                above = LineFinder().line_at(self.file, encoding, max(at, header_start)) - 1
+                why = f"leave out the {above} line(s) above the header"
+                fixes.append(Fix(why, {"options.skipRows": above}))
+        return fixes
+
+    def _sampler(self, fix: Fix) -> Sampler:
+        given: dict[str, Any] = dict(fix.source)
+        encoding = given.pop("encoding", self.sampler.encoding)
+        options = {name.removeprefix("options."): value for name, value in given.items()}
+        file_format = self.sampler.format.with_options({**self.sampler.format.options, **options})
+        return replace(self.sampler, format=file_format, encoding=encoding, warn=lambda _: None)
+
+    def _problem(self, fix: Fix) -> Problem | None:
+        """Return the first problem of the file with this fix, as a first run would meet it."""
+        sampler, file = self._sampler(fix), self.file
+        if file.status.size > _TRIAL_BYTES_MAX:
+            return None
+        try:
+            inner = self._typed(sampler)
+            encoding = encoding_of(inner, file, sampler.encoding)
+            rows = Rows(sampler.name, inner, {}, sets_aside=False).with_encoding(encoding)
+            for _ in rows.decode(file.read, file.path, 0, file.status.size) if inner.schema else ():
+                pass
+        except (Stopped, ContentError) as stop:
+            return stop.problem
+        return None
+
+    def _typed(self, sampler: Sampler) -> TypedFormat:
+        options = {"timeZone": "UTC", **sampler.format.options}  # A run has a default zone too.
+        if self.given is not None:
+            return sampler.format.replace(schema=self.given, options=options)
+        if (inferred := sampler.infer_one(self.file)) is None:
+            return sampler.format
+        guesses = Guesses((), inferred.shown)
+        return sampler.format.replace(schema=inferred.schema, options=options, guesses=guesses)
+
+
+def _is_notation(fix: Fix) -> bool:
+    """Tell whether a fix only says how the file is written."""
+    return all(name == "encoding" or name.startswith("options.") for name in fix.source)

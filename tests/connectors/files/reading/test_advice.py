@@ -1,0 +1,207 @@
+"""A file that stops the input loads with its error's fix, and no guess changes it."""
+
+import random
+import re
+from datetime import date
+from decimal import Decimal
+
+import pytest
+
+from connectors.files.formats._encoding_guesses import guessed_encodings
+from connectors.files.read_errors import AmbiguousFile, EmptyTextLost, TooManyRejects
+from tests.connectors.files.copying import Copy
+from tests.connectors.files.world import World
+from windowlog.errors import KitError
+
+STATEMENT = (
+    "Konto;DE02 1203\nZeitraum;Dezember\n\nTag;Empfänger;Betrag;Zweck\n"
+    "01.12.26;Bäckerei Süß;-1,250;Brötchen\n02.12.26;Müller;7;\n\n"
+    "Anfangssaldo;100,00\nEndsaldo;;-1.143,00;\n"
+)
+
+
+@pytest.fixture
+def copy(tmp_path):
+    return Copy(tmp_path)
+
+
+def stop_at(copy, content, **arguments):
+    with pytest.raises(KitError) as stop:
+        copy.run(content, **arguments)
+    first_sentence = re.split(r"\. [A-Z]", str(stop.value))[0]
+    assert "=" not in first_sentence
+    return stop.value
+
+
+def mended(copy, content, **arguments):
+    return copy.run_with(stop_at(copy, content, **arguments).fixes[0], **arguments)
+
+
+@pytest.mark.parametrize(
+    ("encoding", "text"),
+    [
+        ("cp1252", "Bäckerei Müller 5 €"),
+        ("latin-1", "Société Générale à Orléans"),
+        ("cp1250", "Příliš žluťoučký kůň"),
+        ("cp1250", "Przelew środków Łódź"),
+        ("cp1254", "İstanbul şubesi ödeme açıklaması"),  # noqa: RUF001
+        ("cp1251", "Перевод средств на счет"),
+        ("cp1253", "Μεταφορά ποσού στην τράπεζα"),
+        ("cp850", "Bäckerei Müller Köln"),
+        ("shift_jis", "東京電力の料金"),
+        ("shift_jis", "ﾔﾏﾀﾞ ﾀﾛｳ"),
+        ("gbk", "支付宝转账收入"),
+        ("big5", "台北市轉帳收入"),
+        ("euc_kr", "서울 계좌 이체"),
+        ("utf-16-le", "Müller 東京"),
+        ("utf-16-be", "Müller"),
+    ],
+)
+def test_the_first_fix_names_the_files_encoding(copy, encoding, text):
+    assert mended(copy, f"id,v\n1,{text}\n".encode(encoding)) == [{"id": 1, "v": text}]
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
+def test_json_gets_its_encoding_too(copy, encoding):
+    assert mended(copy, '{"v": "Müller"}\n'.encode(encoding), format="json") == [{"v": "Müller"}]
+
+
+def test_any_invalid_line_has_a_guess_that_decodes_it():
+    chance = random.Random(56)
+    for _ in range(200):
+        data = b"a\xff" + bytes(chance.choices(range(1, 256), k=chance.randrange(12)))
+        data.decode(guessed_encodings(data)[0].encoding)
+
+
+def test_one_fix_has_all_that_a_banks_export_needs(copy):
+    copy.into("Tag date, Betrag decimal(12,2)")
+    fixes = stop_at(copy, STATEMENT.encode("cp1252")).fixes
+    assert {fix.source["options.decimal"] for fix in fixes} == {".", ","}
+    (fix,) = (
+        fix
+        for fix in fixes
+        if (fix.source["options.decimal"], fix.source["options.dateFormat"]) == (".", "d.M.yy")
+    )
+    assert [tuple(row.values()) for row in copy.run_with(fix)] == [
+        (date(2026, 12, 1), "Bäckerei Süß", -1250, "Brötchen"),
+        (date(2026, 12, 2), "Müller", 7, None),
+    ]
+
+
+@pytest.mark.parametrize("below", ["", "End\n", "\nOpening,5\n,,\nClosing,,9\n\n"])
+def test_a_shorter_footer_costs_no_record(copy, capsys, below):
+    content = f"day,text,amount\n2026-12-01,a,1\n2026-12-02,b,2\n{below}"
+    rows = copy.run(content, options={"skipFooter": 2})
+    assert [row["amount"] for row in rows] == [1, 2]
+    assert ("as a footer" in capsys.readouterr().err) == bool(below)
+
+
+def test_short_records_at_the_end_are_not_offered_as_a_footer(copy):
+    rows = mended(copy, "a,b,c,d,e\nv,w,x,y,z\nv,w,x,y,z\nv,w,x,y\nv,w,x,y\n")
+    assert [row["e"] for row in rows] == ["z", "z", None, None]
+
+
+@pytest.mark.parametrize(
+    ("kind", "content", "expected"),
+    [
+        ("int", "id,v\n1,NA\n2,\\N\n3,5\n", [None, None, 5]),
+        ("decimal(5,2)", "id,v\n1,$9.50\n", [Decimal("9.50")]),
+        ("string", "id,v\n1,a\n2\n3,b\n", ["a", None, "b"]),
+        ("string", 'id,v\n1,"a \\"b\\""\n', ['a "b"']),
+        ("string", 'id,v\n1,"a" b\n2,c\n', ['"a" b', "c"]),
+        ("int", "id,v\n1,2\n2,3\n,5\n", [2, 3]),
+    ],
+)
+def test_the_first_fix_of_a_bad_record_reads_the_file(copy, kind, content, expected):
+    rows = mended(copy, content, schema=f"id int, v {kind}")
+    assert [row["v"] for row in rows] == expected
+
+
+def test_a_value_that_a_guess_would_change_can_be_read_as_text(copy):
+    copy.run("id,zip code\n1,10115\n")
+    assert mended(copy, "id,zip code\n2,02134\n") == [{"id": 2, "zip code": "02134"}]
+
+
+@pytest.mark.parametrize(("content", "wrong"), [('{"a":1,"b":2}\n', "csv"), ("a,b\n1,2\n", "json")])
+def test_a_wrong_format_is_corrected(copy, content, wrong):
+    fixes = stop_at(copy, content, format=wrong).fixes
+    assert [fix.source for fix in fixes] == [{"format": "json" if wrong == "csv" else "csv"}]
+
+
+def test_too_many_rejects_name_their_number(tmp_path):
+    world = World(tmp_path / "in", format="csv", schema="v int", on_bad_record="set_aside")
+    world.write("a.csv", "v\nx\ny\n3\n")
+    world.restart(max_rejects=1)
+    with pytest.raises(TooManyRejects) as stop:
+        world.run.drain()
+    world.restart(**stop.value.fixes[0].source)
+    assert world.run.drain() == [{"v": 3}]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ['161,"0001"', '317,"0002"'],
+        ["2026-12-01,5", "2026-12-02,6"],
+        ["1,Ada", "2,Bob"],
+        ["A-1001,Ada", "A-1002,Bob"],
+        ["Ada,$5.00", "Bob,$7.50"],
+        ["Ada,ada@example.org", "Bob,b.c@example.org"],
+        ["Ada,true", "Bob,false"],
+        ["5 Jan 2026,rent", "6 Jan 2026,food"],
+        ["12 Main St,5 Elm St", "7 High St,9 Oak St"],
+    ],
+)
+def test_a_file_without_a_header_keeps_its_first_record(copy, lines):
+    try:
+        rows = copy.run("\n".join(lines) + "\n")
+    except AmbiguousFile as error:
+        without, with_header = error.fixes
+        assert with_header.source == {"options.header": True}
+        rows = copy.run_with(without)
+    assert [list(row) for row in rows] == [["_c0", "_c1"]] * 2
+
+
+@pytest.mark.parametrize("header", ["q1,q2", "sku,Sales 2025", "id,ISO3166"])
+def test_names_with_digits_are_a_header(copy, header):
+    assert list(copy.run(f"{header}\nA100,B200\nA101,B201\n")[0]) == header.split(",")
+
+
+@pytest.mark.parametrize("sep", ",;")
+@pytest.mark.parametrize("texts", [["(1,2)", "(3,4)"], ["(10,20)", "5"], ["(1)", "(2)"]])
+def test_tuples_stay_text(copy, sep, texts):
+    rows = copy.run(f"id{sep}v\n" + "".join(f'1{sep}"{text}"\n' for text in texts))
+    assert [row["v"] for row in rows] == texts
+
+
+@pytest.mark.parametrize(
+    ("texts", "first"), [(["(1,2)", "3,5"], "-1.2"), (["(5)", "7"], "-5"), (["(9.50)"], "-9.5")]
+)
+def test_a_ledgers_negative_amounts_are_numbers(copy, texts, first):
+    rows = copy.run("id;v\n" + "".join(f"1;{text}\n" for text in texts))
+    assert rows[0]["v"] == Decimal(first)
+
+
+def test_a_tab_may_follow_a_quoted_field(copy):
+    assert copy.run('id,v,w\n1,"007"\t,x\n') == [{"id": 1, "v": "007", "w": "x"}]
+
+
+# Arrow splits the first, and Python the second because of its spaces.
+@pytest.mark.parametrize("last", ["3,gift", '3, "gift"'])
+def test_empty_text_beside_null_is_pointed_out_once_or_kept(copy, last):
+    content = f'id,v\n"",""\n1,""\n2,\n{last}\n'
+    with pytest.warns(EmptyTextLost, match=r"'v'.*options=\{'emptyValue': ''\}") as warned:
+        assert [row["v"] for row in copy.run(content, content + "4,x\n")][:3] == [
+            None,
+            None,
+            "gift",
+        ]
+    assert len(warned) == 1
+    kept = copy.run(content + "5,y\n", options={"emptyValue": ""})
+    assert [row["v"] for row in kept] == ["", None, "gift", "y"]
+    assert copy.run(content + "6,z\n", options={"nullValue": ""})[0]["v"] is None
+
+
+@pytest.mark.parametrize("content", ['id,v\n1,""\n2,a\n', 'id,v\n1,""\n2,\n3,5\n'])
+def test_one_kind_of_empty_field_or_a_number_needs_no_warning(copy, content):
+    assert copy.run(content)[0]["v"] is None
