@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.components import Parts, close_quietly
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, starting_over
 from windowed.engine.dropped import DroppedChanges
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
@@ -167,6 +167,8 @@ class PipelineCheck:
         self._findings = Findings(self._all.pipeline)
         # None if it is not known where a run would continue.
         self._facts: Facts | None = None
+        # The same, as they were read. They differ if a run would begin anew.
+        self._found: Facts | None = None
 
     @property
     def _parts(self) -> Parts:
@@ -265,7 +267,15 @@ class PipelineCheck:
         parts = self._parts
         if not parts.sinks and parts.log.header.exists:
             return None
-        facts = self._read_facts()
+        facts = self._found = self._read_facts()
+        if len(parts.sinks) == len(self._all.sinks):
+            with self._using_sinks():
+                parts, facts = starting_over.as_it_would_start(parts, facts, self._loop.spark)
+            self._loop.parts = parts
+        if facts is not self._found:
+            self._findings.add(
+                "ok", "A run begins anew, since no committed row depends on the log."
+            )
         decision = decide(facts)
         if not decision.refused:
             lifecycle.warn_of_existing_rows(parts, facts)
@@ -303,7 +313,11 @@ class PipelineCheck:
             yield
         except KitError as error:
             facts = self._facts
-            if facts is None or self._read_facts().held_windows() == facts.held_windows():
+            if (
+                facts is None
+                or facts is not self._found
+                or self._read_facts().held_windows() == facts.held_windows()
+            ):
                 raise
             text = f"A running job has moved on meanwhile, which may explain this: {error}"
             self._findings.add("unchecked", text)
@@ -377,7 +391,9 @@ class PipelineCheck:
     def _try_sink(self, name: str, sink: Sink, window: Window, rows: Output | None) -> None:
         is_due = self._facts is not None and name in self._facts.sinks_behind(window.id)
         is_idle = (
-            window.id > 1 and not window.digest and all(p.empty for p in window.plans.values())
+            self._parts.log.begun
+            and not window.digest
+            and all(p.empty for p in window.plans.values())
         )
         if rows is not None and (is_idle or not is_due):
             why = "no new rows were read" if is_idle else "it may have these rows already"

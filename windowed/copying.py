@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from windowed.run_errors import RepeatsRows
 from windowed.spark.frames import frame_names, rejects_of
 from windowlog.errors import BadArgument
 from windowlog.wiring import TargetColumns
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowlog.contracts import Frame, Output
+    from windowlog.contracts import Frame, Output, Sink
+
+# The modes in a sink's identity, which ledgers store and which are therefore never reworded.
+_KEEPS_ROWS = re.compile(r"\b(upsert|accumulate|history|apply_changes|overwrite) by\b")
+_REPLACES = re.compile(r"(?:^|[:,] )(overwrite|upsert|history|apply_changes|own (sql|function))\b")
 
 
 class Copy:
@@ -19,6 +26,7 @@ class Copy:
 
     Raises:
         BadArgument: A sink or table would get no frame, or a frame would be written nowhere.
+        RepeatsRows: A sink would repeat the rows of an input that `is_full`.
     """
 
     def __init__(self, parts: Parts) -> None:
@@ -39,6 +47,21 @@ class Copy:
                     f" a table in tables=, with the name {frame!r}, or pass transform="
                 )
                 raise BadArgument(argument="sinks", value=names, allowed=allowed)
+        self._refuse_repeats(parts)
+
+    def _refuse_repeats(self, parts: Parts) -> None:
+        full = {
+            frame
+            for name, each in parts.inputs.items()
+            for frame in each.named_frames or [name]
+            if each.is_full
+        }
+        for name, sink in self._sinks.items():
+            for table in (one for one in sink.tables or [name] if self._routes[one] in full):
+                if not _REPLACES.search(mode := _mode_of(sink, table)):
+                    raise RepeatsRows(target=sink.identity().target, mode=mode).fixed_by(
+                        Fix("replace the target's rows", target={"mode": "overwrite"})
+                    )
 
     def _frame_for(self, name: str) -> str:
         if (bare := _bare(name)) in self._frames:
@@ -92,6 +115,30 @@ def target_columns(parts: Parts, name: str) -> TargetColumns:
         adds=all(each.adds or each.follows for each in found),
         nests_as_json=all(each.nests_as_json for each in found),
     )
+
+
+def is_full_load(parts: Parts) -> bool:
+    """Tell whether each window with rows makes every target equal to its source."""
+    is_whole = parts.is_copy and all(source.is_full for source in parts.inputs.values())
+    return is_whole and all(map(overwrites_all, parts.sinks.values()))
+
+
+def overwrites_all(sink: Sink) -> bool:
+    """Tell whether a window replaces all rows of each of the sink's targets."""
+    return all(
+        mode.rpartition(" ")[2] == "overwrite" and not _KEEPS_ROWS.search(mode)
+        for mode in sink.identity().mode.split("; ")
+    )
+
+
+def _mode_of(sink: Sink, table: str) -> str:
+    """Return a table's part of a mode such as `a: append; b: overwrite`, or else all of it."""
+    whole = sink.identity().mode
+    for part in whole.split("; ") if sink.tables else ():
+        label, _, mode = part.partition(": ")
+        if _bare(label).strip('"`') == _bare(table).strip('"`'):
+            return mode
+    return whole
 
 
 def _bare(name: str) -> str:

@@ -39,6 +39,8 @@ KitError
 ├── TooLargeToShare         WD49  sinks share more rows than fit without persist()
 ├── RedoRefused             WD60  past windows cannot be computed again or replaced
 ├── RedoInterrupted         WD61  a redo of past windows has failed part of the way
+├── CannotStartOver         WD62  a source cannot deliver again, or a sink cannot be cleared
+├── RepeatsRows             WD63  a copy would append all rows of its source in each run
 └── WorkersUnfit            WD21  Spark's Python workers lack what the pipeline needs
 """
 
@@ -72,6 +74,7 @@ from windowed.recovery.refusals import (
     TargetLost,
 )
 from windowed.run_errors import (
+    CannotStartOver,
     ChangesDropped,
     ChoiceRefused,
     CountsTwice,
@@ -84,6 +87,7 @@ from windowed.run_errors import (
     RedoInterrupted,
     RedoRefused,
     RedoUnfinished,
+    RepeatsRows,
     RunsOnImport,
     StreamingFrame,
     TargetNotEmpty,
@@ -100,6 +104,7 @@ __all__ = [
     "BatchDiffers",
     "BatchRefused",
     "BatchesMissing",
+    "CannotStartOver",
     "ChangesDropped",
     "CheckpointBehind",
     "ChoiceRefused",
@@ -128,6 +133,7 @@ __all__ = [
     "RedoUnfinished",
     "RedoUnsupported",
     "Refused",
+    "RepeatsRows",
     "RunsOnImport",
     "SinkChanged",
     "SinkRenamed",

@@ -17,10 +17,11 @@ from windowed import validation
 from windowed.checking import PipelineCheck
 from windowed.components import Parts, close_quietly
 from windowed.copying import Copy
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, starting_over
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.run import OwnRun, Run, Trigger, Until, drained
 from windowed.progress import Listener, Listeners, Summary, reporter
+from windowed.recovery.table import decide
 from windowed.spark.frames import (
     explaining_input_errors,
     frame_names,
@@ -127,7 +128,9 @@ def _kept_window(parts: Parts, window_id: int) -> Window:
 def _peek(loop: Loop) -> Window:
     """Open the loop read-only and return the window that a run would process next."""
     parts = loop.parts
-    facts, decision = lifecycle.decide_start(parts, loop.run_id, loop.spark)
+    facts = lifecycle.open_and_read(parts, loop.run_id, loop.spark)
+    loop.parts, facts = starting_over.as_it_would_start(parts, facts, loop.spark)
+    parts, decision = loop.parts, lifecycle.accepted(loop.parts, facts, decide(facts))
     lifecycle.open_inputs(parts, loop.spark, read_only=True)
     loop.open_state(facts)
     if decision.replay:
@@ -426,6 +429,30 @@ class Pipeline:
         """
         validation.check_spark(spark)
         return PipelineCheck(self._loop(spark, None, []), self._maker, self.transform).run()
+
+    @known_arguments
+    def start_over(self, spark: SparkSession | None = None, *, apply: bool = False) -> list[str]:
+        """Say what starting over deletes, and do it if `apply`. The next run is then a first run.
+
+        It works from any state, and fences a running driver. Each sink loses all of its rows, also
+        those that others have written. If it is interrupted, runs are refused until you repeat it.
+
+        Args:
+            spark: The session, if a sink needs one. Default: none.
+            apply: Whether to make the change. Default: False, which changes nothing.
+
+        Raises:
+            CannotStartOver: A source cannot deliver its records again, or a sink cannot be cleared.
+            Fenced: Another driver has committed meanwhile. Stop it, and call this again.
+        """
+        validation.check_spark(spark)
+        if not isinstance(apply, bool):
+            raise BadArgument(argument="apply", value=apply, allowed="Pass True or False")
+        if apply:
+            validation.check_may_run(self.name)
+        parts = replace(self.parts, is_copy=self.transform is None)
+        with _inspecting(parts):
+            return starting_over.start_over(parts, str(uuid4()), spark, apply=apply)
 
     @known_arguments
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:

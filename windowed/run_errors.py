@@ -34,6 +34,20 @@ class ChoiceRefused(KitError):
     code = "WD15"
 
 
+class CannotStartOver(KitError):
+    """{pipeline} cannot start over: {reason}. Nothing was changed. To keep those rows and go on,
+    use one of the other choices that a run prints, or a new target and log."""
+
+    code = "WD62"
+
+
+class RepeatsRows(KitError):
+    """The source is read whole each time, so every run would repeat its rows in {target} ({mode}).
+    Nothing was changed. Pass mode="overwrite" or a key to the sink, or read only what is new."""
+
+    code = "WD63"
+
+
 class OutOfTurn(KitError):
     """{what}. Call next(), then hold() with the window that it returned, then next() again."""
 

@@ -241,8 +241,9 @@ class WindowLog:
         return max(records.attempts_by_record(self._headers.list()), default=None)
 
     def overtaken(self) -> bool:
-        """True when there was no header at `open`, and another driver has created it since."""
-        return not self.header.exists and self._newest_header() is not None
+        """True when another driver has created a header since `open`."""
+        newest = self._newest_header()
+        return newest is not None and (not self.header.exists or newest > self.header.first)
 
     def renew(
         self, pipeline: str, run_id: str, first: int, positions: Mapping[str, Json]
@@ -422,8 +423,10 @@ class WindowLog:
                     yield at, Plan((), adoption.end)
 
     def memory(self, name: str) -> LogMemory:
-        """The durable records of input `name`."""
-        return LogMemory(self.storage.within(records.INPUTS).within(name))
+        """The durable records of input `name`, and those of an earlier log that it continues."""
+        header = self._header
+        floor = 0 if header is None or name in header.positions else header.first - 1
+        return LogMemory(self.storage.within(records.INPUTS).within(name), floor)
 
     def recorder(self, run_id: str | None = None) -> LogRecorder:
         """Return a recorder for the inputs of a run. Without a run, it stores nothing."""

@@ -359,10 +359,14 @@ MEMORY_KIND = "memory"
 
 
 class LogMemory(Memory):
-    """An input's durable records: one version per window, of which the highest is current."""
+    """An input's durable records: one version per window, of which the highest is current.
 
-    def __init__(self, storage: Storage) -> None:
+    Versions below `floor` are left over from an earlier log, and are ignored.
+    """
+
+    def __init__(self, storage: Storage, floor: int = 0) -> None:
         self._storage = storage
+        self._floor = floor
 
     def newest(self) -> tuple[int, bytes] | None:
         """(window id, data) of the highest version, or None. RecordTorn if that one is damaged."""
@@ -407,11 +411,12 @@ class LogMemory(Memory):
 
     def save(self, window_id: int, data: bytes) -> None:
         """Save the version of `window_id`, and delete all older ones except the previous one."""
-        older = [version for version in self._versions() if version < window_id]
+        older = [one for one in attempts_by_record(self._storage.list()) if one < window_id]
         name = record_name(window_id)
         # The plans up to a window fix its version: whoever saved it saved the same.
         if create_once(self._storage, name, codec.frame(MEMORY_KIND, window_id, data)):
-            for version in older[:-1]:
+            kept = older[-1:] if older and older[-1] >= self._floor else []
+            for version in older[: len(older) - len(kept)]:
                 self._storage.delete(record_name(version), durable=False)
 
     def beyond(self, window_id: int) -> list[int]:
@@ -424,7 +429,7 @@ class LogMemory(Memory):
             self._storage.delete(record_name(version))
 
     def _versions(self) -> list[int]:
-        return list(attempts_by_record(self._storage.list()))
+        return [one for one in attempts_by_record(self._storage.list()) if one >= self._floor]
 
 
 # ----------------------------------------------------------------------------

@@ -8,10 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 from uuid import uuid4
 
-from windowed.commands._common import LOG_REFUSALS, NO_SESSION, SEE_SHOW, Opened, Proposal, refuse
+from windowed.commands._common import LOG_REFUSALS, SEE_SHOW, Opened, Proposal, refuse
 from windowed.engine import lifecycle
 from windowed.progress import count_text
-from windowed.recovery.facts import ReadOnlyMemory, furthest, lacks_positions
+from windowed.recovery.facts import ReadOnlyMemory, furthest, highest_window, lacks_positions
 from windowed.recovery.refusals import StateLost, command_line, names_text
 from windowlog import records
 from windowlog.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext
@@ -184,7 +184,7 @@ def adopt_log(
     held = {name: sink.held() for name, sink in parts.sinks.items()}
     positions = _positions(held, losing, words)
     checkpoint = None if empty_state else _matching_checkpoint(parts, held, run_id, words)
-    window_id = _highest(parts, held) + 1
+    window_id = highest_window(parts.log, parts.inputs, held) + 1
     seeks = _seeks(parts, positions, starts, words)
     new = NewLog(
         parts=parts,
@@ -239,18 +239,6 @@ def _positions(
     return positions
 
 
-def _highest(parts: Parts, held: Mapping[str, Held | None]) -> int:
-    """Return the highest window number in any ledger or in the log folder."""
-    storage = parts.log.storage
-    folders = [storage.within(records.WINDOWS), storage.within(records.MARKS)]
-    folders += [storage.within(records.INPUTS).within(name) for name in parts.inputs]
-    seen = [number for folder in folders for number in records.attempts_by_record(folder.list())]
-    seen += [
-        first - 1 for first in records.attempts_by_record(storage.within(records.HEADERS).list())
-    ]
-    return max([0, *seen, *(row.window_id for row in held.values() if row is not None)])
-
-
 def _starts(
     parts: Parts, held: Mapping[str, Held | None], sought: Mapping[str, Seek], words: list[str]
 ) -> dict[str, Json]:
@@ -286,7 +274,7 @@ def _seeks(
     for name, source in parts.inputs.items():
         if name in wanted:
             memory = ReadOnlyMemory(parts.log.memory(name))
-            source.open(InputContext(NO_SESSION, name, memory, lambda window_id: iter(())))
+            source.open(InputContext(lifecycle.NO_SESSION, name, memory, lambda _: iter(())))
             seeks[name] = source.seek(wanted[name], positions.get(name))
     return seeks
 

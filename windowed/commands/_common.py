@@ -360,7 +360,7 @@ def opened_pipeline(locator: str, *, observes: bool = False) -> Iterator[Opened]
 
 def open_input(opened: Opened, name: str) -> Input:
     """Open input `name` read-only. It is closed with the pipeline."""
-    lifecycle.open_inputs(opened.parts, NO_SESSION, only=name, read_only=True)
+    lifecycle.open_inputs(opened.parts, lifecycle.NO_SESSION, only=name, read_only=True)
     return opened.parts.inputs[name]
 
 
@@ -394,18 +394,6 @@ def plan_to_replay(opened: Opened, window_id: int, name: str, words: list[str]) 
             words, f"window {window_id} has no input {name}", f"Pass one of: {', '.join(plans)}."
         )
     return plan
-
-
-class _NoSession:
-    def __getattr__(self, name: str) -> Any:
-        raise AttributeError(
-            f"spark.{name} is not available, because commands have no Spark session."
-            " Use the session only in the input's read()."
-        )
-
-
-# Inputs need a session to read rows, and a command reads none.
-NO_SESSION: Any = _NoSession()
 
 
 # ----------------------------------------------------------------------------

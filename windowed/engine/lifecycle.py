@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from windowed.components import Parts
-from windowed.copying import target_columns
+from windowed.copying import overwrites_all, target_columns
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.run_errors import RedoUnfinished, TargetNotEmpty
+from windowlog.caller import words
 from windowlog.contracts import InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
@@ -29,20 +30,25 @@ if TYPE_CHECKING:
 def decide_start(
     parts: Parts, run_id: str, spark: SparkSession | None = None
 ) -> tuple[Facts, Decision]:
-    """Open the log and the sinks, and decide how to recover.
-
-    Before refusing, read everything again: if it has changed, another driver is at work, and this
-    raises Fenced instead.
-    """
+    """Open the log and the sinks, and decide how to recover, or raise Refused or Fenced."""
     facts = open_and_read(parts, run_id, spark)
-    decision = decide(facts)
+    return facts, accepted(parts, facts, decide(facts))
+
+
+def accepted(parts: Parts, facts: Facts, decision: Decision) -> Decision:
+    """Return the decision, or raise its refusal."""
     if not decision.refused:
-        return facts, decision
+        return decision
+    check_unchanged(parts, facts)
+    raise refusal_error(parts.located(), facts, decision)
+
+
+def check_unchanged(parts: Parts, facts: Facts) -> None:
+    """Read everything again. If it has changed, another driver is at work: raise Fenced."""
     again = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
     if again != facts or parts.log.overtaken():
         evidence = "a sink's ledger or the log changed while this run was reading them"
         raise Fenced(pipeline=parts.pipeline, evidence=evidence)
-    raise refusal_error(parts.located(), facts, decision)
 
 
 def open_and_read(
@@ -98,7 +104,12 @@ def warn_of_redos(parts: Parts) -> Redo | None:
         if not number or sink.cannot_replace():
             continue
         lost = parts.log.redos.finished(range(sink.redo_number() + 1, number + 1))
-        ids = [w.id for one in lost for w in one.windows if one.reaches(w, name, sink.identity())]
+        ids = [
+            window.id
+            for one in lost
+            for window in one.windows
+            if window.id >= parts.log.header.first and one.reaches(window, name, sink.identity())
+        ]
         if ids:
             # One command covers them all, since any later redo ends this warning.
             span = f"{min(ids)}..{max(ids)}"
@@ -119,7 +130,7 @@ def warn_of_redo(parts: Parts, text: str) -> None:
 
 def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     """Warn on a first run if another job may already have written the inputs' data to a target."""
-    filled = [sink for sink in facts.sinks if sink.target.rows]
+    filled = [s for s in facts.sinks if s.target.rows and "overwrite by" not in s.identity.mode]
     shared = [name for name, source in parts.inputs.items() if not source.is_consumed]
     if not filled or not shared or facts.log.newest > 0 or facts.header.positions:
         return
@@ -128,6 +139,13 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
         f"{sink_location(parts, sink.name).target} already has {_rows_text(sink.target.rows or 0)}"
         for sink in filled
     )
+    if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
+        warn(TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced."))
+        return
+    if words().has_flags:
+        advice = "If they came from the same source, they are repeated; see --start-over."
+        warn(TargetNotEmpty(f"{found}, to which this first run adds the whole source. {advice}"))
+        return
     commands = "".join(
         f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n" for name in shared
     )
@@ -160,6 +178,18 @@ def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:
             parts.log.header.log_id, first - 1, parts.log.header.digest, run_id, sink.identity
         )
         parts.sinks[sink.name].adopt(None, row)
+
+
+class _NoSession:
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(
+            f"spark.{name} is not available, because commands have no Spark session."
+            " Use the session only in the input's read()."
+        )
+
+
+# Inputs need a session to read rows, and a command reads none.
+NO_SESSION: Any = _NoSession()
 
 
 def open_inputs(

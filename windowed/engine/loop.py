@@ -35,7 +35,8 @@ from typing import TYPE_CHECKING
 
 from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
-from windowed.engine import lifecycle, moves
+from windowed.copying import is_full_load
+from windowed.engine import lifecycle, moves, starting_over
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
@@ -43,6 +44,7 @@ from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
+from windowed.recovery.anew import may_be_unbound
 from windowed.run_errors import ReadDifferently
 from windowed.spark.frames import (
     count_records,
@@ -53,7 +55,17 @@ from windowed.spark.frames import (
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.caller import calling
-from windowlog.errors import Fenced, KitWarning, NotHeld, SourceChanged, pipeline_command, warn
+from windowlog.errors import (
+    CommitUnknown,
+    Fenced,
+    KitError,
+    KitWarning,
+    NotHeld,
+    PreviousFailure,
+    SourceChanged,
+    pipeline_command,
+    warn,
+)
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window
 
@@ -177,30 +189,52 @@ class Loop:
         given_listener = Listeners([self.listener]).for_pipeline(self.parts.pipeline)
         self.listener = Listeners([given_listener], self._warnings)
         with self.timing.step("decide"):
-            facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
-            lifecycle.warn_of_existing_rows(self.parts, facts)
-            self.parts.begin()
-            self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
-            self._recorder = self.parts.log.recorder(self.run_id)
-            self._open_inputs()
-            while moves.withdraw_changed(self.parts, facts, self.run_id):
-                for source in self.parts.inputs.values():
-                    source.close()
-                facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
-                self._open_inputs()
-            self._facts = facts
-            self._held = facts.held_windows()
-            self._replay = iter(decision.replay)
-            self.start_at(facts.positions())
-            self.open_state(facts)
-            self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
+            decision = self._start(*starting_over.recover(self.parts, self.run_id, self.spark))
         # Only now, because a refused start must leave the log's folder as it is.
         self.listener = Listeners([history_listener(self.parts), given_listener], self._warnings)
+        self._announce(decision)
+        return decision
+
+    def open_anew(self, error: KitError) -> bool:
+        """Begin anew if an earlier run's plan or empty target may have caused the error."""
+        facts = self._facts
+        is_unrelated = isinstance(error, Fenced | CommitUnknown | PreviousFailure) or error.passing
+        is_stuck = self._bounds is None and is_full_load(self.parts)
+        if is_unrelated or not facts.has_windows or not (is_stuck or may_be_unbound(facts)):
+            return False
+        with self.timing.step("decide"):
+            found = starting_over.recover_from_failure(self.parts, self.run_id, self.spark)
+            if found is None:
+                return False
+            self._bounds = None
+            decision = self._start(*found)
+        self._announce(decision)
+        return True
+
+    def _start(self, facts: Facts, decision: Decision) -> Decision:
+        lifecycle.warn_of_existing_rows(self.parts, facts)
+        self.parts.begin()
+        self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
+        self._recorder = self.parts.log.recorder(self.run_id)
+        self._open_inputs()
+        while moves.withdraw_changed(self.parts, facts, self.run_id):
+            for source in self.parts.inputs.values():
+                source.close()
+            facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
+            self._open_inputs()
+        self._facts = facts
+        self._held = facts.held_windows()
+        self._replay = iter(decision.replay)
+        self.start_at(facts.positions())
+        self.open_state(facts)
+        self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
+        return decision
+
+    def _announce(self, decision: Decision) -> None:
         self._log_recovery(decision.replay)
         self._committed = min(self._held.values())
-        if self._committed >= facts.log.oldest:
+        if self._committed >= self._facts.log.oldest:
             self._notify_committed(self.parts.log.read(self._committed))
-        return decision
 
     def _open_inputs(self) -> None:
         waiting = self.listener.waiting

@@ -245,7 +245,7 @@ class Run:
             retry, self._duplicates_before = loop.parts.retry, self.progress.duplicates
             try:
                 with opened_loop(loop), loop.working(), self._cut_short(loop):
-                    self._run_windows(loop)
+                    self._run_or_correct(loop)
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
                 return
@@ -285,6 +285,16 @@ class Run:
             if self._signalled and spark_is_gone(loop.spark, error):
                 raise CutShort(self._in_flight) from error
             raise
+
+    def _run_or_correct(self, loop: Loop) -> None:
+        try:
+            self._run_windows(loop)
+            return
+        except KitError as error:
+            if self._stop.is_set() or not loop.open_anew(error):
+                raise
+        self._in_flight = None
+        self._run_windows(loop)
 
     def _run_windows(self, loop: Loop) -> None:
         started_s = loop.clock.monotonic_s()

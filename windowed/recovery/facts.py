@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import os
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from windowlog import codec
+from windowlog import codec, records
 from windowlog.contracts import STATE, Checkpoint, Input, Memory, Sink, StateStore
 from windowlog.errors import RecordNotFound, RecordTorn
 from windowlog.log import LogState, WindowLog
@@ -266,6 +268,48 @@ def retired_digest(digest: str, name: str) -> str:
     return codec.digest(f"renamed to {name}: {digest}".encode())
 
 
+# Why a ledger was fenced. Ledgers have these words in their digests, so never change them.
+STARTS_OVER = "starts over"
+HOLDS_NOTHING = "holds nothing"
+LOADS_IN_FULL = "loads in full"
+
+
+def fence_entry(entry: Held, purpose: str) -> Held:
+    """Return the ledger row with a digest that no window has, and from which the purpose shows."""
+    text = f"{purpose}: {entry.log_id} {entry.window_id}"
+    return replace(entry, digest=codec.digest(text.encode()))
+
+
+def fence_purpose(held: Held | None) -> str | None:
+    """Return the purpose of a row that `fence_entry` has made, or None for any other."""
+    purposes = (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL) if held and not held.positions else ()
+    return next((one for one in purposes if held and fence_entry(held, one) == held), None)
+
+
+def highest_window(log: WindowLog, inputs: Iterable[str], held: Mapping[str, Held | None]) -> int:
+    """Return the highest window number in any ledger or in the log's storage."""
+    storage = log.storage
+    folders = [storage.within(records.WINDOWS), storage.within(records.MARKS)]
+    folders += [storage.within(records.INPUTS).within(name) for name in inputs]
+    seen = [number for folder in folders for number in records.attempts_by_record(folder.list())]
+    seen += [
+        first - 1 for first in records.attempts_by_record(storage.within(records.HEADERS).list())
+    ]
+    return max([0, *seen, *(row.window_id for row in held.values() if row is not None)])
+
+
+# A local folder, or a database's file and what is read from it.
+_LOCAL_PLACE = re.compile(r"((?:sqlite|duckdb):///)(.+?)(, .*)|()(/.*)()", re.DOTALL)
+
+
+def resolved(identity: InputIdentity) -> InputIdentity:
+    """Return the identity with the real path in its place, so that two spellings are equal."""
+    if (match := _LOCAL_PLACE.fullmatch(identity.place)) is None:
+        return identity
+    start, path, rest = (group for group in match.groups() if group is not None)
+    return replace(identity, place=f"{start}{os.path.realpath(path)}{rest}")
+
+
 # ----------------------------------------------------------------------------
 # Input memories
 
@@ -330,7 +374,18 @@ def read_facts(
         resets={adoption.input: adoption.window_id for adoption in noted if adoption.identity},
         state=_state(store, all_noted),
     )
-    return _with_plans(log, facts)
+    return _with_plans(log, _as_logged(facts))
+
+
+def _as_logged(facts: Facts) -> Facts:
+    """Give an input its logged identity if it only spells the same path in another way."""
+
+    def spelled(source: InputFacts) -> InputFacts:
+        was = facts.recorded_inputs().get(source.name, source.identity)
+        is_same = was == source.identity or resolved(was) == resolved(source.identity)
+        return replace(source, identity=was) if is_same else source
+
+    return replace(facts, inputs=tuple(map(spelled, facts.inputs)))
 
 
 def _state(store: StateStore | None, noted: tuple[Adoption, ...]) -> StateFacts | None:

@@ -9,10 +9,19 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 
-from windowed.recovery.facts import Facts, InputFacts, SinkFacts, furthest, lacks_positions
+from windowed.recovery.facts import (
+    STARTS_OVER,
+    Facts,
+    InputFacts,
+    SinkFacts,
+    fence_purpose,
+    furthest,
+    lacks_positions,
+)
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.contracts import STATE, Checkpoint
@@ -42,6 +51,11 @@ class Problem:
     def locations(self) -> list[SinkPlace]:
         """The locations of the affected sinks."""
         return [sink_location(self.parts, sink.name) for sink in self.sinks]
+
+    @property
+    def is_starting_over(self) -> bool:
+        """Whether a start-over was interrupted, so that the targets may be partly cleared."""
+        return any(fence_purpose(sink.held) == STARTS_OVER for sink in self.facts.sinks)
 
     def adopt(self, *arguments: str) -> str:
         """Return an `adopt` command line for this pipeline."""
@@ -75,7 +89,9 @@ class Refused(KitError):
         # Every refusal has the same keys in `values`, so that one handler can read them all.
         unused = dict.fromkeys(("log_ends", "others", "arrivals", "changes", "checkpoints"), "")
         return cls(
-            choices=list(cls.remedies(problem)),
+            choices=list((_start_over if problem.is_starting_over else cls.remedies)(problem)),
+            unfinished=problem.is_starting_over,
+            has_rows=any(s.target.may_have_rows for s in problem.sinks or problem.facts.sinks),
             pipeline=problem.parts.pipeline,
             where=problem.parts.log.describe(),
             windows=names_text("window", problem.names),
@@ -112,6 +128,7 @@ class LogCorrupted(Refused):
         """Restore the log or replace it."""
         yield "Restore the log folder from a backup", ""
         yield from _new_log(problem)
+        yield from _start_over(problem)
 
 
 class PositionLost(Refused):
@@ -135,6 +152,7 @@ class PositionLost(Refused):
         """Restore the log or replace it."""
         yield "Restore the log folder from a backup", ""
         yield from _new_log(problem)
+        yield from _start_over(problem)
 
 
 class LogMismatch(Refused):
@@ -179,6 +197,7 @@ class LogMismatch(Refused):
                     why = f"Rename sink {other} back to {sink.name}"
                     yield why, problem.adopt(sink.name, "--renamed-from", other)
         yield from _new_log(problem)
+        yield from _start_over(problem)
 
 
 # ----------------------------------------------------------------------------
@@ -210,6 +229,7 @@ class TargetLost(Refused):
         for location in problem.locations:
             yield f"Restore {location.target} from a backup", ""
         yield from _sink_starts(problem)
+        yield from _start_over(problem)
 
 
 class TargetChanged(Refused):
@@ -542,6 +562,16 @@ def _new_log(
         yield f"{why} and {cost}", problem.adopt("--log", *starts, *rest)
 
 
+def _start_over(problem: Problem) -> Iterator[Choice]:
+    parts = problem.parts
+    if any(source.cannot_repeat() for source in parts.inputs.values()):
+        return
+    with suppress(KitError):
+        if all(sink.clearing(keeps_rows=False) is not None for sink in parts.sinks.values()):
+            why = "Delete the rows of every sink, and read all inputs again"
+            yield why, command_line(parts, "start-over")
+
+
 def _sink_starts(problem: Problem) -> Iterator[Choice]:
     """Start each affected sink at the oldest kept plan, or after the newest."""
     oldest, newest = problem.facts.oldest_begin, problem.facts.log.newest
@@ -602,6 +632,8 @@ def names_text(noun: str, names: Sequence[str]) -> str:
 def _position_text(facts: Facts, sink: SinkFacts) -> str:
     if sink.held is None:
         return f"sink {sink.name} holds no window"
+    if fence_purpose(sink.held) == STARTS_OVER:
+        return f"starting over is unfinished in sink {sink.name}"
     logged = facts.digests.get(sink.held.window_id)
     text = f"sink {sink.name} holds window {sink.held.window_id}"
     if sink.held.log_id != facts.header.log_id:

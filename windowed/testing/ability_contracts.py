@@ -190,10 +190,9 @@ class StartsOverContract(SinkPlace):
 
     @pytest.fixture
     def filled(self, story: Story) -> Story:
-        """The story after two committed windows."""
-        for row in (("a", 1), ("b", 2)):
-            hold(story.sink, story.window(), row)
-        story.sink.committed(2)
+        """The story after a committed window."""
+        hold(story.sink, story.window(), ("a", 1), ("b", 2))
+        story.sink.committed(1)
         return story
 
     def test_asking_changes_nothing(self, filled: Story, place: Any) -> None:

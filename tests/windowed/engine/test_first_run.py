@@ -66,11 +66,9 @@ def test_the_printed_command_prevents_duplicates(folder):
         assert database.execute("SELECT value FROM t").fetchall() == [("old",), ("new",)]
 
 
-def test_a_sink_is_said_to_have_written_only_if_it_has(folder):
+def test_a_sink_may_change_until_it_has_written(folder):
     with pytest.raises(ZeroDivisionError):
-        job(folder, transform=lambda lines: 1 / 0).run(None)
-    with pytest.raises(TargetChanged, match="sink out was set up to write to"):
-        job(folder, "other").run(None)
+        job(folder, "other", transform=lambda lines: 1 / 0).run(None)
     job(folder).run(None)
     with pytest.raises(TargetChanged, match="sink out wrote to"):
         job(folder, "other").run(None)

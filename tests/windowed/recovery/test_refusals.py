@@ -59,7 +59,8 @@ def test_run_show_and_verify_report_a_refusal_and_change_nothing(
     before = world.bytes()
     error = _refused(world)
     assert type(error) is case.refusal
-    assert list(_printed(world, error)) == list(case.choices)
+    offered = [*case.choices, *["start-over"] * (case.row in "ABCT")]
+    assert list(_printed(world, error)) == offered
     assert str(_refused(world)) == str(error) or case.name == "log deleted"
     assert world.bytes() == before
 
@@ -68,7 +69,7 @@ def test_run_show_and_verify_report_a_refusal_and_change_nothing(
     start = json.loads(capsys.readouterr().out)["start"]
     assert (start["row"], start["answer"]) == (case.row, case.refusal.__name__)
     commands = [choice["command"] for choice in start["choices"] if choice["command"]]
-    assert len(commands) == len(case.choices)
+    assert len(commands) == len(offered)
     assert command("show", world.locator) == 3
     out = capsys.readouterr().out
     assert f"is refused ({case.refusal.__name__})" in out
