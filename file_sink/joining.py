@@ -49,7 +49,7 @@ def join(files: Sequence[Opener], output: Any, settings: Settings) -> None:
 def _unpacked(file: Opener, codec: str | None) -> Iterator[Any]:
     with file() as stream:
         plain = stream if codec is None else pyarrow.CompressedInputStream(stream, codec)
-        yield io.BufferedReader(plain, _READ_BYTES)  # type: ignore[type-var]
+        yield io.BufferedReader(plain, _READ_BYTES)
 
 
 def _join_csv(files: Sequence[Opener], output: Any, codec: str | None, settings: Settings) -> None:

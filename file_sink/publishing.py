@@ -217,6 +217,8 @@ def _conflicts(name: str, ours: str | None) -> bool:
 
 
 def _by(columns: Sequence[str]) -> str:
+    if columns and words().has_flags:
+        return f" with a folder for each {' and '.join(columns)}"
     return f" with partition_by={list(columns)!r}" if columns else ""
 
 

@@ -30,6 +30,7 @@ from file_sink.publishing import Proposed
 from file_sink.runs import SinkRun
 from file_sink.settings import ADD_COLUMNS, FAIL
 from file_sink.tree import LocalTree
+from file_sink.writers import nested_as_json
 from windowlog.caller import words
 from windowlog.errors import Fenced, KitError, RecordNotFound, tell
 from windowlog.findings import Findings
@@ -160,7 +161,7 @@ class SingleFileRun(SinkRun):
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Check the schema, and create the staging folder."""
         self._usable()
-        self._check_schema(schema)
+        self._check_schema(self._flat(schema.empty_table()).schema)
         self._tree.make(self._places.staged())
 
     def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
@@ -169,8 +170,11 @@ class SingleFileRun(SinkRun):
         if not self._settings.overwrites and not any(move.rolled for move in self._unpublished()):
             self._check_file(self._written())
         if rows is not None:
-            self._check_schema(rows.schema)
+            self._check_schema((rows := self._flat(rows)).schema)
             self._try_rows(rows)
+
+    def _flat(self, rows: pyarrow.Table) -> pyarrow.Table:
+        return nested_as_json(rows) if self._settings.format == "csv" else rows
 
     def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
         return FolderColumns.from_json(recorded) if recorded else FolderColumns()
@@ -188,7 +192,7 @@ class SingleFileRun(SinkRun):
         return FolderColumns(pyarrow.schema(fields))
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
-        rows = collected(frame)
+        rows = self._flat(collected(frame))
         if not self._settings.overwrites and not self._is_file_checked:
             self._despite_others(self._finish_renames, lambda: self._check_file(self._written()))
             self._is_file_checked = True

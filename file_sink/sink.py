@@ -264,8 +264,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
             places = self._places(context.batch_run)
         batch = OverwritingRun if self._settings.overwrites else BatchRun
         kind = batch if context.batch_run else RedoRun if context.redo else SinkRun
-        kind = SingleFileRun if is_single else kind
-        self._run = kind(self._tree, places, self._settings, self.identity(), context, self._reads)
+        run: type[SinkRun] = SingleFileRun if is_single else kind
+        self._run = run(self._tree, places, self._settings, self.identity(), context, self._reads)
         remember_open(self, places, context)
 
     def held(self) -> Held | None:

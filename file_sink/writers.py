@@ -27,6 +27,7 @@ from windowlog.rows.row_numbers import sorted_by
 from windowlog.spark.casts import quoted
 from windowlog.spark.sessions import session_setting
 from windowlog.spark.versions import for_file_writer, scala_module, try_cast
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame
@@ -97,6 +98,23 @@ def to_json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
+def nested_as_json(table: pyarrow.Table) -> pyarrow.Table:
+    """Return the table with JSON text in place of each nested column."""
+
+    def as_text(some: pyarrow.Table) -> pyarrow.Table:
+        values = (
+            value for part in some.to_batches() for row in rows_of(part) for value in row.values()
+        )
+        texts = [None if value is None else to_json(value) for value in values]
+        return pyarrow.table([pyarrow.array(texts, pyarrow.string())], some.column_names)
+
+    for at, field in enumerate(table.schema):
+        if types.is_nested(field.type):
+            texts = map_slices(as_text, table.select([at]), row_bytes=_VALUE_BYTES)
+            table = table.set_column(at, field.name, texts[0])
+    return table
+
+
 def _json_key(key: Any) -> str:
     return key if isinstance(key, str) else to_json(key).strip('"')
 
@@ -117,10 +135,12 @@ def refuse_blank_rows(count: int, column: str) -> None:
 
 def blank_rows(count: str, column: str) -> ValuesLost:
     """Build the error for rows without a value in the files' only column."""
+    remedy = (
+        "fill in a value, use another format or, with Spark, pass options={'nullValue': 'NULL'}"
+    )
     return ValuesLost(
-        f"{count} rows have no value in {column}, the only column of the files, and would"
-        " be lost as blank csv lines; fill in a value, use another format or, with Spark,"
-        " pass options={'nullValue': 'NULL'}"
+        f"{count} rows have no value in {column}, the only column of the files, and would be lost"
+        f" as blank csv lines; {'use another format' if words().has_flags else remedy}"
     )
 
 
@@ -287,8 +307,13 @@ def _writer(
 
 def _unavailable(settings: Settings, sink: str, reason: str) -> FormatUnavailable:
     remedy = "Use a Spark session, or change format=, compression= or options=."
-    reason = f"the frame is a pyarrow.Table, and {reason}"
-    return FormatUnavailable(sink=sink, format=settings.format, reason=reason, remedy=remedy)
+    if settings.single_file:
+        remedy = "Write a folder with a Spark session, or change compression= or options=."
+    elif not words().has_flags:
+        reason = f"the frame is a pyarrow.Table, and {reason}"
+    error = FormatUnavailable(sink=sink, format=settings.format, reason=reason, remedy=remedy)
+    fix = Fix("write Parquet", target={"format": "parquet"})
+    return error.fixed_by(fix) if settings.format == "avro" else error
 
 
 def _parquet(rows: pyarrow.Table, stream: BinaryIO, codec: str | None) -> None:

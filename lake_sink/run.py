@@ -141,7 +141,7 @@ class Run:
         self.abandon()
         self.table.close()
         self.table, self._layout, self._is_loaded = table, None, False
-        if staged is not None and not staged.files and self._schema is not None:
+        if staged and not (staged.files or staged.columns) and self._schema is not None:
             self.prepare(self._schema)
             self._staged = staged
         return step()
