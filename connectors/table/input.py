@@ -340,7 +340,7 @@ class TableInput(Input, ReadsBatches):
                 f"Input {self._opened.name}: the catalog shows no default or trigger that sets"
                 f" {self._settings.cursor} of {self._settings.source} in every insert and update,"
                 " so a row may be saved some time after it got its value. Rows are held back by"
-                f" lag_s={ASSUMED_LAG_S:g} seconds, and a row that is saved later than that is not"
+                f" {ASSUMED_LAG_S:g} seconds, and a row that is saved later than that is not"
                 " read. Pass the most seconds that your application needs, as in"
                 f" {words().passing(Fix('', {'lag_s': 60}))}, or 0 if it saves rows in order."
             )

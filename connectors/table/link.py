@@ -126,8 +126,10 @@ class Link:
 
     def unavailable(self, waited_s: float, reason: str, remedy: str) -> TableUnavailable:
         """Build TableUnavailable."""
-        place = {"input": self.input, "database": self.name}
-        return TableUnavailable(waited_s=f"{waited_s:g}", reason=reason, remedy=remedy, **place)
+        waited = f"{waited_s:g}"
+        return TableUnavailable(
+            input=self.input, database=self.name, waited_s=waited, reason=reason, remedy=remedy
+        )
 
     def unreadable(self, action: str, reason: str, remedy: str) -> TableUnreadable:
         """Build TableUnreadable."""

@@ -237,7 +237,7 @@ class PostgreSql(Source):
         self, connection: sql.Connection, select: Select, columns: Sequence[Column]
     ) -> Iterator[pyarrow.Table]:
         """Parse each piece while the next one arrives."""
-        pieces = map(memoryview, _copy_psycopg(*_copy_of(connection, select)))
+        pieces = (memoryview(each) for each in _copy_psycopg(*_copy_of(connection, select)))
         with ThreadPool(1) as parser:
             yield from parser.map_ahead(partial(self._parse, columns=columns), pieces, 2)
 

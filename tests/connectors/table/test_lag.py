@@ -61,7 +61,9 @@ def test_a_cursor_that_the_application_sets_is_held_back(
     monkeypatch.setattr("connectors.table.holdback.ASSUMED_LAG_S", 1.5)
     url = url_of(request, name)
     ask(url, ORDERS.format(kind))
-    with pytest.warns(LagAssumed, match="sets c of table orders.*held back by lag_s=10 ") as heard:
+    with pytest.warns(
+        LagAssumed, match="sets c of table orders.*held back by 10 .* lag_s=60"
+    ) as heard:
         assert save_one_late(Copy(url, tmp_path, cursor="c", lag_s=None), stamp) == [1, 2]
     assert len(heard) == 1
 
