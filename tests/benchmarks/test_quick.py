@@ -26,6 +26,7 @@ from benchmarks.sql import (
     mariadb_append,
     postgresql_append,
     postgresql_upsert,
+    replace,
     server_race,
     server_small_windows,
     servers,
@@ -168,3 +169,10 @@ def test_recorded_rows(spark, postgresql_url, tmp_path, monkeypatch):
 def test_change_input(postgresql, tmp_path, monkeypatch):
     """Each side has counted all changes, and each commit has become visible."""
     _check(change_input.measure(change_input.Sizes(100, 1, 2), tmp_path), tmp_path, monkeypatch)
+
+
+@pytest.mark.soak
+def test_replace(postgresql, tmp_path):
+    """The command and the pipe each leave the source's rows. dlt would need a download."""
+    found = replace.compare(postgresql, server_race.Sizes(rows=1000, rounds=1), tmp_path, None)
+    assert [figure.name for figure in found.figures] == ["time against a pipe of COPY"]
