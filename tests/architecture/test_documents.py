@@ -52,7 +52,7 @@ def test_commands_in_documents_exist() -> None:
     for document in DOCUMENTS:
         text = _text(document)
         made = re.findall(r"(?:`|^\s*|\$ )make ([a-z-]+)", text, re.MULTILINE)
-        called = re.findall(r"(?:python -m |`|^ *)windowed ([a-z]+)", text, re.MULTILINE)
+        called = re.findall(r"(?:python -m |`|^ *)windowed ([a-z][a-z-]*)", text, re.MULTILINE)
         unknown += [f"{document}: make {name}" for name in set(made) - targets]
         unknown += [f"{document}: windowed {name}" for name in set(called) - commands]
     none_of(unknown)

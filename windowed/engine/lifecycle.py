@@ -204,6 +204,7 @@ def open_inputs(
     """Open every input, or `only` one, with its memory and the plans it may not have folded."""
 
     def target(name: str) -> TargetColumns:
+        """Ask the sinks."""
         found = target_columns(parts, name)
         for sink in parts.sinks.values() if read_only else ():
             sink.idle()  # A running job needs its database file back.

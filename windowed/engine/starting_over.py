@@ -58,6 +58,10 @@ logger = logging.getLogger(__name__)
 # A driver commits between our read and our compare-and-set only by chance.
 RACES_MAX = 5
 
+# A header with positions continues an earlier log, so it is never taken for that of a first run.
+# No input can have this name.
+_EARLIER_ROWS: Mapping[str, Json] = {"earlier rows": "kept"}
+
 Ledgers = Mapping[str, Held | None]
 
 # ----------------------------------------------------------------------------
@@ -76,7 +80,10 @@ def _begin_log(
     parts.begin()
     published = (sink.free_from() - 1 for sink in parts.sinks.values())
     window_id = max(highest_window(parts.log, parts.inputs, held), *published) + 1
-    header = log.renew(parts.pipeline, run_id, window_id + 1, {})
+    has_rows = purpose == LOADS_IN_FULL and any(
+        sink.target().may_have_rows for sink in parts.sinks.values()
+    )
+    header = log.renew(parts.pipeline, run_id, window_id + 1, _EARLIER_ROWS if has_rows else {})
     firsts = {
         name: Held(header.log_id, window_id, header.digest, run_id, sink.identity())
         for name, sink in parts.sinks.items()
@@ -143,11 +150,7 @@ def _finish(
             if purpose == STARTS_OVER:
                 _fence_again(sink, fences[name])
             raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
-        entry = entries[name]
-        if purpose == LOADS_IN_FULL and sink.target().exists:
-            # Positions say that the target has rows, so that nobody takes this for a first run.
-            entry = replace(entry, positions=dict.fromkeys(parts.inputs))
-        sink.adopt(before, entry)
+        sink.adopt(before, entries[name])
 
 
 def _fence_again(sink: Sink, fence: Held) -> None:
@@ -333,6 +336,7 @@ def start_over(parts: Parts, run_id: str, spark: SparkSession | None, *, apply: 
     lines += _left_lines(parts, window, held)
 
     def let_go() -> None:
+        """Remove what the inputs keep at their sources."""
         for _, remove in removals:
             if remove is not None:
                 remove()

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import threading
 import time
 
@@ -316,6 +317,21 @@ def test_detach_drops_the_slot_and_the_publication(mirror, tell):
     assert "nothing to do" in tell("detach", "changes", "--apply")
     with pytest.raises(ChangesLost, match="--to beginning"):
         mirror.run()
+
+
+@pytest.mark.parametrize("loses_log", [False, True])
+def test_starting_over_replaces_the_slot(mirror, tell, loses_log):
+    mirror.change(TWO)
+    mirror.run()
+    old = mirror.slot()
+    if loses_log:
+        shutil.rmtree(mirror.log)
+    assert f"slot {old} is dropped" in tell("start-over")
+    tell("start-over", "--apply")
+    assert mirror.created() == []
+    mirror.change("DELETE FROM orders WHERE id = 1")
+    mirror.run()
+    assert len(mirror.check()) == 1
 
 
 def test_show_gives_the_bytes_that_the_slot_holds_back(mirror, tell):

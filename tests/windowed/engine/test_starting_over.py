@@ -334,6 +334,14 @@ def test_a_full_load_takes_over_an_append_but_not_the_reverse():
         world.run()
 
 
+def test_an_empty_window_of_a_full_load_does_not_hide_earlier_rows():
+    world = World().add("one").run()
+    nothing = type("Nothing", (Whole,), {"plan": lambda *_: Plan((), 0)})
+    replace(world, kind=nothing).run("overwrite").has("one")
+    with pytest.raises(TargetChanged):
+        world.run()
+
+
 def test_a_first_full_load_warns_of_rows_that_others_have_written():
     world = World(Whole, "a").add("new")
     world.stores["a"].windows[0] = [{"word": "theirs"}]
