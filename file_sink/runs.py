@@ -243,8 +243,7 @@ class SinkRun:
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
         layout, sink = self._settings.layout, self._context.sink
-        # A pipeline that starts over adopts its new log first, and clears the folder afterwards.
-        if held is None or (held.identity != after.identity and held.log_id == after.log_id):
+        if held is None or held.identity != after.identity:
             refuse_mixed(self._tree, self._places, self._settings, sink)
         # A stream adopts each batch that it does not write, and must not list the folder each time.
         goes_on = held and held.run_id == after.run_id and held.window_id < after.window_id

@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeVar
-from uuid import uuid4
 
 import pyarrow
 
@@ -486,9 +485,8 @@ class Run:
 
         def empty() -> None:
             before, context = self.loaded().held, self.table.context
-            # The new id of a run tells this commit from the entry that it repeats.
-            entry = before or Held(context.log_id, 0, "", "", identity)
-            after = replace(entry, run_id=str(uuid4()))
+            # Every commit has an entry. No log matches that of a sink which had none.
+            after = before or Held(context.log_id, 0, "", context.run_id, identity)
             self.commit(lambda found: found == before, after, Change(replaces_all=True))
 
         self._is_loaded = False
@@ -525,6 +523,8 @@ class Run:
         after = Entry.decode(table.entry_for(after, 0).encode()).held  # as it will be read back
         if table.writes_frames or not follows(table.held):
             self.load()
+        # The ledger does not show whether a clearing has arrived, but it can be repeated.
+        is_clearing = change.replaces_all and not is_window and table.held == after
         for lost in range(LOST_RACES_MAX):
             if is_window and table.held == after:
                 return  # an earlier attempt of this run has arrived late
@@ -538,7 +538,7 @@ class Run:
                 raise failure
             time.sleep(random.uniform(0, _JITTER_S * min(lost, 10)))
             self._read_back(after)
-            if table.held == after:
+            if table.held == after and not is_clearing:
                 return
             if table.version == version:
                 break

@@ -5,7 +5,8 @@ import gzip
 import io
 import json
 import random
-from contextlib import suppress
+from contextlib import closing, suppress
+from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
 
@@ -15,7 +16,7 @@ import pytest
 
 from file_sink import FileSink, overwrite, single_file
 from file_sink.errors import FolderNotReplaced, FolderTaken, FrameUnsuitable, RowsLost
-from tests.copying import Tables, copy
+from tests.copying import Tables, copy, start_over
 from tests.file_sink.outputs import Local, OnS3, Pause
 from tests.file_sink.test_crashes import each
 from tests.file_sink.variants import quick_tests, variants
@@ -25,6 +26,7 @@ from windowed.errors import Refused
 from windowed.testing import KnowsColumnsContract, SinkContract, StartsOverContract
 from windowed.testing.faults import Crash, Fuse
 from windowlog import WindowLog
+from windowlog.contracts import SinkContext
 from windowlog.errors import BadArgument, Fenced
 from windowlog.storage import MemoryStorage
 
@@ -106,6 +108,42 @@ def test_text_takes_any_type_and_needs_no_header(tmp_path):
     assert (tmp_path / "o.csv").read_text() == '1;2;\n1.50;"x";true\n'
 
 
+def test_csv_has_nested_values_as_json(tmp_path):
+    rows = {"n": [1, 2], "items": [[{"price": Decimal("9.50")}], None]}
+    copy(Tables(rows), one_file(tmp_path / "o.csv"), tmp_path)
+    assert [row["items"] for row in read(tmp_path / "o.csv")] == ['[{"price":9.50}]', None]
+
+
+def test_other_options_do_not_continue_a_file(tmp_path):
+    path, source = tmp_path / "o.csv", Tables(DAYS[0])
+    copy(source, one_file(path), tmp_path)
+    with closing(one_file(path, options={"sep": ";"})) as sink:
+        sink.open(SinkContext("job", "out", "log", "run"))
+        sink.adopt(held := sink.held(), replace(held, identity=sink.identity()))
+    source.add(DAYS[1])
+    with pytest.raises(FolderTaken, match="written as 'csv header=true sep=,'"):
+        copy(source, one_file(path, options={"sep": ";"}), tmp_path)
+    assert pairs(path) == ROWS[:2]
+
+
+def test_starting_over_names_the_edits_that_it_deletes(tmp_path):
+    path, source = tmp_path / "o.csv", Tables(*DAYS)
+    copy(source, one_file(path), tmp_path)
+    path.write_text("edited")
+    lines = start_over(source, one_file(path, options={"sep": "|"}), tmp_path)
+    assert "o.csv, with the changes that were made to it" in "\n".join(lines)
+    copy(source, one_file(path, options={"sep": "|"}), tmp_path)
+    assert path.read_text() == '"word"|"n"\n"a"|1\n"b"|2\n"c"|3\n"d"|4\n'
+
+
+@pytest.mark.spark
+def test_a_frame_of_spark_becomes_one_file(tmp_path, spark):
+    for run in range(2):
+        frame = spark.range(3 * run, 3 * run + 3, numPartitions=2)
+        write_once(frame, "job", run=run, sinks={"out": one_file(tmp_path / "o.csv")})
+    assert (tmp_path / "o.csv").read_text() == '"id"\n0\n1\n2\n3\n4\n5\n'
+
+
 def test_parquet_refuses_a_value_that_its_column_would_change(tmp_path):
     with pytest.raises(FrameUnsuitable, match="write the whole file again"):
         copy(Tables({"a": [1]}, {"a": [1.5]}), one_file(tmp_path / "o.parquet"), tmp_path)
@@ -127,7 +165,7 @@ def test_an_overwrite_brings_its_columns_and_empties_only_if_allowed(tmp_path, n
     assert path.stat().st_mode & 0o777 == 0o640
 
 
-def test_another_programs_file_is_neither_extended_nor_cleared(tmp_path):
+def test_another_programs_file_is_replaced_only_if_asked(tmp_path):
     path, source = tmp_path / "o.csv", Tables(DAYS[0])
     path.write_text("word,n\nmine,0\n")
     with pytest.raises(FolderTaken, match="this sink has not written it") as refused:
