@@ -16,15 +16,18 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import NamedTuple
 
-from connectors.files.errors import Unreadable
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Status
+from connectors.files.filesystems.base import HEAD_BYTES, FileId, OpenFile, Status
 from connectors.files.filesystems.compression import Undecodable
+from connectors.files.filesystems.file_readers import TAIL_BYTES
 from connectors.files.filesystems.locator import Locator
 from connectors.files.formats import Format
 from connectors.files.formats._encodings import UTF_8, marked_encoding
 from connectors.files.planning.index import Entry, FileRange, Index
+from windowlog.errors import KitError
 
 _STEP_BYTES = 2**20
+# The samples at the start and the end cover all of a file of this size.
+SAMPLED_BYTES = HEAD_BYTES + TAIL_BYTES
 # A file of this size is compared at each change, which takes a millisecond.
 SMALL_BYTES = 2**20
 # A larger one is compared again once it has grown by a quarter, or after a second for each MiB.
@@ -91,6 +94,11 @@ class Edits:
             self._last[status.id] = _Comparison(status, self._now_s(), known if differs else None)
         return differs
 
+    def cannot_tell(self, file: OpenFile, entry: Entry) -> bool:
+        """Tell whether a file has changed before it got its checksum."""
+        lacks = self.takes_checksums and entry.checksum is None and entry.offset > SAMPLED_BYTES
+        return lacks and not _is_as_planned(file, entry)
+
     def _is_due(self, last: _Comparison, status: Status, entry: Entry) -> bool:
         if not entry.unchecked and status.size <= entry.size:
             return True  # it was written to, and has not grown
@@ -138,8 +146,8 @@ class Edits:
             if (entry := entries[file_id]).offset > bytes_left:
                 continue
             bytes_left -= max(entry.offset, _STEP_BYTES // 4)  # opening a file has its price too
-            with (
-                suppress(Gone, Unreadable, Undecodable),
+            with (  # no failure may keep the index from being saved
+                suppress(OSError, KitError, Undecodable),
                 locator.open(entry.path, file_id, None) as file,
             ):
                 if file is not None and _is_as_planned(file, entry):

@@ -12,6 +12,7 @@ from connectors.files.errors import (
     FOLLOW_CHANGES,
     LEAVE_OUT,
     FileIncomplete,
+    FileInDoubt,
     FileReplaced,
     FileRewritten,
     FileTruncated,
@@ -565,10 +566,23 @@ class Planner(Cutter):
         differs = another or grown or tail_digest(file.read, entry.offset) != entry.tail
         if edited := differs or self.edits.found(file, entry):
             raise FileRewritten(choices=choices, **values).fixed_by(*FOLLOW_CHANGES)
-        if edited is None:
+        return self._unedited(candidate, entry, file, is_certain=edited is not None)
+
+    def _unedited(
+        self, candidate: Candidate, entry: Entry, file: OpenFile, *, is_certain: bool
+    ) -> Candidate:
+        """Note in the candidate and the index what the comparison has shown."""
+        if not is_certain:
             return replace(candidate, entry=replace(entry, unchecked=True))
-        if self.index.entries.get(candidate.id) == entry:
-            self.index.entries[candidate.id] = entry = as_checked(entry, file)
+        if self.edits.cannot_tell(file, entry):
+            text = (
+                f"{printable(file.path)} has changed since an earlier version of the kit read it,"
+                " so only the start and the end of what was read could be compared. If it was"
+                f" edited in between, read it again: {self._reset(file.path, 0)}"
+            )
+            self.notices.give(FileInDoubt, file.path, text, finding="no checksum")
+            entry = replace(entry, checksum=self.edits.checksum(file, entry.offset))
+        self.index.entries[candidate.id] = entry = as_checked(entry, file)
         return replace(candidate, entry=entry)
 
     def _has_tail(self, candidate: Candidate) -> bool:

@@ -111,6 +111,8 @@ class Scope:
 
     def unread_bytes(self, tree: Tree) -> int:
         """Return the size on disk of the files whose status is new."""
+        if self._idle == (tree, self.index.end()):
+            return 0
         entries = ((self.index.entries.get(i), seen) for i, seen in tree.files.items())
         return sum(seen.size for entry, seen in entries if not (entry and entry.is_done(seen)))
 

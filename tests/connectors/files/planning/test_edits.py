@@ -3,6 +3,7 @@
 import gzip
 import os
 import random
+from contextlib import nullcontext
 
 import pyarrow.parquet
 import pytest
@@ -180,7 +181,8 @@ def test_an_index_without_checksums_gains_them_with_its_next_window(make_world, 
     world.run.drain()
     world.run.stop().start()
     world.append(grown, json_lines(rows(1)))
-    assert world.run.drain() == rows(1)
+    with pytest.warns(match="earlier version") if grown == "export" else nullcontext():
+        assert world.run.drain() == rows(1)
     world.run.stop().start()
     data = (world.folder / "export").read_bytes()
     export(world, data.replace(b'1000,"state":"open', b'1000,"state":"paid'))
