@@ -56,7 +56,7 @@ def warn_of_roll_ups(paths: Iterable[str], notices: Notices) -> None:
     """Warn of the new files that a FileSink has written in place of others."""
     for path in filter(_REWRITTEN.search, map(printable, paths)):
         text = (
-            f"{path} comes from a FileSink's roll-up or redo, and is read as a new file. If the"
+            f"{path} comes from a file sink's roll-up or redo, and is read as a new file. If the"
             " files that it replaces were read, their records are repeated. Upsert by key, or add"
             " a second sink to the pipeline that writes this folder instead."
         )

@@ -24,6 +24,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 
+from windowlog.caller import words
 from windowlog.errors import KitError, KitWarning, SourceChanged, pipeline_command, warn
 from windowlog.words import Fix
 
@@ -209,6 +210,11 @@ class Notices:
         if len(self._given) >= _REMEMBERED_MAX:
             self._given.clear()
         self._given.add((kind, finding, path))
+
+
+def the_pattern() -> str:
+    """Name what selects the files, as the user has passed it."""
+    return "the source's glob" if words().has_flags else "pattern="
 
 
 def reset_to(name: str, position: str) -> str:

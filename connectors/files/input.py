@@ -76,6 +76,7 @@ from windowlog.access.hdfs.paths import (
 )
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
+from windowlog.caller import words
 from windowlog.contracts import InfersSchema, Input
 from windowlog.errors import BadArgument, SourceChanged, tell, warn
 from windowlog.findings import Findings
@@ -543,7 +544,9 @@ class FileInput(Input, InfersSchema):
         if not self.knows_columns(plan):
             return None
         request = self._request(plan, pieces, is_new=True)[1]
-        return Reader(self._settings).read(None, request, self._checker(pieces))
+        self._planned = plan
+        with self._following_changes(plan):
+            return Reader(self._settings).read(None, request, self._checker(pieces))
 
     def _completed(self, after: Json, plan: Plan) -> Plan:
         """Add the schema and the time zone to a new plan."""
@@ -637,7 +640,8 @@ class FileInput(Input, InfersSchema):
         if self._warned_no_match or (glob == ALL_FILES and not folder.has_objects):
             return
         self._warned_no_match = True
-        text = f"no file in {folder.location} matches pattern={glob!r} yet"
+        argument = "" if words().has_flags else "pattern="
+        text = f"no file in {folder.location} matches {argument}{glob!r} yet"
         wrong = "path or the pattern" if folder.has_objects else "pattern"
         warn(NothingMatches(f"Input {self._name}: {text}. If one should, correct the {wrong}."))
 

@@ -29,9 +29,11 @@ from connectors.files.planning.index import (
     withdrawn_ranges,
 )
 from connectors.files.planning.planner import Tails
+from windowlog.caller import words
 from windowlog.contracts import InputContext
 from windowlog.errors import KitError
 from windowlog.values import Json
+from windowlog.words import Fix
 
 # A file that is never finished must not keep the log from being purged.
 UNFINISHED_WINDOWS_MAX = 10_000
@@ -168,11 +170,12 @@ class Cleanup:
         if (has_writer := self._remover.has_writer(file)) is not None:
             return not has_writer
         if 0 < self._tails.quiet_s < _STALL_S:
+            never, long = (words().passing(Fix("", source={"quiet_s": s})) for s in (0, 600))
             text = (
                 f"this process cannot see whether {printable(file.path)} is still being written. If"
                 f" an upload stalls for {self._tails.quiet_s:g} s, on_committed removes it and its"
-                " rest is never read. Pass quiet_s=0 if files are renamed into place when they are"
-                " complete, or else a time that outlasts any stall, such as quiet_s=600."
+                f" rest is never read. Pass {never} if files are renamed into place when they are"
+                f" complete, or else a time that outlasts any stall, such as {long}."
             )
             self._notices.give(WriterUnknown, "", text)
         return file.path not in written()

@@ -24,7 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeVar
 
-from connectors.files.errors import FileInDoubt, Notices, Unreadable, reset_to
+from connectors.files.errors import FileInDoubt, Notices, Unreadable, reset_to, the_pattern
 from connectors.files.filesystems.base import FileId, Gone, Head, OpenFile, Seen, Tree, head_of
 from connectors.files.filesystems.compression import SUFFIXES, Undecodable
 from connectors.files.filesystems.file_readers import tail_digest
@@ -461,9 +461,9 @@ class _BatchMatcher:
             found = self._content(file_id) if seen.mtime_ns > index.excluded_ns else None
             if found and found.size:
                 text = (
-                    f"{printable(seen.path)} is not read, because pattern= selects only its earlier"
-                    f" name, {printable(unrotated(seen.path))}. To read it, add * to the end of the"
-                    " pattern. Otherwise move it out of the folder."
+                    f"{printable(seen.path)} is not read, because {the_pattern()} selects only its"
+                    f" earlier name, {printable(unrotated(seen.path))}. To read it, add * to the"
+                    " end of the pattern. Otherwise move it out of the folder."
                 )
                 self._notices.give(FileInDoubt, seen.path, text, finding="excluded")
 
@@ -645,7 +645,7 @@ class _BatchMatcher:
         text = (
             f"{path} {finding}, which was read before. It is read as a new file. If it is a copy,"
             " its records are repeated: keep copies out of the folder, or exclude them with"
-            " pattern=."
+            f" {the_pattern()}."
         )
         self._notices.give(FileInDoubt, path, text, finding="repeated", loud=loud)
 
