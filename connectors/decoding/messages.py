@@ -16,6 +16,7 @@ from connectors.decoding.json_values import PLACEHOLDER, RESPELLED, UNMATCHED, J
 from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
 from connectors.decoding.text.notation import OPTION_PARSERS
 from windowlog.arguments import check_choice, check_count
+from windowlog.caller import words
 from windowlog.errors import BadArgument, KitWarning, warn
 from windowlog.rows.schema import schema_of
 
@@ -172,19 +173,21 @@ class ValueWarnings:
         for note in sorted(notes):
             if note[0] == UNMATCHED and note[:1] not in self._told:
                 text = _unmatched_text(json.loads(note[1]), self._decoding, name)
-                logged = f"Input {name}: a record has none of the keys in schema=."
+                logged = f"Input {name}: a record has none of the keys in {words().schema}."
                 warn(NoKeyMatches(text), logged=logged)
             elif note[0] == RESPELLED and note not in self._told:
                 text = (
                     f"Input {name}: the field {note[1]} is null in a record that has the key"
-                    f" {note[2]}, which is not read. Spell the field in schema= as the records do."
+                    f" {note[2]}, which is not read. Spell the field in {words().schema} as the"
+                    " records do."
                 )
                 warn(NoKeyMatches(text))
             elif note[0] == PLACEHOLDER and note not in self._told:
+                option = "--changes" if words().has_flags else "value='debezium' to KafkaInput"
                 text = (
                     f"Input {name}: value{note[1]} has Debezium's placeholder {PLACEHOLDER_TEXT},"
                     " which stands for a large value that an update left unchanged. An upsert would"
-                    " overwrite the stored value with it. Pass value='debezium' to KafkaInput, or"
+                    f" overwrite the stored value with it. Pass {option}, or"
                     " give a table in PostgreSQL REPLICA IDENTITY FULL, so that Debezium sends the"
                     " value. Then copy the affected rows again."
                 )

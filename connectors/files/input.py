@@ -76,7 +76,6 @@ from windowlog.access.hdfs.paths import (
 )
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
-from windowlog.caller import words
 from windowlog.contracts import InfersSchema, Input
 from windowlog.errors import BadArgument, SourceChanged, tell, warn
 from windowlog.findings import Findings

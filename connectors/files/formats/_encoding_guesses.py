@@ -32,7 +32,9 @@ def _latin(alphabets: tuple[str, ...], text: str) -> float:
     runs = _OTHER_SCRIPT.findall(text.lower())
     usual = "".join(run for run in runs if len(run) < 4)
     best = max(sum(map(usual.count, letters + _SIGNS)) for letters in alphabets)
-    inner_capitals = sum(before.islower() and at.isupper() for before, at in _ACCENT.findall(text))
+    inner_capitals: int = sum(
+        before.islower() and at.isupper() for before, at in _ACCENT.findall(text)
+    )
     return (best - inner_capitals / 2) / sum(map(len, runs))
 
 

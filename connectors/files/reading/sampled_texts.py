@@ -99,7 +99,8 @@ def _footer_rows(columns: Sequence[pyarrow.Array]) -> int:
     others = pyarrow.compute.coalesce(*columns[1:])
     full = len(others) - others.null_count
     only_at_end = 0 < full < len(others) and not others[:full].null_count
-    return others.null_count * (only_at_end and any_matches(columns[0][full:][:1], r".*\pL.*"))
+    is_footer = only_at_end and any_matches(columns[0][full:][:1], r".*\pL.*")
+    return int(others.null_count) if is_footer else 0
 
 
 def _odd_rows(columns: Sequence[pyarrow.Array], end: int) -> Iterator[tuple[str, str]]:

@@ -387,7 +387,8 @@ class Schemas:
             if name_key(name) not in present and name not in self._told:
                 self._told.add(name)
                 hint = did_you_mean(name.lower(), {each.lower(): each for each in schema.names})
-                text = f"types= names the column {name!r}, which no file has had. {hint}"
+                option = "types" if words().has_flags else "types="
+                text = f"{option} names the column {name!r}, which no file has had. {hint}"
                 warn(NothingMatches(f"Input {self.sampler.name}: {text}".rstrip()))
 
     def _no_records(self) -> NoSchema:

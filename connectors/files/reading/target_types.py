@@ -71,8 +71,8 @@ class TargetTypes:
         except AmbiguousValue as doubt:
             point, comma = map(words().passing, doubt.fixes)
             self.doubts.append(
-                f"{doubt.value!r} in the column {name!r} {doubt.reason}. The target gets it as text,"
-                f" and a database takes the point for the decimal mark. If it groups digits, pass"
+                f"{doubt.value!r} in the column {name!r} {doubt.reason}. The target gets its text,"
+                " and a database takes the point for the decimal mark. If it groups digits, pass"
                 f" {comma} and load the rows again. Otherwise pass {point}."
             )
 

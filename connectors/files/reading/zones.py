@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from connectors.decoding.text.notation import OPTION_PARSERS
+from windowlog.caller import words
 from windowlog.errors import tell
 from windowlog.values import Plan
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from windowlog.contracts import InputContext
@@ -83,9 +85,10 @@ class DefaultZone:
     def _tell(self, zone: str) -> None:
         if not self._told:
             self._told = True
+            other = Fix("", {"options.timeZone": "Europe/Berlin" if zone == "UTC" else "UTC"})
             text = (
                 f"Input {self._context.name}: timestamps without a time zone are read in the zone"
-                f" {zone}. To change it, pass options={{'timeZone': ...}}."
+                f" {zone}. To change it, pass another, as in {words().passing(other)}."
             )
             tell(text, logger)
 
