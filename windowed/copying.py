@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from windowed.run_errors import RepeatsRows
@@ -99,7 +99,7 @@ def target_columns(parts: Parts, name: str) -> TargetColumns:
     found = [
         sink.target_columns(table)
         for sink_name, sink in parts.sinks.items()
-        for table in [*sink.tables] or [None]
+        for table in _tables(sink)
         if (bare := _bare(table or sink_name)) in own or (is_sole and bare != rejects)
     ]
     if not found:
@@ -139,6 +139,10 @@ def _mode_of(sink: Sink, table: str) -> str:
         if _bare(label).strip('"`') == _bare(table).strip('"`'):
             return mode
     return whole
+
+
+def _tables(sink: Sink) -> Sequence[str | None]:
+    return sink.tables or (None,)
 
 
 def _bare(name: str) -> str:
