@@ -128,8 +128,8 @@ class BadRecord(KitError):
 
 class TooManySetAside(KitError):
     """Input {input}: {count} records of window {window_id} cannot be decoded, which is more than
-    max_rejects={max_rejects}. The first are: {first}. The window was not written, and the next run
-    will stop at the same window."""
+    the {max_rejects} that may be set aside. The first are: {first}. The window was not written, and
+    the next run will stop at the same window."""
 
     code = "KF13"
 

@@ -34,12 +34,15 @@ from connectors.kafka.reading.avro_values import (
 from connectors.kafka.registry.avro_schemas import AvroSchema
 from connectors.kafka.registry.client import Registry, RegistryError, SchemaId
 from connectors.kafka.registry.connection import connect, explain_registry_error, explaining
+from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError, KitWarning, warn
 from windowlog.rows.schema import arrow_type, to_ddl
 from windowlog.values import Json
+from windowlog.words import Fix
 
 # The keys of a position that have schema ids, as in {"value": 7} and {"value": [9, 12]}.
 _IDS, _ADDED = "schema_ids", "added_schema_ids"
+_ADDING = Fix("read new fields", source={"evolve": "add_columns"})
 _ARGUMENTS = {"key": "key_schema", "value": "schema"}
 
 
@@ -187,7 +190,7 @@ class AvroInput:
             return
         dropped = [path for path in widened(columns, writer)[1] if path not in renamed]
         if new := [path for path in dropped if (role, path) not in self._told]:
-            remedy = "Pass evolve='add_columns' to read them"
+            remedy = f"Pass {words().passing(_ADDING)} to read them"
             if self._settings.decoding.adds_columns:
                 remedy = f"The registry did not list that schema in {subject} in time"
             reason = (
@@ -260,7 +263,8 @@ class AvroInput:
             text = (
                 f"it keeps the columns of schema {schema_id}, but the latest version of subject"
                 f" {self._subject(role)} has others. To read those, pass"
-                f" {_ARGUMENTS[role]}={ddl!r}. evolve='add_columns' adds new fields as they come."
+                f" {words().passing(Fix('read them', source={_ARGUMENTS[role]: ddl}))}."
+                f" {words().passing(_ADDING)} adds new fields as they come."
             )
             self._warn(NewerSchema, text, role)
             self._told.update((role, path) for path in widened(columns, newest)[1])

@@ -22,6 +22,7 @@ from connectors.kafka.errors import (
 )
 from windowlog.caller import words
 from windowlog.errors import KitError, pipeline_command
+from windowlog.words import Fix
 
 _FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
 
@@ -171,7 +172,7 @@ def too_many_rejects(
             (f"Correct value=, key= or {words().schema} if they do not match the topic", ""),
             (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
-    )
+    ).fixed_by(Fix("set this many aside", source={"max_rejects": count}))
 
 
 def bad_record(
@@ -190,6 +191,10 @@ def bad_record(
     skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
     correct = f"Correct value=, key= or {words().schema} if they do not match the topic"
     keep = f"Set on_bad_record='set_aside' to receive such records in the frame {name}_rejects"
+    remedies = remedies_for(reason, is_debezium=is_debezium)
+    may_be_kept = may_be_kept and not is_debezium
+    # Where an option would read the record, setting it aside is not the first thing to try.
+    aside = Fix("keep such records in a table of their own", source={"on_bad_record": "set_aside"})
     return BadRecord(
         input=name,
         topic=topic,
@@ -198,8 +203,8 @@ def bad_record(
         reason=reason,
         window_id=window_id,
         choices=[
-            *remedies_for(reason, is_debezium=is_debezium),
-            *([(correct, ""), (keep, "")] if may_be_kept and not is_debezium else []),
+            *remedies,
+            *([(correct, ""), (keep, "")] if may_be_kept else []),
             ("Skip this record", skip),
         ],
-    )
+    ).fixed_by(*([aside] if may_be_kept and not remedies else []))

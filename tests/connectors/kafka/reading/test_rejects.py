@@ -138,7 +138,7 @@ def test_more_than_max_rejects_stop_the_window(
             world.run()
         text = str(reported.value)
         assert "Input orders: 3 records of window 1 cannot be decoded" in text
-        assert "more than max_rejects=2" in text
+        assert "more than the 2 that may be set aside" in text
         for offset in (1, 2):
             assert f"{world.topic}:0@{offset} value is not JSON" in text
         assert f"{world.topic}:0@3 value.id is a string, not int" in text
