@@ -2,34 +2,33 @@
 
 from __future__ import annotations
 
-import ast
-import keyword
-import re
+import os
 import shlex
-from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
-from uuid import uuid4
 
 import typer
 
 from windowed.commands.run import report
 from windowed.engine.run import forever
-from windowed.errors import InputChanged, LogMismatch, Refused
-from windowed_copy import endpoints as ends
-from windowed_copy.endpoints import Endpoint, bare
-from windowed_copy.job_file import Call, JobFile, is_secret
+from windowed_copy.job import job_for
+from windowed_copy.job_file import JobFile
+from windowed_copy.line import Line
+from windowed_copy.shell import Shell
+from windowed_copy.stops import Advisor, Flags
 from windowlog.caller import calling
-from windowlog.errors import BadArgument, KitError, tell
-from windowlog.log import WindowLog
-from windowlog.words import Words
+from windowlog.errors import tell
 
-# FileInput ignores this name, so the working directory can be the source.
-HOME = Path(".windowed")
-_FOLDER_NAME_BYTES = 200
-_WORDS = {"true": True, "false": False}
+Many = list[str] | None
+
+
+def _option(metavar: str, text: str, *flags: str) -> Any:
+    return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
+
+
+def _switch(flag: str, text: str) -> Any:
+    return typer.Option(flag, help=text)
+
 
 Source = Annotated[
     str,
@@ -40,196 +39,157 @@ Source = Annotated[
 Target = Annotated[
     str,
     typer.Argument(
-        help="A database's URL, delta:PATH, iceberg:CATALOG, kafka://HOST:PORT/TOPIC, or a folder."
+        help="A database's URL, delta:PATH, iceberg:CATALOG, kafka://HOST:PORT/TOPIC, a folder"
+        " (also in a bucket), or a file such as out.csv."
     ),
 ]
-Many = list[str] | None
-Table = Annotated[Many, typer.Option(help="The table. Repeatable with --changes.")]
-FromTable = Annotated[Many, typer.Option(help="The source's table, if its name differs.")]
-Key = Annotated[Many, typer.Option(help="Keep one row for each value of this column. Repeatable.")]
-OrderBy = Annotated[str, typer.Option(help="The column whose greatest value wins for a key.")]
-Cursor = Annotated[str, typer.Option(help="The source table's column that every change raises.")]
-Changes = Annotated[
-    bool, typer.Option("--changes", help="Mirror PostgreSQL's change log or a Debezium topic.")
-]
-Format = Annotated[str, typer.Option("--format", help="The source's format, such as csv or json.")]
-Schema = Annotated[str, typer.Option(help="The source's columns, such as 'id bigint, day date'.")]
+Table = Annotated[Many, _option("NAME", "The table, or a pattern. Repeatable.", "--table")]
+FromTable = Annotated[Many, _option("NAME", "The source's table, if its name differs.")]
+Exclude = Annotated[Many, _option("PATTERN", "Leave these tables out. Repeatable.")]
+Query = Annotated[str, _option("SQL", "Read this query instead of a table.")]
+Cursor = Annotated[str, _option("COLUMN", "Read only new rows, by this rising column.")]
+Changes = Annotated[bool, _switch("--changes", "Mirror PostgreSQL or a Debezium topic.")]
+Format = Annotated[str, _option("NAME", "The source's format, such as csv or json.", "--format")]
+Schema = Annotated[str, _option("DDL", "The source's columns: 'id bigint, day date'.")]
+Columns = Annotated[Many, _option("A,B", "Copy only these columns.")]
+Flatten = Annotated[bool, _switch("--flatten", "Make columns of nested JSON fields.")]
+Key = Annotated[Many, _option("A,B", "Keep one row for each key.")]
+OrderBy = Annotated[str, _option("COLUMN", "Its greatest value wins for a key.")]
+Replace = Annotated[bool, _switch("--replace", "Make the target equal to the source.")]
+ReplaceBy = Annotated[Many, _option("COLUMN", "Replace the rows of the values that arrive.")]
+AllowEmpty = Annotated[bool, _switch("--allow-empty", "Let an empty source empty the target.")]
+Evolve = Annotated[bool, _switch("--evolve", "Accept new columns and wider types.")]
 SourceOption = Annotated[
-    Many, typer.Option("--source-option", "-s", metavar="NAME=VALUE", help="An input's argument.")
+    Many, _option("NAME=VALUE", "An option of the source.", "--source-option", "-s")
 ]
 TargetOption = Annotated[
-    Many, typer.Option("--target-option", "-t", metavar="NAME=VALUE", help="A sink's argument.")
+    Many, _option("NAME=VALUE", "An option of the target.", "--target-option", "-t")
 ]
-Follow = Annotated[bool, typer.Option("--follow", help="Keep waiting for new data.")]
-Log = Annotated[str, typer.Option(help="The log's folder or URL. Default: below ./.windowed/.")]
-Name = Annotated[str, typer.Option(help="The copy's name, for a second source of one target.")]
-Print = Annotated[bool, typer.Option("--print", help="Print the job's file, and copy nothing.")]
+Follow = Annotated[bool, _switch("--follow", "Keep waiting for new data.")]
+Log = Annotated[str, _option("PLACE", "The log's folder or URL. Default: .windowed/")]
+Name = Annotated[str, _option("NAME", "Names a second copy into one target.", "--name")]
+Print = Annotated[bool, _switch("--print", "Print the job's file, and copy nothing.")]
+StartOver = Annotated[bool, _switch("--start-over", "Show what beginning again would delete.")]
+Apply = Annotated[bool, _switch("--apply", "With --start-over: delete it, and copy.")]
 
 
 def copy(
+    context: typer.Context,
     source: Source,
     target: Target,
     table: Table = None,
-    key: Key = None,
-    order_by: OrderBy = "",
-    follow: Follow = False,
-    format_: Format = "",
-    schema: Schema = "",
+    from_table: FromTable = None,
+    exclude: Exclude = None,
+    query: Query = "",
     cursor: Cursor = "",
     changes: Changes = False,
-    from_table: FromTable = None,
+    format_: Format = "",
+    schema: Schema = "",
+    columns: Columns = None,
+    flatten: Flatten = False,
+    key: Key = None,
+    order_by: OrderBy = "",
+    replace: Replace = False,
+    replace_by: ReplaceBy = None,
+    allow_empty: AllowEmpty = False,
+    evolve: Evolve = False,
     source_option: SourceOption = None,
     target_option: TargetOption = None,
+    follow: Follow = False,
     log: Log = "",
     name: Name = "",
     print_: Print = False,
+    start_over: StartOver = False,
+    apply: Apply = False,
 ) -> None:
-    """Copy files, a topic or a table into a target, exactly once.
-
-    For example: windowed copy landing/ duckdb:///shop.duckdb --table orders
+    """Copy files, a topic or tables into a target, exactly once.
 
     The same command in the same working directory copies only what is new, also after a kill.
-    """
-    options = _given(format=format_, schema=schema, cursor=cursor) | _parsed("-s", source_option)
-    start = ends.endpoint("SOURCE", source, from_table or table or [], options)
-    tables = table or [bare(each) for each in start.tables]
-    end = ends.endpoint("TARGET", target, tables, _parsed("-t", target_option))
-    _check_tables(start, end, table, from_table)
-    mode = _mode(key or [], order_by, cursor, changes=changes)
-    flags = _given(
-        format=format_, schema=schema, cursor=cursor, key=key, order_by=order_by, log=log, name=name
+
+    \b
+    Examples, in which $PG is postgresql://USER@HOST/DATABASE:
+      windowed copy landing/ shop.duckdb --table orders
+      windowed copy export.csv $PG --table orders --key id
+      windowed copy landing/ $PG --table sales --replace-by day
+      windowed copy $PG shop.duckdb --table 'public.*' --replace
+      windowed copy $PG shop.duckdb --table orders --cursor updated_at --key id
+      windowed copy $PG shop.duckdb --table orders --changes --follow
+      windowed copy $PG out.csv --query 'select * from orders' --replace
+
+    \b
+    Common options of the source:
+      -s types=string             Read every column of files as text.
+      -s types.zip=string         Set one column's type.
+      -s metadata=path            Add each file's name as a column.
+      -s encoding=cp1252          Read files that are not UTF-8.
+      -s options.header=false     Read CSV that has no header.
+      -s 'options.sep=;'          Set the separator of CSV.
+      -s on_bad_record=set_aside  Keep bad records in TABLE_rejects.
+      -s on_committed=move:done   Move files away once they are loaded.
+      -s start=2026-06-01         Begin at this value of --cursor.
+      -s lag_s=10                 Wait this long for rows that commit late.
+      -s schema_registry=URL      Read a topic of Avro.
+
+    \b
+    Common options of the target:
+      -t mode=history             With --key, keep every version of a row.
+      -t on_conflict=ignore       Leave out rows whose key exists.
+      -t dead_letters=rejected    Keep rows that the table refuses in that one.
+      -t format=csv               Write a folder as CSV instead of Parquet.
+      -t partition_by=day         Partition a folder or a lake table.
+    """  # noqa: D301 (\\b keeps the lines of a paragraph as they are)
+    typed = {flag.rstrip("_"): value for flag, value in locals().items() if flag != "context"}
+    line = Line().but(
+        **{k: tuple(v) if isinstance(v, list) else v for k, v in typed.items() if v is not None}
     )
-    words = _Flags(flags, _parsed("-s", source_option), end.options)
-    with _explained(words):
-        job, path = _job(start, end, mode, name, log, changes=changes)
-    with _explained(words, job):
-        pipeline = job.load(path)
-        if print_:
-            typer.echo(job.text, nl=False)
-            _tell_of_secrets(job)
-            return
-        _save(job, path)
-        if cursor and not mode and "mode" not in end.options:
-            tell("Rows are appended. If updates raise the cursor, each adds a row; see --key.")
-        report(pipeline.run(until=forever() if follow else None), follows=follow)
-
-
-def _given(**values: Any) -> dict[str, Any]:
-    return {name: value for name, value in values.items() if value}
-
-
-def _parsed(flag: str, pairs: Many) -> dict[str, Any]:
-    """Read NAME=VALUE pairs. `options.sep=;` sets one entry of a dict."""
-    options: dict[str, Any] = {}
-    for pair in pairs or ():
-        path, equals, text = pair.partition("=")
-        name, _, entry = path.partition(".")
-        is_repeated = name in options and not (entry and isinstance(options[name], dict))
-        if not equals or not name.isidentifier() or keyword.iskeyword(name) or is_repeated:
-            allowed = "Pass NAME=VALUE, such as evolve=add_columns, and each name once"
-            raise BadArgument(argument=flag, value=pair, allowed=allowed)
-        value = text if is_secret(entry or name, "") else _value(text)
-        options[name] = {**options.get(name, {}), entry: value} if entry else value
-    return options
-
-
-def _value(text: str) -> Any:
-    """Read a Python literal as such. All else is text, also `00` and `1,5`."""
-    if re.match(r"""[\[{('"]|(None|-?(0|[1-9][\d_]*)(\.\d+)?)\Z""", text):
-        with suppress(SyntaxError, ValueError, TypeError):
-            return ast.literal_eval(text)
-    return _WORDS.get(text.lower(), text)
-
-
-def _check_tables(start: Endpoint, end: Endpoint, table: Many, from_table: Many) -> None:
-    is_same = (start.place, start.tables) == (end.place, end.tables)
-    if is_same and start.tables and "query" not in start.options:
-        allowed = "It is the source itself. Name another topic, or use --from-table with --table"
-        raise BadArgument(argument="TARGET", value=end.tables[0], allowed=allowed)
-    if from_table and start.kind != "database":
-        allowed = "The source is not a database. Remove this option"
-        raise BadArgument(argument="--from-table", value=from_table[0], allowed=allowed)
-    if (
-        table
-        and end.kind not in ("database", "iceberg")
-        and (from_table or start.kind != "database")
-    ):
-        allowed = "The target is not a database. Remove this option, or pass a database's URL"
-        raise BadArgument(argument="--table", value=table[0], allowed=allowed)
-
-
-def _mode(key: list[str], order_by: str, cursor: str, *, changes: bool) -> dict[str, Any]:
-    columns = [column.strip() for each in key for column in each.split(",")]
-    if changes:
-        return _given(mode="apply_changes", key=columns, order_by=order_by)
-    if columns and not order_by and cursor not in columns:
-        order_by = cursor
-    return _given(mode=columns and "upsert", key=columns, order_by=order_by)
-
-
-def _job(
-    start: Endpoint, end: Endpoint, mode: dict[str, Any], name: str, log: str, *, changes: bool
-) -> tuple[JobFile, Path]:
-    """Return the job and its file. Never change how the names are made: users' logs have them.
-
-    The pipeline is named after the target. With a moved source or a lost log, the target's ledger
-    then refuses the run, where a new name would copy every row again.
-    """
-    source = ends.input_for(start, end, changes=changes)
-    subject = end.tables
-    if is_mirror := "tables" in source.options and end.kind == "database":
-        subject = start.words[-1:]  # Tables can be added later.
-    title = ends.identifier(bare(subject[0]) if subject else "rows")
-    folder = re.sub(r"[^\w.-]+", "_", "-".join(filter(None, [*end.words, *subject, name])))
-    home = HOME / (folder.encode()[-_FOLDER_NAME_BYTES:].decode(errors="ignore") or title)
-    name, log = name or f"copy-{title}", log or str(home / "log")
-    input_name = "changes" if is_mirror else title
-    sinks = ends.sinks_for(end, mode, input_name, source)
-    if start.kind == "folder":
-        source = _with_format(source, input_name, _logged_format(log, name))
-    return JobFile(name, {input_name: source}, sinks, log), home / "job.py"
-
-
-def _logged_format(place: str, name: str) -> str | None:
-    """Return the format of earlier runs, as the folder may be empty. A run reports log errors."""
-    with closing(WindowLog(place).for_pipeline(name)) as log, suppress(KitError):
-        log.open(name, str(uuid4()))
-        for identity in log.read(log.scan().newest).inputs.values():
-            return identity.kind.partition("files/")[2]
-    return None
-
-
-def _with_format(source: Call, name: str, logged: str | None) -> Call:
-    from connectors.files.detection import formats_in, is_delta_table
-    from connectors.files.settings import filesystem_at
-
-    (folder,), options = source.arguments, source.options
-    glob, known = options.get("pattern"), options.get("format", logged)
-    with closing(filesystem_at(folder, *map(options.get, ("storage", "storage_options")))) as place:
-        if not logged and is_delta_table(place, name):
-            raise ends.lake_as_source(folder)
-        # FileInput warns of this only in its first run, but a command is typed anew each time.
-        if logged and glob and "on_committed" not in options and not formats_in(place, glob, name):
-            tell(f"Warning: no file matches {glob!r}. If one should, correct the source.")
-        found = {known: ""} if known else formats_in(place, glob, name)
-    if len(found) == 1 and None not in found:
-        return replace(source, options={"format": next(iter(found)), **options})
-    files = " and ".join(sorted(found.values()))
-    finding = f"The format cannot be told from {files}" if found else "No file was found there"
-    allowed = (
-        f"{finding}. Select the files with a quoted glob, such as"
-        f" {shlex.quote(folder.rstrip('/') + '/*.csv')}, or pass --format"
-    )
-    path = f"{folder.rstrip('/')}/{options.get('pattern', '').removeprefix('./')}"
-    raise BadArgument(argument="SOURCE", value=path, allowed=allowed)
-
-
-def _save(job: JobFile, path: Path) -> None:
+    advisor = Advisor(line, Shell(context.find_root().info_name or "windowed", dict(os.environ)))
     try:
-        if job.save(path):
-            tell(f"Other commands, such as `windowed show`, know this copy as {path}")
+        with calling(words=Flags(line)):
+            _copy(line, advisor)
+    except typer.Exit:
+        raise
+    except Exception as error:
+        tell(advisor.stop(error))
+        raise typer.Exit(1) from error
+
+
+def _copy(line: Line, advisor: Advisor) -> None:
+    job, path = job_for(line)
+    pipeline = job.load(path)
+    if line.print:
+        typer.echo(job.text, nl=False)
+        _tell_of_secrets(job)
+        return
+    if line.start_over:
+        deleted = "".join(f"\n  * {each}" for each in pipeline.start_over(apply=line.apply))
+        if not line.apply:
+            typer.echo(f"Nothing was changed. With --apply:{deleted}")
+            typer.echo(advisor.offer("do that and copy everything again", line.but(apply=True)))
+            return
+        typer.echo(f"Starting over:{deleted}")
+        advisor.line = line.but(start_over=False, apply=False)
+    notice = _save(job, path, advisor)
+    if line.cursor and not line.key and "mode" not in line.target_options:
+        notice.append("Rows are appended. If updates raise the cursor, each adds a row; see --key.")
+    # A stop is read best without them, but a run that follows has no end.
+    if line.follow and notice:
+        tell("\n".join(notice))
+    summary = pipeline.run(until=forever() if line.follow else None)
+    if notice and not line.follow:
+        tell("\n".join(notice))
+    report(summary, follows=line.follow)
+
+
+def _save(job: JobFile, path: Path, advisor: Advisor) -> list[str]:
+    """Save the job for the other commands, and return what the user should know of that."""
+    try:
+        is_new = job.save(path)
     except OSError as error:
-        tell(f"{path} was not saved ({error.strerror}). Other commands need a file from --print.")
+        return [
+            f"{path} was not saved ({error.strerror}). Other commands need a file from --print."
+        ]
+    advisor.saved = job, path
+    return [f"Other commands, such as `windowed show`, know this copy as {path}"] * is_new
 
 
 def _tell_of_secrets(job: JobFile) -> None:
@@ -237,56 +197,3 @@ def _tell_of_secrets(job: JobFile) -> None:
         tell("The job's file has no passwords. Before you use it, set them in place of the stars:")
     for variable, shown in job.hidden.items():
         tell(f"  export {variable}={shlex.quote(shown)}")
-
-
-class _Flags(Words):
-    """The terms of the command line, given the names of its flags and of its -s and -t options."""
-
-    has_flags = True
-    in_transform = "in a transform (see --print)"
-    key = "--key"
-    order_by = "--order-by"
-    schema = "--schema"
-    log = "--log"
-    upsert = "--key COLUMN"
-    ignore_conflicts = "-t on_conflict=ignore"
-    # The command works on the saved job, which has the new mode only after that copy.
-    confirm_mode = "run that copy. When it stops at the changed mode, confirm the mode"
-
-    def __init__(self, flags: Iterable[str], source: Iterable[str], target: Iterable[str]) -> None:
-        self._typed = [
-            *((name, f"--{name.replace('_', '-')}") for name in flags),
-            *((name, f"-s {name}") for name in source),
-            *((name, f"-t {name}") for name in target),
-        ]
-
-    def argument(self, name: str) -> str:
-        """Return the flag that has set an argument, unless several may have."""
-        found = [flag for known, flag in self._typed if known == name]
-        return found[0] if len(found) == 1 else name
-
-
-def _may_name_arguments(error: KitError) -> bool:
-    """Tell a connector's error from a refused start, and from a mistake in a flag of `copy`."""
-    argument = str(error.values.get("argument"))
-    return not (isinstance(error, Refused) or argument.startswith(("-", "SOURCE", "TARGET")))
-
-
-@contextmanager
-def _explained(words: Words, job: JobFile | None = None) -> Iterator[None]:
-    """Say how to follow a connector's advice, which is written for Python, on the command line."""
-    try:
-        with calling(words=words):
-            yield
-    except KitError as error:
-        tell(str(error))
-        if isinstance(error, InputChanged | LogMismatch):
-            tell(
-                "An earlier copy has written this target. To continue it, use its source, working"
-                " directory and --log. To add another source to the target, pass a new --name."
-            )
-        elif _may_name_arguments(error):
-            tell("To set an argument, pass -s NAME=VALUE for the source, or -t for the target.")
-        if job is not None and any(command for _, command in error.choices):
-            _tell_of_secrets(job)
-        raise typer.Exit(1) from error

@@ -6,6 +6,7 @@ only as literals, and secrets only as the names of environment variables.
 
 from __future__ import annotations
 
+import ast
 import importlib.util
 import os
 import re
@@ -98,8 +99,14 @@ class JobFile:
         """Build the pipeline. The commands in its errors name `path`."""
         module = sys.modules[f"{LOCATED}copy"] = ModuleType(f"{LOCATED}copy")
         module.__file__ = str(path)
+        before = {name: os.environ[name] for name in self.secrets if name in os.environ}
         os.environ.update(self.secrets)
-        exec(compile(self.text, "<copy>", "exec"), vars(module))
+        try:
+            exec(compile(self.text, "<copy>", "exec"), vars(module))
+        finally:
+            for name in self.secrets:
+                del os.environ[name]
+            os.environ.update(before)
         pipeline: Pipeline = module.pipeline
         return pipeline
 
@@ -116,6 +123,18 @@ class JobFile:
         # Python would trust its cache for a file of the same size from the same second.
         Path(importlib.util.cache_from_source(str(path.resolve()))).unlink(missing_ok=True)
         return True
+
+
+def saved_target(path: Path) -> str | None:
+    """Return the first argument of a saved job's sink, without running the file."""
+    with suppress(OSError, SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            match node:
+                case ast.keyword(
+                    "sinks", ast.Dict(values=[ast.Call(args=[ast.Constant(str(place))]), *_])
+                ):
+                    return place
+    return None
 
 
 def is_secret(name: object, value: str) -> bool:

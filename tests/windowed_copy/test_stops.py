@@ -1,0 +1,246 @@
+"""A stop prints the corrected command. The terminal checks the form of each one."""
+
+import os
+import shutil
+import uuid
+from pathlib import Path
+
+import deltalake
+import pyarrow
+import pytest
+
+from tests.connectors.table.gear import ask
+from tests.windowed_copy.gear import FIRST, LITE, ORDERS, put, rows
+
+APP = "sqlite:///app.db"
+TABLE = f"{APP} {LITE} --table orders"
+TOPIC = f"kafka://127.0.0.1:1/t {LITE} --table orders --format text"
+
+
+@pytest.fixture
+def app():
+    create = "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)"
+    ask(APP, create, "INSERT INTO orders VALUES (1, 'pen'), (2, 'ink')")
+
+
+@pytest.mark.usefixtures("app")
+@pytest.mark.parametrize(
+    ("typed", "corrected"),
+    [
+        (f"landing/orders.csv {LITE}", f"landing/orders.csv {LITE} --table orders"),
+        ("landing/ shop.db --table orders", ORDERS),
+        (f"{ORDERS} --table more", ORDERS),
+        (f"{ORDERS} --changes", ORDERS),
+        (f"{ORDERS} --from-table x", ORDERS),
+        (f"{ORDERS} --exclude x", ORDERS),
+        (f"{ORDERS} --apply", ORDERS),
+        (f"{ORDERS} --allow-empty", ORDERS),
+        (f"{ORDERS} --query 'select 1'", ORDERS),
+        (f"{ORDERS} -t evolv=widen", f"{ORDERS} -t evolve=widen"),
+        (f"{ORDERS} -t mode=replace", f"{ORDERS} --replace"),
+        (f"{ORDERS} -t mode=overwrite -t by=id", f"{ORDERS} --replace-by id"),
+        (f"{ORDERS} --replace --replace-by id", f"{ORDERS} --replace-by id"),
+        (f"{ORDERS} --replace --key id", f"{ORDERS} --replace"),
+        (f"{ORDERS} --replace -s scope=new", f"{ORDERS} --replace"),
+        (f". {LITE} --table orders", f"'./**/*.csv' {LITE} --table orders"),
+        (f"orders.dat {LITE} --table orders", f"orders.dat {LITE} --table orders --format csv"),
+        (TABLE, f"{TABLE} --replace"),
+        (f"{APP} {LITE}", f"{APP} {LITE} --table '*' --replace"),
+        (f"{TABLE} --replace --cursor id", f"{TABLE} --replace"),
+        (f"{TABLE} --replace-by item -s cursor=id", f"{TABLE} --replace-by item"),
+        (f"{TABLE} --cursor id -t mode=overwrite", f"{TABLE} --replace"),
+        (f"{APP} {LITE} --table 'o*' --cursor id", f"{APP} {LITE} --table 'o*' --replace"),
+    ],
+)
+def test_a_mistake_leaves_nothing_and_its_correction_loads_the_rows(copy, typed, corrected):
+    Path("landing/a.csv").rename("landing/orders.csv")
+    shutil.copy2("landing/orders.csv", "orders.dat")
+    before = sorted(os.listdir())
+    copy(typed, 1)
+    assert sorted(os.listdir()) == before
+    assert copy.paste() == corrected
+    assert rows() == FIRST
+
+
+@pytest.mark.parametrize(
+    ("typed", "reason", "offered"),
+    [
+        (f"{TOPIC} --replace", "would delete earlier rows", TOPIC),
+        (f"{TOPIC} -t mode=overwrite", "would delete earlier rows", TOPIC),
+        (f"{TABLE} --changes --replace-by id", "would delete earlier rows", f"{TABLE} --changes"),
+        ("landing out --key id", "needs a table", "landing out"),
+        ("landing out.xlsx", "Spreadsheets", "landing out.csv"),
+        ("landing -", "Standard output", "landing rows.csv"),
+        (f"{ORDERS} -s evolve", "NAME=VALUE", None),
+        (f"{ORDERS} --format xml", "--format cannot be 'xml'", None),
+        (f"{ORDERS} -t evolve=window", "-t evolve cannot be 'window'", None),
+        (f"missing {LITE} --table t", "missing", None),
+        (f"missing.csv {LITE} --table t", "No file was found", None),
+        (f"{LITE} sqlite:///./shop.db --table t --replace", "the source itself", None),
+        (f"{APP} out --table '*' --replace", "need a database", None),
+        (f"kafka://127.0.0.1:1 {LITE}", "HOST:PORT/TOPIC", None),
+    ],
+)
+def test_a_refusal_gives_its_reason_and_a_command(copy, typed, reason, offered):
+    assert reason in copy(typed, 1)
+    assert copy.commands[0] == f"copy {offered or typed}"
+    assert os.listdir() == ["landing"]
+
+
+def test_the_files_of_a_lake_table_below_the_source_are_refused(copy):
+    deltalake.write_deltalake("exports/shop/orders", pyarrow.table({"id": [1]}))
+    assert "exports/shop/orders" in copy(f"exports {LITE} --table orders", 1)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "landing postgresql://me:{}@127.0.0.1:1/shop",
+        "landing 'postgresql://me:a@{}@127.0.0.1:1/shop'",
+        "landing 'postgresql://127.0.0.1:1/shop?password=a@{}'",
+        "landing 'jdbc:sqlserver://127.0.0.1:1;user=me;password={}'",
+        "landing shop.sqlite --log postgresql://me:{}@127.0.0.1:1/shop",
+        "landing shop.sqlite -t password={}",
+        "landing shop.sqlite -s storage_options.secret_access_key={}",
+        """landing shop.sqlite -s 'client={{"sasl_plain_password": "{}"}}'""",
+        "landing shop.sqlite -s schema_registry=http://me:{}@127.0.0.1:1",
+    ],
+)
+def test_a_stop_has_no_password_and_says_where_it_goes(copy, typed):
+    word = uuid.uuid4().hex
+    stop = copy(f"{typed.format(word)} --table t --apply", 1)
+    assert word not in stop
+    assert "first set " in stop
+
+
+def test_a_command_with_a_password_can_be_pasted(copy, postgresql_url, monkeypatch):
+    word = postgresql_url.rpartition("@")[0].rpartition(":")[2]
+    line = f"landing {postgresql_url} --table orders -t mode=replace"
+    assert "first set TARGET_PASSWORD" in copy(line, 1)
+    monkeypatch.setenv("TARGET_PASSWORD", word)
+    assert word not in copy.paste()
+    assert rows(url=postgresql_url) == FIRST
+    monkeypatch.setenv("WAREHOUSE", postgresql_url)
+    assert "first set" not in copy(line, 1)
+    assert copy.paste() == 'landing "$WAREHOUSE" --table orders --replace'
+
+
+def test_a_server_that_is_down_gets_plain_advice_and_the_same_command(copy):
+    line = "landing postgresql://me@127.0.0.1:1/shop --table t -t lock_wait_s=0"
+    assert "Check" in copy(line, 1)
+    assert copy.commands == [f"copy {line}"]
+
+
+@pytest.mark.parametrize("failed", ["--key ID_", "--format json", "--schema 'id int, item int'"])
+def test_a_failed_first_run_binds_nothing(copy, failed):
+    copy(f"{ORDERS} {failed}", 1)
+    copy(f"{ORDERS} --key id")
+    assert rows() == FIRST
+
+
+def test_a_bad_record_can_be_set_aside(copy):
+    copy(ORDERS)
+    put("landing/b.csv", "id,item\n4,too,many\n3,pad\n")
+    copy(ORDERS, 1)
+    assert copy.paste() == f"{ORDERS} -s on_bad_record=set_aside"
+    assert rows() == [*FIRST, (3, "pad")]
+    assert "4,too,many" in rows("orders_rejects", columns="*")[0]
+
+
+def test_a_bad_record_of_a_topic_can_be_set_aside(copy, broker):
+    broker.send(topic := broker.create(), b'{"id": 1, "item": "pen"}', b"{", b"[")
+    line = f"kafka://{broker.bootstrap}/{topic} {LITE} --table orders"
+    copy(f"{line} --schema 'id int, item string' -s max_rejects=1", 1)
+    copy.paste(status=1)
+    copy.paste()
+    assert rows() == FIRST[:1]
+    assert len(rows("orders_rejects", columns="*")) == 2
+
+
+def test_a_duplicate_key_can_be_left_out(copy):
+    ask(LITE, "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)")
+    copy(ORDERS)
+    put("landing/b.csv", "id,item\n1,pad\n3,pad\n")
+    copy(ORDERS, 1)
+    copy.paste(copy.commands.index(f"copy {ORDERS} -t on_conflict=ignore"))
+    assert rows() == [*FIRST, (3, "pad")]
+
+
+def test_a_key_that_comes_twice_names_the_flag(copy):
+    put("landing/b.csv", "id,item\n1,pad\n")
+    assert "an --order-by column" in copy(f"{ORDERS} --key id", 1)
+
+
+@pytest.mark.parametrize("choice", [0, 1])
+def test_an_edited_file_leads_to_replace_or_key(copy, choice):
+    copy(ORDERS)
+    put("landing/a.csv", "id,item\n1,pad\n")
+    copy(ORDERS, 1)
+    line = copy.commands[choice].removeprefix("copy ").replace("COLUMN", "id")
+    copy(line)
+    if "--start-over" in line:
+        copy.paste()
+    assert rows() == [(1, "pad")]
+
+
+@pytest.mark.parametrize("lost", ["table", "log", "table and log", "key"])
+def test_starting_over_deletes_only_with_apply(copy, lost):
+    copy(ORDERS)
+    if "table" in lost:
+        ask(LITE, "DROP TABLE orders")
+    if "log" in lost:
+        shutil.rmtree(".windowed")
+    put("landing/b.csv", "id,item\n3,pad\n")
+    copy(line := ORDERS + " --key id" * (lost == "key"), 1)
+    if "table" not in lost:
+        assert copy.paste() == f"{line} --start-over"
+        assert "table orders" in copy.said
+        assert rows() == FIRST
+    assert copy.paste() == f"{line} --start-over --apply"
+    assert rows() == [*FIRST, (3, "pad")]
+    assert "nothing new" in copy(line)
+
+
+def test_a_stop_after_starting_over_does_not_offer_to_delete_again(copy):
+    copy(ORDERS)
+    copy(f"{ORDERS} --key ID_ --start-over --apply", 1)
+    assert "--start-over" not in " ".join(copy.commands)
+
+
+def test_a_changed_key_can_keep_the_rows(copy):
+    ask(LITE, "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)")
+    copy(ORDERS)
+    Path("landing/a.csv").unlink()
+    put("landing/b.csv", "id,item\n1,pad\n")
+    copy(ORDERS, 1)
+    copy(f"{ORDERS} --key id", 1)
+    copy(f"{copy.commands[-1].removeprefix('adopt ')} --apply", verb="adopt")
+    copy(f"{ORDERS} --key id")
+    assert rows() == [(1, "pad"), (2, "ink")]
+
+
+@pytest.mark.parametrize("log", ["", " --log state"])
+def test_another_source_is_added_under_its_own_name(copy, log):
+    copy(ORDERS + log)
+    put("more/b.csv", "id,item\n3,pad\n")
+    copy(f"more {LITE} --table orders{log}", 1)
+    with pytest.warns(UserWarning, match="already has 2 rows"):
+        assert "--name more" in copy.paste()
+    assert rows() == [*FIRST, (3, "pad")]
+
+
+def test_a_moved_source_keeps_its_position(copy):
+    copy(ORDERS)
+    Path("landing").rename("moved")
+    put("moved/b.csv", "id,item\n3,pad\n")
+    copy(line := f"moved {LITE} --table orders", 1)
+    copy(f"{copy.commands[-1].removeprefix('adopt ')} --apply", verb="adopt")
+    copy(line)
+    assert rows() == [*FIRST, (3, "pad")]
+
+
+def test_another_working_directory_does_not_copy_again(copy, monkeypatch):
+    copy(ORDERS)
+    monkeypatch.chdir("landing")
+    assert "--log" in copy(". sqlite:///../shop.db --table main.ORDERS", 1)
+    assert rows(url="sqlite:///../shop.db") == FIRST
