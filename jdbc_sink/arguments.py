@@ -72,7 +72,7 @@ def _table_modes(
         only = checked_table_name("table", table)
         return {ONLY: (only, _mode("mode", "append" if mode is None else mode, options))}
     for option, value in options.items():
-        if value:
+        if value and option != "allow_empty":
             allowed = "With tables=, each mode has its own options, as in {'words': upsert('word')}"
             raise BadArgument(argument=option, value=value, allowed=allowed)
     if table is not None or mode is not None:
@@ -86,6 +86,8 @@ def _table_modes(
         key: (checked_table_name("tables", key), _mode(f"tables[{key!r}]", tables[key], {}))
         for key in tables
     }
+    if options["allow_empty"]:
+        found = _allowing_empty(found, options["allow_empty"])
     if len({fold(str(name)) for name, _ in found.values()}) < len(found):
         raise BadArgument(
             argument="tables",
@@ -93,6 +95,20 @@ def _table_modes(
             allowed="Name each table once; letter case is ignored",
         )
     return found
+
+
+def _allowing_empty(
+    modes: Mapping[str, tuple[TableName, Mode]], value: Any
+) -> dict[str, tuple[TableName, Mode]]:
+    overwrites = {
+        key: (name, with_statements(checked_mode("overwrite", by=mode.by, allow_empty=value)))
+        for key, (name, mode) in modes.items()
+        if mode.name == "overwrite"
+    }
+    if not overwrites:
+        allowed = "It is an option of overwrite(), which none of the tables has"
+        raise BadArgument(argument="allow_empty", value=value, allowed=allowed)
+    return {**modes, **overwrites}
 
 
 def _mode(argument: str, mode: Any, options: Mapping[str, Any]) -> Mode:
@@ -147,7 +163,7 @@ def check_options(given: Mapping[str, Any]) -> None:
         if argument == "exact":
             good, allowed = value is None or isinstance(value, bool), "Pass True, False or None"
         elif argument in _CHOICES:
-            good = value in _CHOICES[argument]
+            good = value in _CHOICES[argument] or (argument, value) == ("evolve", None)
             allowed = f"Supported values: {', '.join(map(repr, _CHOICES[argument]))}"
         elif argument.endswith("_s"):
             good = _is_number(value, int | float) and 0 <= value < 1e9

@@ -33,7 +33,8 @@ def all_rows(
         return spill
     columns = [stored[fold(field.name)] for field in fields]
     kinds = [_read_type(database, *pair) for pair in zip(columns, fields, strict=True)]
-    values = map(database.read_sql, (quote(connection, each.name) for each in columns), kinds)
+    names = (quote(connection, each.name) for each in columns)
+    values = map(database.read_sql, names, kinds, (each.type for each in columns))
     query = f"SELECT {', '.join(values)} FROM {table.quoted(connection)}"
     # The source prints the instants within a range or a composite value in UTC.
     with (

@@ -19,7 +19,8 @@ KitError
 ├── ForeignRows                  JS16 replace_window found rows that it has not written
 ├── DeleteFiltered               JS17 a policy or trigger keeps rows from being deleted
 ├── OverwriteRefused             JS18 an overwrite is empty or late, or cannot delete
-└── LedgerInDoubt                JS19 a ledger in another schema may belong to this sink
+├── LedgerInDoubt                JS19 a ledger in another schema may belong to this sink
+└── ClearingRefused              JS20 starting over cannot delete a table's rows
 """
 
 from __future__ import annotations
@@ -181,6 +182,13 @@ class LedgerInDoubt(KitError):
     code = "JS19"
 
 
+class ClearingRefused(KitError):
+    """The rows of table {table} cannot be deleted: {reason}. The table is unchanged. Delete the
+    rows that refer to them, or drop that foreign key, and start over again."""
+
+    code = "JS20"
+
+
 class DeadLetterCut(KitWarning):
     """A rejected row was too large for the server, so its dead letter has only a part of it."""
 
@@ -222,4 +230,4 @@ class OverwriteRounds(KitWarning):
 
 
 class DecimalsAsText(KitWarning):
-    """A column of SQLite is widened to decimals, which are stored and compared as text."""
+    """A column of SQLite has decimals that are stored and compared as text, to keep all digits."""

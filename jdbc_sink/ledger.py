@@ -10,17 +10,18 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
+from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerUnsuitable
 from jdbc_sink.ledger_notes import Notes, joined_positions, split_positions
 from jdbc_sink.ledger_site import RUN, Site
 from windowlog.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Database, TableName
+    from jdbc_sink.databases.base import Database
     from windowlog.window import Window
 
 
@@ -185,9 +186,9 @@ class Ledger:
     def create(self, connection: Connection) -> None:
         """Create the table unless it exists."""
         if not self.exists(connection):
-            if not self._database.has_schema(connection, self.name):
-                raise self._unsuitable(f"there is no schema {self.name.schema}: create it first")
+            self._refuse(self._database.schema_findings(connection, self.name))
             self._refuse(self._database.name_findings(connection, self.name))
+            self._database.create_schema(connection, self.name)
             self.table.create(connection, checkfirst=False)
         self._check(connection)
 
@@ -321,6 +322,22 @@ class Ledger:
         )
         return {row.sink: row.window_id for row in connection.execute(query.order_by(table.c.sink))}
 
+    def other_tables(
+        self, connection: Connection, name: str
+    ) -> Iterator[tuple[str, int, TableName]]:
+        """Yield each other sink that writes a table of this name, its window, and that table."""
+        table = self.table
+        query = sql.select(table).where(self._no_run).order_by(table.c.pipeline, table.c.sink)
+        for row in connection.execute(query).all() if self.exists(connection) else ():
+            if (row.pipeline, row.sink) == (self._key["of_pipeline"], self._sink):
+                continue
+            for each in row.target.partition(" ")[2].split(", "):
+                schema, _, bare = each.rpartition(".")
+                if fold(bare) == fold(name):
+                    notes = split_positions(row.positions)[1] or Notes()
+                    found = TableName(bare, schema or notes.schemas.get(each, self.name.schema))
+                    yield f"sink {row.sink} of pipeline {row.pipeline}", row.window_id, found
+
     def insert(self, connection: Connection, held: Held) -> int:
         """Insert this sink's row and return 1. If it exists, return 0; the caller rolls back."""
         key = {"pipeline": self._key["of_pipeline"], "sink": self._key["of_sink"]}
@@ -349,14 +366,25 @@ class Ledger:
         return Notes(self._schemas, own_types=own_types)
 
     def move(
-        self, connection: Connection, before: Held, after: Held, *, rows_are_gone: bool
+        self,
+        connection: Connection,
+        before: Held,
+        after: Held,
+        *,
+        rows_are_gone: bool,
+        forgets: bool = False,
     ) -> int:
-        """Replace `before` with `after` for `adopt`. Return the number of rows changed."""
+        """Replace `before` with `after` for `adopt`. Return the number of rows changed.
+
+        `forgets` drops the notes on how earlier rows were written, since none is left.
+        """
         self.read(connection)
         target = self._targets.get(before.identity.target, before.identity.target)
         stored = replace(before, identity=replace(before.identity, target=target))
         notes = Notes(written=self.written) if self._is_run else self._moved_notes(stored, after)
         notes = replace(notes, reached=0) if rows_are_gone else notes
+        if forgets and not self._is_run:
+            notes = Notes(self._schemas, own_types=notes.own_types and not rows_are_gone)
         moved = self._update(connection, self._move, stored, _row(after, notes))
         if moved and not self._is_run:
             self._use(notes)

@@ -11,6 +11,7 @@ import sqlalchemy as sql
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerInDoubt
 from jdbc_sink.ledger_notes import Notes, split_positions
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -82,9 +83,16 @@ class Search:
         if doubts:
             found, new = (TableName(name, schema) for schema in (doubts[0], beside))
             tables = ", ".join(f"{place}.{_bare(table)}" for table, place in places.items())
-            raise LedgerInDoubt(sink=self.sink, found=str(found), tables=tables, new=str(new))
-        may_use = beside == default or database.may_create(connection, TableName(name, beside))
-        return beside if may_use else default
+            error = LedgerInDoubt(sink=self.sink, found=str(found), tables=tables, new=str(new))
+            raise error.fixed_by(
+                Fix("continue from that row", target={"ledger_table": str(found)}),
+                Fix("keep a ledger of its own", target={"ledger_table": str(new)}),
+            )
+        new = TableName(name, beside)
+        if beside == default or database.may_create(connection, new):
+            return beside
+        # A missing schema is created with the ledger, or else refused before anything is stored.
+        return default if database.has_schema(connection, new) else beside
 
     def _rows(self, schema: str, *, is_near: bool) -> list[tuple[str, Notes | None]]:
         """Return the sink's row, or else those that it may have had under another name."""

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass
+from difflib import get_close_matches
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.base import fold
@@ -20,6 +23,7 @@ from jdbc_sink.statements import (
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Database, Deletion
     from windowlog.window import Window
 
+_SHOWN_COLUMNS = 12
 
 # ----------------------------------------------------------------------------
 # Mode classes
@@ -46,6 +51,11 @@ class Mode(WriteMode):
         """The frame's boolean column that marks deletes. The table does not store it."""
         return None
 
+    @property
+    def replaces_all(self) -> bool:
+        """Whether the mode overwrites the whole table."""
+        return self.name == "overwrite" and not self.by
+
     def added(self) -> tuple[str, ...]:
         """Return the columns that the mode adds to the frame's. They hold 64-bit integers."""
         return ()
@@ -53,6 +63,18 @@ class Mode(WriteMode):
     def findings(self, kinds: Mapping[str, str], database: Database) -> Iterator[str]:
         """Yield the reasons why a frame with these columns does not suit the mode."""
         yield from _missing(kinds, self.key)
+
+    def corrections(self, kinds: Collection[str]) -> list[Fix]:
+        """Return the options with the nearest of these columns in place of unknown ones."""
+        options = {"key": self.key, "by": self.by, "order_by": _given(self.order_by)}
+        found: dict[str, object] = {}
+        for option, columns in options.items():
+            if not set(columns) <= set(kinds):
+                nearest = [each if each in kinds else _nearest(each, kinds) for each in columns]
+                if None in nearest:
+                    return []
+                found[option] = nearest[0] if option == "order_by" else nearest
+        return [Fix("use the column with the nearest name", target=found)] if found else []
 
     def ambiguity_queries(self, terms: Terms) -> list[str]:
         """Return queries that find a key with conflicting rows. They run only if keys repeat."""
@@ -180,7 +202,15 @@ def _given(name: str | None) -> tuple[str, ...]:
 def _missing(kinds: Mapping[str, str], wanted: Sequence[str]) -> Iterator[str]:
     for column in dict.fromkeys(wanted):
         if column not in kinds:
-            yield f"the frame has no column {column}: add it, or correct the mode"
+            others = ", ".join([*kinds][:_SHOWN_COLUMNS]) + ", …" * (len(kinds) > _SHOWN_COLUMNS)
+            yield f"the frame has no column {column}: add it, or name one of {others}"
+
+
+def _nearest(column: str, kinds: Collection[str]) -> str | None:
+    """Return the column that a mistyped or shortened name, as `id` for `order_id`, may mean."""
+    names = {fold(name): name for name in kinds}
+    parts = (name for name in names if fold(column) in re.split(r"[\W_]", name))
+    return names.get(next(chain(get_close_matches(fold(column), names, 1), parts), ""))
 
 
 def _unordered(

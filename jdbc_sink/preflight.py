@@ -39,11 +39,16 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
     if run.letters is not None:
         needs[run.letters.name] = ["INSERT"]
     for name in needs:
-        if not database.has_schema(connection, name):
-            findings.add("error", f"There is no schema {name.schema} for {name}. Create it.")
+        for finding in database.schema_findings(connection, name):
+            findings.add("error", f"Table {name} cannot be created: {finding}.")
     needs |= {name: _rights(mode) for name, mode in run.tables.modes if mode.makes_table}
+    missing = [name for name in needs if not database.has_schema(connection, name)]
+    for schema in {
+        name.schema for name in missing if not database.schema_findings(connection, name)
+    }:
+        findings.add("ok", f"A run would create schema {schema}.")
     for name, rights in needs.items():
-        if database.has_schema(connection, name):
+        if name not in missing:
             is_new = not (database.is_table(connection, name) or database.is_view(connection, name))
             need_rights(findings, connection, str(name), ["CREATE"] * is_new + rights)
     if run.letters is not None and database.is_table(connection, run.letters.name):
@@ -77,7 +82,7 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
         with findings.trying():
             read(partial(_check_definition, findings, writer))
             RowTrial(findings, run.connections, writer, window, most, may_have_window).run(frame)
-    run.tables.refuse_empty(Staged(window.id, frames), window)
+    read(partial(run.tables.refuse_empty, staged=Staged(window.id, frames), window=window))
 
 
 def _check_definition(findings: Findings, writer: Writer, connection: Connection) -> None:

@@ -38,6 +38,7 @@ from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.rows import large_bytes
+from jdbc_sink.starting_over import proposal
 from jdbc_sink.tables import Ready, Tables
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs
 from jdbc_sink.transaction import Committer
@@ -48,7 +49,15 @@ from windowlog.access.sql.jdbc_properties import with_properties
 from windowlog.access.sql.rights import need_file
 from windowlog.access.sql.server_urls import SERVER_ZONE, url_time_zone
 from windowlog.arguments import known_arguments
-from windowlog.contracts import MirrorsChanges, RedoesRuns, ReplacesWindows, Sink, StagesBatches
+from windowlog.contracts import (
+    KnowsColumns,
+    MirrorsChanges,
+    RedoesRuns,
+    ReplacesWindows,
+    Sink,
+    StagesBatches,
+    StartsOver,
+)
 from windowlog.errors import (
     BadArgument,
     KitError,
@@ -60,14 +69,14 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
-from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetState
+from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection, Engine
 
     from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Output, Schema, SinkContext
+    from windowlog.contracts import Output, RollUp, Schema, SinkContext
     from windowlog.window import Window
 
 
@@ -97,7 +106,9 @@ _NOT_PICKLED = (
 
 
 @known_arguments
-class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches):
+class JdbcSink(
+    Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches, KnowsColumns, StartsOver
+):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
     In a pipeline with one sink, each window takes effect exactly once, whatever the input and the
@@ -110,7 +121,7 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
         password: A server's password, or a function that returns it for each new connection.
         user: A server's user, if the URL names none.
         properties: The connection's properties, as for `df.write.jdbc`.
-        table: The target, as `name` or `schema.name`. It is created if it does not exist.
+        table: The target, as `name` or `schema.name`. A missing table or schema is created.
         mode: How rows change the table: `append()` (the default), `overwrite`, `upsert`,
             `accumulate`, `apply_changes`, `history`, `replace_window`, `sql` or `call`. The first
             six may also be given by name, with their options as arguments of the sink.
@@ -125,12 +136,14 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
         insert_only: For "upsert", the columns that are never updated.
         on_conflict: For "append", "ignore" leaves out the rows that violate a unique key.
         by: For "overwrite", the columns whose groups are replaced.
-        allow_empty: For "overwrite", whether a frame without rows is accepted.
+        allow_empty: For "overwrite", whether a frame without rows may empty a table. With
+            `tables`, it holds for all of them.
         tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
             returns a dict with a frame for each. All are written in one transaction. Only "append"
             and "overwrite" can be given by name here.
-        evolve: What to do with columns that the table lacks: "fail" (default) or "add_columns".
-            "widen" adds them too, and gives narrower columns the frame's types.
+        evolve: What to do with columns that the table lacks: "fail" or "add_columns". "widen" adds
+            them too, and gives narrower columns the frame's types. Default: "fail", but "widen" in
+            a pipeline without a transform, for a table that such a pipeline has created.
         load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
             staging table of PostgreSQL or MySQL, or else to `spool`. "auto" (default) chooses by
             the window's size. See docs/sql_loads.md.
@@ -188,7 +201,7 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
         max: Columns = (),  # noqa: A002
         last: Columns = (),
         tables: Mapping[str, str | WriteMode] | None = None,
-        evolve: str = "fail",
+        evolve: str | None = None,
         load: str = "auto",
         spool: str | PathLike[str] | HdfsPlace | None = None,
         ledger_table: str = "window_ledger",
@@ -303,7 +316,7 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
         wait_s = self._arguments["lock_wait_s"]
         queues = context.batch_run is not None and wait_s == LOCK_WAIT_S
         self._connections.lock_wait_s = BATCH_LOCK_WAIT_S if queues else wait_s
-        self._tables.reset(context.sink, is_batch=context.batch_run is not None)
+        self._tables.reset(context)
         self._database.old_session = False
         self._open_loads(context, self._ledger_name)
         self._ledger = Ledger(
@@ -373,6 +386,23 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
         with self._turn():
             self._usable().adopt(before, after)
 
+    def target_columns(self, table: str | None) -> TargetColumns:
+        """Return the types of a table's columns, and whether it follows those of the rows."""
+        self._opened()
+        target = self._tables.target_of(table)
+        if self._connections.missing:
+            return target.described(None)
+        return self._connections.run(target.described, reads=True)
+
+    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+        """Drop the tables that a JdbcSink has created and that nothing needs, and empty the others.
+
+        The modes `sql` and `call` may write anywhere, so their rows cannot be cleared.
+        """
+        if self._tables.runs_custom_code and not keeps_rows:
+            return None
+        return proposal(self._usable(), keeps_rows=keeps_rows)
+
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
         committer = self._usable()
@@ -395,6 +425,8 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
 
         with self._turn():
             self._tables.ready, held, wanted = self._connections.create(create)
+        for writer in self._tables.ready.writers.values():
+            writer.target.report_changes()
         if self._ledger.name != self._ledger_name:
             self._open_loads(context, self._ledger.name)  # Staging tables go beside the ledger.
         self._compare_with_spark(context)
@@ -487,24 +519,32 @@ class JdbcSink(Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches)
             self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
 
     def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
-        """Append a large window to a server batch by batch, in the transaction of `hold`."""
-        is_large = sum(plan.bytes or 0 for plan in window.plans.values()) >= BATCHES_FROM_BYTES
+        """Write a large window to a server batch by batch, in the transaction of `hold`."""
+        plans, replaces = window.plans.values(), self._tables.replaces_early
+        is_large = sum(plan.bytes or 0 for plan in plans) >= BATCHES_FROM_BYTES
+        # A full load does not know its size.
+        is_large |= any(
+            plan.parts and plan.bytes is None and plan.records is None for plan in plans
+        )
         # Dead letters are found by trials among all rows.
         if not is_large or self._letters is not None:
             return False
-        with self._staging(window) as early:
+        with self._staging(window, may_replace=replaces) as early:
             self._tables.ignored = 0
-            if (count := early.add_all(self._database, batches)) is not None:
+            count = early.add_all(self._database, batches)
+            # Whether an overwrite may empty its table is decided in the ordinary way.
+            if count is not None and (count or not replaces):
                 self._staged = Staged(window.id, {}, appended=count)
         return self._staged is not None
 
     @contextmanager
-    def _staging(self, window: Window) -> Iterator[EarlyAppend]:
+    def _staging(self, window: Window, *, may_replace: bool = False) -> Iterator[EarlyAppend]:
         context = self._usable().context
         self._unstage()
         # No transaction may stay open while Spark works for another sink. A second attempt takes
         # no locks before `hold` either, since they may have failed the first.
-        wanted = context.is_sole and self._tables.appends_early and self._attempted != window.id
+        is_possible = may_replace or self._tables.appends_early
+        wanted = context.is_sole and is_possible and self._attempted != window.id
         self._attempted = window.id
         self._early = early = EarlyAppend(self._connections, self._tables, window, wanted=wanted)
         try:

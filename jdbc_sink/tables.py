@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -12,24 +13,26 @@ import sqlalchemy as sql
 
 from jdbc_sink.changes import DERIVED, Transact, check_side_effects
 from jdbc_sink.connections import one_line
-from jdbc_sink.databases.base import TableName, fold
+from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.loads.choice import Loads, Request
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
 from jdbc_sink.rows import as_table
 from jdbc_sink.values import VALUE_BYTES, is_delete
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
-from jdbc_sink.writing.conversions import rounded_values
+from jdbc_sink.writing.conversions import converted_schema, rounded_values
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, sift_values
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
+from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.row_numbers import filtered
 from windowlog.spark.batches import collected
 from windowlog.wiring import ROWS_COUNTED_MAX, SinkIdentity
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -40,7 +43,7 @@ if TYPE_CHECKING:
     from jdbc_sink.policy import ValuePolicy
     from jdbc_sink.rows import Rows
     from jdbc_sink.writing.rejects import DeadLetters
-    from windowlog.contracts import Output, Schema
+    from windowlog.contracts import Output, Schema, SinkContext
     from windowlog.window import Window
 
 
@@ -89,11 +92,15 @@ ONLY = ""
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """The result of `prepare`: each table's Arrow schema, writer and definition at that time."""
+    """The result of `prepare`: each table's Arrow schema, writer and definition at that time.
+
+    If several tables are overwritten, `order` has each after those that it refers to.
+    """
 
     schemas: Mapping[str, pyarrow.Schema]
     writers: dict[str, Writer]
     definitions: dict[str, str]
+    order: Sequence[str] = ()
 
     @property
     def uses_zone(self) -> bool:
@@ -116,7 +123,7 @@ class Tables:
         modes: Mapping[str, tuple[TableName, Mode]],
         database: Database,
         *,
-        evolve: str,
+        evolve: str | None,
         rows_per_statement: int,
         policy: ValuePolicy,
     ) -> None:
@@ -126,20 +133,21 @@ class Tables:
         self._policy = policy
         self._rows_per_statement = rows_per_statement
         self._targets: dict[str, TargetTable] = {}
-        self.reset("")
+        self.reset(None)
 
     def use_policy(self, zone: str, *, own_types: bool) -> None:
         """Complete the `ValuePolicy` with what the ledger says. Call it before `prepare`."""
         self._policy = policy = replace(self._policy, zone=zone, own_types=own_types)
         self._targets = {key: replace(each, policy=policy) for key, each in self._targets.items()}
 
-    def reset(self, sink: str, *, is_batch: bool = False) -> None:
+    def reset(self, context: SinkContext | None) -> None:
         """Begin a new run, in which all tables are checked again."""
+        sink, is_copy = (context.sink, context.is_copy) if context else ("", False)
         self._targets = {
-            key: TargetTable(name, mode, sink, self._database, self._evolve, self._policy)
+            key: TargetTable(name, mode, sink, self._database, self._evolve, self._policy, is_copy)
             for key, (name, mode) in self._modes.items()
         }
-        self._is_batch = is_batch
+        self._is_batch = context is not None and context.batch_run is not None
         self._rounded: dict[str, set[str]] = {key: set() for key in self._modes}
         self._derived = {
             key: DERIVED[target.mode.name](target)
@@ -176,9 +184,21 @@ class Tables:
     @property
     def appends_early(self) -> bool:
         """Whether the sink only appends to one table of a server, by its bulk load."""
-        writers = self.ready.writers.values()
-        direct = [each.direct and each.target.mode.name == "append" for each in writers]
-        return direct == [True] and self._database.task_loader() is not None
+        return [each.target.mode.name for each in self._early_writers()] == ["append"]
+
+    @property
+    def replaces_early(self) -> bool:
+        """The same for an overwrite of one whole table, if it has no rounding to warn of."""
+        return any(
+            each.target.mode.replaces_all
+            and not any(conversion.careful for conversion in each.conversions.values())
+            for each in self._early_writers()
+        )
+
+    def _early_writers(self) -> list[Writer]:
+        writers = list(self.ready.writers.values())
+        is_possible = len(writers) == 1 and self._database.task_loader() is not None
+        return [each for each in writers if is_possible and (each.direct or each.parses)]
 
     def identity(self) -> SinkIdentity:
         """Return the tables and their modes. These strings are stored, so never reword them."""
@@ -219,7 +239,10 @@ class Tables:
     def is_prepared(self, schema: Schema) -> bool:
         """Return whether the tables were already prepared for this schema."""
         # The source's key may change while its columns stay the same.
-        return self.ready.schemas == self.schemas(schema) and all(
+        known, given = self.ready.schemas, self.schemas(schema)
+        if known != given or any(_declared(known[key]) != _declared(given[key]) for key in known):
+            return False
+        return all(
             each.upsert(_by_frame(schema)[key])[0] == self.ready.writers[key].target.mode
             for key, each in self._derived.items()
         )
@@ -236,7 +259,9 @@ class Tables:
         self._check_dependents(connection)
         for key in self.mirrors:
             check_side_effects(connection, self._targets[key])
-        ready = Ready(self.schemas(schema), {}, {})
+        replaced = sum(isinstance(mode, Overwrite) for _, mode in self._modes.values())
+        order = list(self.parents_first(connection)) if replaced > 1 else ()
+        ready = Ready(self.schemas(schema), {}, {}, order)
         refused: list[TargetUnsuitable] = []
         for key, columns in ready.schemas.items():
             try:
@@ -252,15 +277,38 @@ class Tables:
                 sink=values[0]["sink"],
                 findings="; ".join(f"{each['table']}: {each['findings']}" for each in values),
                 remedy=" ".join(dict.fromkeys(str(each["remedy"]) for each in values)),
-            )
+            ).fixed_by(*(fix for fix in refused[0].fixes if all(fix in e.fixes for e in refused)))
         self._seen = connection
         for key in ready.schemas:
             if (target := self._targets[key]).planned is None:
                 ready.definitions[key] = self._database.definition(connection, target.name)
         return ready
 
+    def parents_first(self, connection: Connection) -> dict[str, TargetTable]:
+        """Return the tables, each after those that its foreign keys refer to, apart from cycles."""
+        database, rest, found = self._database, dict(self._targets), {}
+        if len(rest) == 1:
+            return rest
+        keys = {database.place_of(connection, each.name): key for key, each in rest.items()}
+        parents: dict[str | None, set[str]] = defaultdict(set)
+        for key, target in rest.items():
+            for child in database.referrers(connection, target.name):
+                parents[keys.get(database.place_of(connection, child))].add(key)
+        while rest:
+            free = (key for key in rest if (parents[key] - {key}).isdisjoint(rest))
+            key = next(free, next(iter(rest)))
+            found[key] = rest.pop(key)
+        return found
+
+    def clear(self, connection: Connection, window: Window) -> None:
+        """Delete the old rows before the first `append`, if the sink `replaces_early`."""
+        (writer,) = self.ready.writers.values()
+        if writer.target.mode.replaces_all:
+            self._database.lock_for_overwrite(connection, writer.target.name)
+            writer.clearing(connection, window).delete_all()
+
     def append(self, connection: Connection, rows: Rows, window: Window, *, checks: bool) -> None:
-        """Convert and write some of a window's rows. Only for a sink that `appends_early`."""
+        """Convert and write some of a window's rows. Only for a sink that writes early."""
         (writer,) = self.ready.writers.values()
         rows = writer.converted(rows)
         if checks:
@@ -327,19 +375,27 @@ class Tables:
     def _writer(
         self, connection: Connection, target: TargetTable, columns: pyarrow.Schema
     ) -> Writer:
+        target = target.resolved(connection, columns)
         kinds, conversions = target.prepare(connection, columns)
         never_null = target.never_null(connection)
         checks = target.value_checks(kinds)
         checked = [target.stored[fold(column)] for column in checks]
-        direct = (
+        appends = (
             type(target.mode) in (Mode, Overwrite)
             and target.mode.on_conflict == "fail"
             and target.planned is None
-            and self._database.can_append(connection, target.name, kinds)
-            and not target.casts(connection, kinds)
+            and not target.retyped
         )
+        database, sent = self._database, converted_schema(columns, conversions)
+        casts = bool(target.casts(connection, kinds))
+        direct = appends and not casts and database.can_append(connection, target.name, kinds)
+        parses = appends and casts and database.can_parse(connection, target.name, sent)
         size = self._rows_per_statement
-        return Writer(target, kinds, size, never_null, conversions, checks, checked, direct)
+        return Writer(target, kinds, size, never_null, conversions, checks, checked, direct, parses)
+
+    def target_of(self, table: str | None) -> TargetTable:
+        """Return one of `names`, or for None the only table."""
+        return self._targets[ONLY if table is None else table]
 
     def mode_of(self, table: str | None) -> tuple[TableName, Mode]:
         """Return one of `names`, or for None the only table, with its mode."""
@@ -430,19 +486,25 @@ class Tables:
                     table=str(mine[place]), sink=sink, findings=findings, remedy=""
                 )
 
-    def refuse_empty(self, staged: Staged, window: Window) -> None:
-        """Raise OverwriteRefused for an empty frame that the user has not allowed."""
+    def refuse_empty(self, connection: Connection, staged: Staged, window: Window) -> None:
+        """Raise OverwriteRefused for an empty frame, unless it is allowed or the table is empty."""
         for key, rows in staged.rows.items():
             target = self._targets[key]
             mode = target.mode
             # In a pipeline or stream, a window without rows is ordinary, and replaces no groups.
             harmless = (mode.by and not self._is_batch) or _had_no_input(window)
-            if isinstance(mode, Overwrite) and not (rows.num_rows or mode.allow_empty or harmless):
-                reason = "all rows were rejected" if staged.rejects else "the frame has no rows"
+            if not isinstance(mode, Overwrite) or rows.num_rows or mode.allow_empty or harmless:
+                continue
+            rejects = [each for each in staged.rejects if each.table == str(target.name)]
+            if rejects or _may_have_rows(connection, target):
+                reason = "all rows were rejected" if rejects else "the frame has no rows"
                 effect = "write nothing" if mode.by else "empty the table"
                 remedy = f"Check the source. To {effect} in this case, pass allow_empty=True."
                 table = str(target.name)
-                raise OverwriteRefused(sink=target.sink, table=table, reason=reason, remedy=remedy)
+                error = OverwriteRefused(
+                    sink=target.sink, table=table, reason=reason, remedy=remedy
+                )
+                raise error.fixed_by(Fix(effect, target={"allow_empty": True}))
 
     def write(
         self,
@@ -456,13 +518,23 @@ class Tables:
         `own` has what the ledger knows of the rows that it wrote for this window, or is None if it
         has not written the window.
         """
-        writers = {key: self.ready.writers[key] for key in staged}
+        order = [key for key in self.ready.order or staged if key in staged]
+        writers = {key: self.ready.writers[key] for key in order}
         derived = {key: each for key, each in self._derived.items() if key in staged}
         for key in sorted(derived):
             derived[key].lock(connection, writers[key].target)
+        emptied = {
+            key: writer.target.name
+            for key, writer in writers.items()
+            if _empties(writer.target.mode, staged[key], window)
+        }
+        for statement in self._database.emptying_statements(connection, [*emptied.values()]):
+            execute(connection, statement)
         # Tables come before those that refer to them, so they are emptied in reverse.
         for key, writer in reversed(writers.items()):
             target, clearing = writer.target, writer.clearing(connection, window)
+            if isinstance(rows := staged[key], pyarrow.Table):
+                target.keep_digits(connection, rows)
             if isinstance(target.mode, ReplaceWindow):
                 earlier = None if own is None else own.get(str(target.name), TRUSTED)
                 if earlier is not None:
@@ -473,10 +545,10 @@ class Tables:
             elif key in derived and derived[key].empties:
                 clearing.delete_all()
         self.ignored = sum(
-            derived[key].write(connection, writers[key], rows, window)
+            derived[key].write(connection, writer, staged[key], window)
             if key in derived
-            else writers[key].write(connection, rows, window)
-            for key, rows in staged.items()
+            else writer.write(connection, staged[key], window)
+            for key, writer in writers.items()
         )
 
     def _overwrite(self, clearing: Clearing, rows: Rows, window: Window) -> None:
@@ -485,7 +557,8 @@ class Tables:
         try:
             if target.mode.by:
                 clearing.delete_groups(rows, target.mode.by)
-            elif rows.num_rows or not _had_no_input(window):
+            elif _empties(target.mode, rows, window):
+                target.retype(clearing.connection)
                 clearing.delete_all()
         except sql.exc.IntegrityError as error:
             # The new rows are not at fault, so they must not become dead letters.
@@ -518,6 +591,25 @@ def _deletes_first(rows: pyarrow.Table, flag: str) -> pyarrow.Table:
 
 def _by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
     return {ONLY: schema} if isinstance(schema, pyarrow.Schema) else dict(schema)
+
+
+def _declared(schema: pyarrow.Schema) -> list[object]:
+    return [declared_type(field) for field in schema]
+
+
+def _may_have_rows(connection: Connection, target: TargetTable) -> bool:
+    try:
+        return target.exists(connection) and target.has_rows(connection)
+    except sql.exc.DBAPIError as error:
+        if error.connection_invalidated:
+            raise
+        return True  # An overwrite needs no right to read.
+
+
+def _empties(mode: Mode, rows: Rows, window: Window) -> bool:
+    """Return whether the window deletes all of the table's rows."""
+    is_allowed = mode.allow_empty and not _had_no_input(window)
+    return mode.replaces_all and bool(rows.num_rows or is_allowed)
 
 
 def _had_no_input(window: Window) -> bool:

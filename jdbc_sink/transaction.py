@@ -27,14 +27,15 @@ from jdbc_sink.modes import Overwrite, ReplaceWindow
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.tables import Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
-from jdbc_sink.writing.writer import change_of_mode
+from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import CommitUnknown, Fenced, KitError, KitWarning, NotHeld, warn
 from windowlog.wiring import RowCounts
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from sqlalchemy import Connection, Transaction
 
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
     from windowlog.wiring import Held
 
 logger = logging.getLogger(__name__)
+
+_DUPLICATE = re.compile("(?i)unique|duplicate (key|entry)")
 
 
 @dataclass
@@ -64,6 +67,8 @@ class Committer:
     redo: bool = field(default=False, init=False)
     # What became of the rows of the last committed window.
     counts: RowCounts | None = field(default=None, init=False)
+    # Whether the tables were cleared, and `adopt` has not followed yet.
+    has_cleared: bool = field(default=False, init=False)
     # The newest window at which this run has seen the ledger.
     _seen: int = field(default=-1, init=False)
 
@@ -79,6 +84,7 @@ class Committer:
         """Create the ledger table if needed, and insert or move the sink's row."""
         evidence = f"the ledger of sink {self.context.sink} is not at {before}"
         tried = False
+        forgets = self._begins_anew(before, after)
 
         def move(connection: Connection) -> None:
             nonlocal tried
@@ -89,9 +95,11 @@ class Committer:
             if before is None:
                 moved = self.ledger.insert(connection, after)
             else:
-                goes_back = after.window_id < before.window_id
+                goes_back = forgets or after.window_id < before.window_id
                 is_gone = goes_back and not any(self.tables.existing(connection).values())
-                moved = self.ledger.move(connection, before, after, rows_are_gone=is_gone)
+                moved = self.ledger.move(
+                    connection, before, after, rows_are_gone=is_gone, forgets=forgets
+                )
             if moved != 1:
                 raise self.fenced(evidence)
 
@@ -100,6 +108,15 @@ class Committer:
             self.connections.run(move)
         except sql.exc.IntegrityError as error:
             raise self.fenced(evidence) from error
+        self.has_cleared = False
+
+    def _begins_anew(self, before: Held | None, after: Held) -> bool:
+        """Return whether a new log takes over tables that have no rows."""
+        if before is None or (before.log_id == after.log_id and not self.has_cleared):
+            return False
+        with suppress(DatabaseUnusable):  # An append needs no right to read.
+            return self.connections.run(self.tables.count_rows, reads=True) == 0
+        return False
 
     def _create_ledger(self) -> None:
         try:
@@ -206,7 +223,7 @@ class Committer:
             raise RuntimeError("the transaction that had its rows was rolled back")
         self.tables.recheck(connection)
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
-        self.tables.refuse_empty(staged, window)
+        self.tables.refuse_empty(connection, staged, window)
         self._check_order(connection, window)
         if not has_rows:
             self._write_rows(connection, window, staged.rows)
@@ -396,13 +413,33 @@ class Committer:
             choices.append((f"Correct or filter the rows {words().in_transform}", ""))
             if self.letters is None:
                 choices.append(('Or set rejected rows aside with dead_letters="rejected"', ""))
-            if re.search("(?i)unique|duplicate (key|entry)", reason):
+            if _DUPLICATE.search(reason):
                 advice = f"Or keep the newest row of each key with {words().upsert}"
                 choices.append(change_of_mode(advice, sink, window))
                 if all(mode.name == "append" for _, mode in self.tables.modes):
                     choices.append((f"Or leave them out with {words().ignore_conflicts}", ""))
         values = {"sink": sink, "window_id": window.id, "reason": one_line(reason)}
-        return NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
+        refusal = NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
+        return refusal.fixed_by(*self._fixes(reason) if refusal.refuses_rows else ())
+
+    def _fixes(self, reason: str) -> Iterator[Fix]:
+        """Yield the arguments with which the rows that the database has refused do not stop."""
+        if self.tables.mirrors or self.tables.runs_custom_code:
+            return
+        writers = list(self.tables.ready.writers.values())
+        if _DUPLICATE.search(reason) and not self.tables.names:
+            [writer] = writers
+            if writer.target.mode.name == "append":
+                keys = []
+                with suppress(KitError):
+                    find = partial(writer.target.keys_among, columns=writer.kinds)
+                    keys = self.connections.run(find, reads=True)
+                if len(keys) == 1:
+                    upsert = {"mode": "upsert", "key": keys[0]}
+                    yield Fix("replace the stored row of each key", target=upsert)
+                yield Fix("leave out the rows of known keys", target={"on_conflict": "ignore"})
+        if self.letters is None:
+            yield SET_ASIDE
 
 
 def _row_count(staged: Staged) -> int:

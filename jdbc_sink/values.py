@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Sequence
+from decimal import Decimal
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -76,9 +78,9 @@ def per_second(kind: pyarrow.DataType) -> int:
 # ----------------------------------------------------------------------------
 # Conversion to Python values and JSON
 #
-# In JSON, dates, timestamps and decimals are strings, bytes are hexadecimal as in SQLite's hex(),
-# and durations are microseconds. Structs and maps with string keys are objects. Other maps are
-# arrays of [key, value]. Order is preserved.
+# In JSON, dates and timestamps are strings, bytes are hexadecimal as in SQLite's hex(), and
+# durations are microseconds. Structs and maps with string keys are objects. Other maps are arrays
+# of [key, value]. Order is preserved.
 
 
 def sqlite_values(column: pyarrow.Array) -> list[Any]:
@@ -87,10 +89,7 @@ def sqlite_values(column: pyarrow.Array) -> list[Any]:
     if arrow.is_dictionary(kind):
         return sqlite_values(column.dictionary_decode())
     if arrow.is_nested(kind):
-        return [
-            None if value is None else to_json(value)
-            for value in json_values(column, sqlite_values)
-        ]
+        return json_texts(column)
     if arrow.is_timestamp(kind):
         return _timestamps(column)
     if arrow.is_date(kind):
@@ -111,9 +110,42 @@ def _timestamps(column: pyarrow.Array) -> list[Any]:
     return list(texts.to_pylist())
 
 
+def json_texts(column: pyarrow.Array, *, doubles_only: bool = False) -> list[str | None]:
+    """Return each value as JSON. With `doubles_only`, a longer decimal is a string."""
+    values = json_values(column, partial(json_scalars, doubles_only=doubles_only))
+    return [None if value is None else to_json(value) for value in values]
+
+
+def json_scalars(column: pyarrow.Array, *, doubles_only: bool = False) -> list[Any]:
+    """Convert values that are not nested for `to_json`. Decimals lose their trailing zeros."""
+    values = sqlite_values(column)
+    if not arrow.is_decimal(column.type):
+        return values
+    return [text and _json_number(text, doubles_only=doubles_only) for text in values]
+
+
+def _json_number(text: str, *, doubles_only: bool) -> object:
+    text = text.rstrip("0").rstrip(".") if "." in text else text
+    if "." not in text and abs(int(text)) < 2**63:
+        return int(text)
+    if "." in text and Decimal(repr(float(text))) == Decimal(text):
+        return float(text)
+    return text if doubles_only else Decimal(text)
+
+
 def to_json(value: Any) -> str:
     """Return compact JSON. Raise ValueError for NaN and infinities."""
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+    if isinstance(value, Decimal):
+        return format(value, "f")
+    try:
+        return json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+    except TypeError:
+        # Python's encoder cannot write a Decimal as a number.
+        if isinstance(value, dict):
+            return "{" + ",".join(f"{to_json(k)}:{to_json(v)}" for k, v in value.items()) + "}"
+        if isinstance(value, list | tuple):
+            return f"[{','.join(map(to_json, value))}]"
+        raise
 
 
 def json_values(column: pyarrow.Array, leaf: Callable[[pyarrow.Array], list[Any]]) -> list[Any]:

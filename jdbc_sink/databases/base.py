@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import string
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
@@ -21,6 +22,7 @@ from jdbc_sink.rows import batches_of
 from jdbc_sink.values import broken_text, leaves
 from windowlog.access.sql.servers import Password, server_engine
 from windowlog.access.urls import redacted
+from windowlog.errors import tell
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -28,6 +30,9 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult, Engine
     from sqlalchemy.types import TypeEngine
 
+    from windowlog.rows.declared import Declared
+
+logger = logging.getLogger(__name__)
 
 # The name under which SQL statements read a window's rows. It is private to the connection.
 RELATION = "windowed_rows_of_this_window"
@@ -36,6 +41,7 @@ ValueCheck = Callable[[pyarrow.ChunkedArray], tuple[str, str] | None]
 # Only so many rows of a large result are in memory at once.
 ROWS_PER_PIECE = 20_000
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+_QUOTED = re.compile(r'".+"|`.+`|\[.+\]')
 _TRANSACTION_CONTROL = re.compile(r"(?i)(^|;)\s*(abort|begin|commit|end|start|rollback(?!\s+to))\b")
 
 
@@ -147,6 +153,22 @@ class RowSecurity(Enum):
     CLOSED = "none"
 
 
+class Origin(Enum):
+    """Who has created a table. The values are its comment, so never reword them.
+
+    Unlike a note in the ledger, a comment goes when a user replaces the table with another.
+    """
+
+    OTHER = ""
+    SINK = "Created by JdbcSink"
+    COPY = "Created by JdbcSink for a copy"
+
+    @classmethod
+    def of(cls, comment: object) -> Origin:
+        """Return the origin that a table's comment names."""
+        return next((each for each in cls if each.value == comment), cls.OTHER)
+
+
 class Database:
     """Everything that differs between databases. Override what does not hold for yours.
 
@@ -174,6 +196,9 @@ class Database:
         ignores_conflicts: ON CONFLICT DO NOTHING works. Otherwise queries find the conflicts.
         checks_merge_key: A merge fails if its key is not unique, also behind a view.
         can_widen: `widening_statements` works.
+        notes_origin: `create_statements` stores the table's origin, and `origin` reads it.
+        creates_schemas: CREATE SCHEMA works.
+        nests_as_json: Structs are stored as JSON, and `own_type` keeps the JSON of a text too.
         row_number_sql: Numbers the rows of a query in the order in which it reads them.
     """
 
@@ -200,6 +225,9 @@ class Database:
     ignores_conflicts = True
     checks_merge_key = True
     can_widen = True
+    notes_origin = False
+    creates_schemas = False
+    nests_as_json = False
     row_number_sql = "row_number() OVER ()"
 
     # Connections
@@ -282,6 +310,13 @@ class Database:
     def lock_for_overwrite(self, connection: Connection, table: TableName) -> None:
         """Wait for other jobs that overwrite this table, if a DELETE would miss their new rows."""
 
+    @contextmanager
+    def sole_use(self, connection: Connection, table: TableName) -> Iterator[None]:
+        """Keep others from writing the table. In a file, the transaction does that."""
+        if not self.in_file:
+            execute(connection, f"LOCK TABLE {table.quoted(connection)} IN ACCESS EXCLUSIVE MODE")
+        yield
+
     def check_deferred(self, connection: Connection) -> None:
         """Raise the errors of constraints that would otherwise be checked only by COMMIT."""
 
@@ -340,6 +375,13 @@ class Database:
         """
         return None
 
+    def place_of(self, connection: Connection, table: TableName) -> TableName:
+        """Return one lower-case name for all spellings of a table. It is only for comparing."""
+        schema = (
+            table.schema or self.schema_of(connection, table) or self.default_schema(connection)
+        )
+        return TableName(fold(table.name), fold(schema))
+
     def schemas_with(self, connection: Connection, name: str) -> list[str]:
         """Return the schemas that have a table or view of this name which the user may read."""
         return []
@@ -357,6 +399,36 @@ class Database:
         if table.schema is None:
             return True
         return self.is_among(table.schema, sql.inspect(connection).get_schema_names())
+
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Return why the table's schema cannot be created, if it is missing."""
+        if self.has_schema(connection, table):
+            return []
+        if not self.creates_schemas or _QUOTED.fullmatch(table.schema or ""):
+            return [f"there is no schema {table.schema}: create it first"]
+        return []
+
+    def create_schema(self, connection: Connection, table: TableName) -> None:
+        """Create the table's schema if it is missing. Call `schema_findings` first."""
+        if table.schema is not None and not self.has_schema(connection, table):
+            execute(connection, f"CREATE SCHEMA IF NOT EXISTS {quote(connection, table.schema)}")
+            tell(f"Creating schema {table.schema}.", logger)
+
+    def origin(self, connection: Connection, table: TableName) -> Origin:
+        """Return who has created an existing table."""
+        return Origin.OTHER
+
+    def table_statements(self, connection: Connection, table: TableName) -> list[str]:
+        """Return CREATE TABLE and all else that makes the table again, if a file knows that."""
+        return []
+
+    def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Return the tables that have a foreign key to this one, with their `schema_of`."""
+        return []
+
+    def has_views(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a view or the like may need this table."""
+        return True
 
     def is_table(self, connection: Connection, table: TableName) -> bool:
         """Return whether a table of this name exists."""
@@ -451,7 +523,7 @@ class Database:
     def name_findings(self, connection: Connection, table: TableName) -> list[str]:
         """Return why a new table cannot have this name, if CREATE TABLE would not say so."""
         # Spark's dbtable is SQL, so a name that was copied from there may have quotes.
-        if not self.in_file and re.fullmatch(r'".+"|`.+`|\[.+\]', table.name):
+        if not self.in_file and _QUOTED.fullmatch(table.name):
             return [
                 f"its quotes would become part of the name: write {table.name[1:-1]} without them"
             ]
@@ -483,6 +555,18 @@ class Database:
             if field.type not in names
         ]
         return {field.name: names[field.type] for field in schema if field.type in names}, findings
+
+    def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
+        """Return the type for values of type `kind` in a table that has an `Origin`.
+
+        The column must take them without a conversion, through `cast_sql`. `declared` is their type
+        in the source, and `present` that of a column which is being widened.
+        """
+        return kind
+
+    def exact_type(self, column: Column, values: pyarrow.ChunkedArray | None) -> str:
+        """Return the type that a column of `own_type` needs to keep these values, or any sums."""
+        return column.type
 
     def fits(self, source: str, target: str) -> bool:
         """Return whether a column of type `target` stores every value of `source` unchanged."""
@@ -521,6 +605,17 @@ class Database:
         return "BIGINT" if summand in ("SMALLINT", "INTEGER", "BIGINT") else None
 
     # SQL. It is run by `execute`, so % and : need no escaping.
+
+    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+        """Return the statements that create the quoted table."""
+        create = f"CREATE TABLE {table} {definition}"
+        if origin is Origin.OTHER:
+            return [create]
+        return [create, f"COMMENT ON TABLE {table} IS '{origin.value}'"]
+
+    def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
+        """Empty those of these tables, parents first, that DELETE cannot in one transaction."""
+        return []
 
     def merge_statements(self, merge: Merge) -> list[str]:
         """Return the statements that update the rows of known keys and insert the others."""
@@ -565,15 +660,17 @@ class Database:
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Return the statements that give a column a wider type, and keep all else about it."""
-        name = quote(connection, column.name)
-        # The direct cast of a wide decimal can miss the nearest double.
-        value = (
-            f"CAST({name} AS TEXT)"
-            if re.match(r"(DECIMAL|NUMERIC)[^\[]*$|TEXT$", column.type)
-            else name
-        )
-        change = f"ALTER COLUMN {name} TYPE {kind} USING CAST({value} AS {kind})"
+        value = widened_sql(connection, column, kind)
+        change = f"ALTER COLUMN {quote(connection, column.name)} TYPE {kind} USING {value}"
         return [f"ALTER TABLE {table.quoted(connection)} {change}"]
+
+    def replacing_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Return the statements that give a column any type, in a table that loses all rows."""
+        target = table.quoted(connection)
+        change = f"ALTER COLUMN {quote(connection, column.name)} TYPE {kind} USING NULL"
+        return [f"DELETE FROM {target}", f"ALTER TABLE {target} {change}"]
 
     def first_row_sql(self, query: str) -> str:
         """Limit a query of which only the first row is read. It may also be left as it is."""
@@ -608,8 +705,8 @@ class Database:
 
     # Reading rows
 
-    def read_sql(self, column: str, kind: pyarrow.DataType) -> str:
-        """Return SQL for a quoted column whose result Arrow can cast to this type unchanged."""
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
+        """Return SQL for a quoted column of type `stored` that Arrow casts to `kind` unchanged."""
         return column
 
     def latest_sql(self, query: str) -> str:
@@ -672,6 +769,14 @@ class Database:
             connection.execute(insert, batch.to_pylist())
         return None
 
+    def can_parse(self, connection: Connection, table: TableName, schema: pyarrow.Schema) -> bool:
+        """Return whether `append_parsed` can fill this table, though its columns need casts."""
+        return False
+
+    def append_parsed(self, connection: Connection, rows: pyarrow.Table, table: str) -> int | None:
+        """Like `append`, but the database parses texts. None means that nothing was inserted."""
+        return None
+
     def staging_table_sql(self, table: str, columns: str) -> str:
         """Return the statement that creates a table for tasks to fill. A crash may empty it."""
         return f"CREATE TABLE {table} ({columns})"
@@ -694,6 +799,20 @@ def execute(connection: Connection, statement: str) -> CursorResult[Any]:
 def fold(name: str) -> str:
     """Return a name in lower case as databases compare it: only ASCII letters have a case."""
     return name.translate(_ASCII_LOWER)
+
+
+def widened_sql(connection: Connection, column: Column, kind: str) -> str:
+    """Return SQL for a column's values in a wider type."""
+    name = quote(connection, column.name)
+    # The direct cast of a wide decimal can miss the nearest double.
+    is_printed = re.match(r"(DECIMAL|NUMERIC)[^\[]*$|TEXT$", column.type)
+    return f"CAST(CAST({name} AS TEXT) AS {kind})" if is_printed else f"CAST({name} AS {kind})"
+
+
+def mentions(statement: str, table: TableName) -> bool:
+    """Return whether a view's SQL may name the table."""
+    spellings = {table.name.replace(mark, mark * 2) for mark in '"`'}
+    return any(re.search(rf"(?i)(?<!\w){re.escape(each)}(?!\w)", statement) for each in spellings)
 
 
 def quote(connection: Connection, name: str) -> str:

@@ -23,14 +23,16 @@ from jdbc_sink.databases.base import (
     Column,
     Database,
     Deletion,
+    Origin,
     TableName,
     execute,
     fold,
+    mentions,
     process_name,
     quote,
 )
 from jdbc_sink.databases.guard import Guard
-from jdbc_sink.errors import DecimalsAsText
+from jdbc_sink.databases.rebuilding import rebuilding_statements
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import (
     broken_text,
@@ -44,12 +46,14 @@ from jdbc_sink.values import (
     sqlite_values,
 )
 from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
-from windowlog.errors import BadArgument, warn
+from windowlog.errors import BadArgument
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
+
+    from windowlog.rows.declared import Declared
 
 
 _REMEDIES = (
@@ -69,11 +73,14 @@ _REMEDIES = (
 class Sqlite(Database):
     """A SQLite database. A schema is an attached database.
 
-    Decimals are stored as text, since SQLite would convert them to floats. Dates and timestamps are
-    ISO text, with `+00:00` for an instant. Durations are microseconds. Nested values are JSON.
+    Decimals are sent as text. A column of DECIMAL_NUMBER turns them into numbers, and becomes
+    DECIMAL_TEXT before one would lose a digit. Dates and timestamps are ISO text, with `+00:00` for
+    an instant. Durations are microseconds. Nested values are JSON.
     """
 
     in_file = True
+    notes_origin = True
+    nests_as_json = True
     remedies = _REMEDIES
     temporary_table = f"temp.{RELATION}"
 
@@ -164,10 +171,33 @@ class Sqlite(Database):
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return the DDL of the table and its indexes."""
-        schema = quote(connection, table.schema or self.default_schema(connection))
-        query = f"SELECT name, sql FROM {schema}.sqlite_master WHERE lower(tbl_name) = lower(?)"
-        rows = connection.exec_driver_sql(query, (table.name,)).all()
-        return "; ".join(sorted(f"{name}: {text}" for name, text in rows))
+        return "; ".join(sorted(f"{row.name}: {row.sql}" for row in _parts(connection, table)))
+
+    def origin(self, connection: Connection, table: TableName) -> Origin:
+        """Read the comment that SQLite has kept in the CREATE TABLE statement."""
+        found = (_COMMENT.match(row.sql or "") for row in _parts(connection, table))
+        return Origin.of(next((each[1] for each in found if each), None))
+
+    def table_statements(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the DDL of the table, its indexes and its triggers. It names no attached file."""
+        parts = _parts(connection, table) if fold(table.schema or "main") == "main" else []
+        return [row.sql for row in parts if row.sql]
+
+    def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Look in the table's file, which a foreign key cannot leave."""
+        schema = table.schema or "main"
+        query = (
+            f"SELECT DISTINCT m.name FROM {quote(connection, schema)}.sqlite_master m,"
+            """ pragma_foreign_key_list(m.name, ?) k WHERE lower(k."table") = lower(?)"""
+        )
+        names = connection.exec_driver_sql(query, (schema, table.name)).scalars()
+        return [TableName(name, table.schema) for name in names]
+
+    def has_views(self, connection: Connection, table: TableName) -> bool:
+        """Search the definitions."""
+        schema = quote(connection, table.schema or "main")
+        views = execute(connection, f"SELECT sql FROM {schema}.sqlite_master WHERE type = 'view'")
+        return any(mentions(text, table) for text in views.scalars().all())
 
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns with their declared type names."""
@@ -243,6 +273,23 @@ class Sqlite(Database):
                 kinds[field.name] = _declared(field.type)
         return kinds, findings
 
+    def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
+        """Store decimals as numbers, unless the column has become text."""
+        if _DECIMAL.fullmatch(kind):
+            return kind if present.startswith(AS_TEXT) else kind.replace(AS_TEXT, _AS_NUMBER)
+        if kind != "TEXT" or declared is None or declared.database == "sqlite":
+            return kind
+        if re.fullmatch(r"(numeric|decimal)(\([-0-9,]+\))?", declared.type):
+            return "TEXT" if present == "TEXT" else _AS_NUMBER
+        # A column of type JSON would turn the document 1.10 into a number.
+        return "JSON_TEXT" if declared.type in ("json", "jsonb") else kind
+
+    def exact_type(self, column: Column, values: pyarrow.ChunkedArray | None) -> str:
+        """Choose text for a decimal that SQLite's numbers cannot hold."""
+        if not column.type.startswith(_AS_NUMBER) or (values is not None and _are_short(values)):
+            return column.type
+        return "TEXT" if column.type == _AS_NUMBER else column.type.replace(_AS_NUMBER, AS_TEXT)
+
     def fits(self, source: str, target: str) -> bool:
         """Decide by affinity. The sink's own type names accept only their own kind of value."""
         if source in (target, ""):
@@ -284,33 +331,38 @@ class Sqlite(Database):
     def widening_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
-        """Copy the values to a new last column, since SQLite cannot alter a type.
+        """Make the table again, or else copy the values to a new last column.
 
-        A column with a default or NOT NULL stays as it is, and SQLite refuses to drop one that is
-        indexed.
+        In the second way, a column with a default or NOT NULL stays as it is, and SQLite refuses to
+        drop one that is indexed.
         """
+        target, name = table.quoted(connection), quote(connection, column.name)
+        value = f"{name} || ' 00:00:00.000000'" if column.type == "DATE" else name
+        if kind.startswith(AS_TEXT) or (column.type, kind) == (_AS_NUMBER, "TEXT"):
+            value = _printed_sql(name, kind)
+        if statements := rebuilding_statements(connection, self, table, column, kind, value):
+            return statements
         found = _table_pragma(connection, table, "table_xinfo")
         if any(row.name == column.name and (row.notnull or row.dflt_value) for row in found):
             return []
-        target, name = table.quoted(connection), quote(connection, column.name)
-        value = f"{name} || ' 00:00:00.000000'" if column.type == "DATE" else name
-        if decimal := _DECIMAL.fullmatch(kind):
-            if not _DECIMAL.fullmatch(column.type):
-                text = (
-                    f"Column {column.name} of table {table} is widened to decimals, which SQLite"
-                    f" stores as text. Queries that compare or sort it need CAST({name} AS REAL)."
-                )
-                warn(DecimalsAsText(text))
-            # Decimals are compared as text, so they get all of their places.
-            point, places = f"iif(instr({name}, '.'), '', '.')", int(decimal[2])
-            padded = f"{name} || {point} || '{'0' * places}'"
-            value = f"substr({padded}, 1, instr({padded}, '.') + {places or -1})"
         return [
             f"ALTER TABLE {target} ADD COLUMN {RELATION} {kind}",
             f"UPDATE {target} SET {RELATION} = {value}",
             f"ALTER TABLE {target} DROP COLUMN {name}",
             f"ALTER TABLE {target} RENAME COLUMN {RELATION} TO {name}",
         ]
+
+    def replacing_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Empty the table, which leaves no values to convert."""
+        emptying = f"DELETE FROM {table.quoted(connection)}"
+        return [emptying, *self.widening_statements(connection, table, column, kind)]
+
+    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+        """Put the comment into the statement, whose text SQLite stores."""
+        comment = "" if origin is Origin.OTHER else f"/* {origin.value} */ "
+        return [f"CREATE TABLE {table} {comment}{definition}"]
 
     def delete_sql(self, deletion: Deletion) -> str:
         """Find the keys in a subquery, since DELETE takes no join. EXISTS would scan the table."""
@@ -358,7 +410,11 @@ class Sqlite(Database):
         # Otherwise the column's collation would apply across windows, but not within one.
         return f"{column} COLLATE BINARY" if kind == "TEXT" else column
 
-    # Loading rows
+    # Reading and loading rows
+
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
+        """Print the decimals that are stored as numbers."""
+        return _printed_sql(column, stored) if stored.startswith(_AS_NUMBER) else column
 
     def bad_value(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
         """Find a value that SQLite or JSON would change or cannot represent."""
@@ -395,6 +451,9 @@ class Sqlite(Database):
 COLLATION = "windowed_decimal"
 DECIMAL_PLUS = "windowed_decimal_plus"
 DECIMAL_TOTAL = "windowed_decimal_total"
+DECIMAL_TEXT = "windowed_decimal_text"
+# SQLite's floats keep every number of this many digits.
+_FLOAT_DIGITS = 15
 
 # A sum that needs more than 38 digits fails instead of being rounded.
 _EXACT = Context(prec=38, traps=[InvalidOperation, Rounded])
@@ -414,6 +473,43 @@ def install_functions(driver: Any) -> None:
     driver.create_collation(COLLATION, _compare)
     driver.create_function(DECIMAL_PLUS, 2, _decimal_plus, deterministic=True)
     driver.create_aggregate(DECIMAL_TOTAL, 1, _DecimalTotal)
+    driver.create_function(DECIMAL_TEXT, 2, _decimal_text, deterministic=True)
+
+
+def _printed_sql(column: str, kind: str) -> str:
+    """Decimals are compared as text, so they get all of their places."""
+    decimal = _DECIMAL.fullmatch(kind)
+    return f"{DECIMAL_TEXT}({column}, {max(int(decimal[2]), 0) if decimal else 'NULL'})"
+
+
+def _decimal_text(value: object, places: int | None) -> object:
+    """Print a stored number. What is no number, or has more places, keeps its digits."""
+    try:
+        number = Decimal(f"{value:.{_FLOAT_DIGITS}g}" if isinstance(value, float) else str(value))
+    except InvalidOperation:
+        return value
+    padded = format(number, "f" if places is None else f".{places}f")
+    return padded if number.is_nan() or Decimal(padded) == number else format(number, "f")
+
+
+def _are_short(values: pyarrow.ChunkedArray) -> bool:
+    """Return whether SQLite's numbers keep all digits of these decimals or their texts."""
+    if not (arrow.is_decimal(values.type) or is_text(values.type)):
+        return True
+    for some in batches_of(pyarrow.table([values], [""])):
+        is_long = compute.greater(compute.binary_length(some[0].cast("string")), _FLOAT_DIGITS)
+        if not all(map(_is_short, sqlite_values(some[0].filter(is_long)))):
+            return False
+    return True
+
+
+def _is_short(text: str) -> bool:
+    whole, point, fraction = text.lstrip("-").partition(".")
+    if not point:
+        return len(whole) < len(str(_INTEGER_MAX))
+    digits = (whole + fraction).strip("0")
+    # Below 1e-300, floats have fewer digits.
+    return max(len(whole), len(digits)) <= _FLOAT_DIGITS and len(fraction.rstrip("0")) < 300
 
 
 def _compare(one: str, other: str) -> int:
@@ -576,6 +672,16 @@ def _inode(name: str) -> str:
 
 # What PRAGMA table_xinfo says in `hidden` of generated columns, virtual and stored.
 _GENERATED = (2, 3)
+_COMMENT = re.compile(r'CREATE TABLE "(?:[^"]|"")+" /\* ([\w ]+) \*/')
+
+
+def _parts(connection: Connection, table: TableName) -> list[Any]:
+    """Return the name and DDL of the table, and then of its indexes and triggers."""
+    query = (
+        f"SELECT name, sql FROM {quote(connection, table.schema or 'main')}.sqlite_master"
+        " WHERE lower(tbl_name) = lower(?) ORDER BY type <> 'table', rowid"
+    )
+    return list(connection.exec_driver_sql(query, (table.name,)))
 
 
 def _optional(row: Any) -> bool:
@@ -643,7 +749,9 @@ _TIME_FORMS = {
     "DATETIME": "????-??-?? ??:??:??.??????",
     "TIMESTAMP_UTC_TEXT": "????-??-?? ??:??:??.??????+00:00",
 }
-_DECIMAL = re.compile(r"DECIMAL_TEXT\((\d+),(-?\d+)\)")
+AS_TEXT = "DECIMAL_TEXT"
+_AS_NUMBER = "DECIMAL_NUMBER"
+_DECIMAL = re.compile(rf"(?:{AS_TEXT}|{_AS_NUMBER})\((\d+),(-?\d+)\)")
 _NANOSECONDS = "nanoseconds would be cut to microseconds, so cast it"
 _NO_FORM = "SQLite cannot store this type, so cast it"
 

@@ -40,6 +40,8 @@ IDLE_S = 5.0
 LOCK_WAIT_S = 1.0
 # How many of the batches are being written, or wait for that.
 BATCHES_AHEAD = 2
+# A guess, by which deleting a table's old rows is not at once reported as a wait for a lock.
+_ROWS_DELETED = 1_000_000
 
 
 class Appendable(Protocol):
@@ -47,6 +49,9 @@ class Appendable(Protocol):
 
     def recheck(self, connection: sql.Connection) -> None:
         """Check the table again if it was altered."""
+
+    def clear(self, connection: sql.Connection, window: Window) -> None:
+        """Delete the rows that the window replaces."""
 
     def append(
         self, connection: sql.Connection, rows: Rows, window: Window, *, checks: bool
@@ -133,6 +138,8 @@ class EarlyAppend:
 
     def _write(self, connection: sql.Connection) -> None:
         try:
+            with self._connections.watching(_ROWS_DELETED):
+                self._tables.clear(connection, self._window)
             while (rows := self._pieces.get(timeout=IDLE_S)) is not None and self._wanted:
                 with self._connections.watching(rows.num_rows):
                     self._tables.append(connection, rows, self._window, checks=self._checks)

@@ -37,6 +37,7 @@ from windowlog.rows.conversion import (
     is_number,
     is_text,
 )
+from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
 
@@ -47,11 +48,11 @@ if TYPE_CHECKING:
     from jdbc_sink.modes import Mode
     from jdbc_sink.policy import ValuePolicy
 
-_ROUND = ": round it {words.in_transform}, or pass exact=False to have it rounded"
+_ROUND = "round it {words.in_transform}, or pass exact=False to have it rounded"
 _MERGED = (
-    ": the clocks of {zone} change then, so two different times would get the same value. Use a"
+    "The clocks of {zone} change then, so two different times would get the same value. Use a"
     ' column with a time zone, or time_zone="UTC" for a new table. To merge such times, cast them'
-    " to the column's type {words.in_transform}"
+    " to the column's type {words.in_transform}."
 )
 
 
@@ -79,14 +80,15 @@ class Conversion:
 
     def refusal(self, value: Exception) -> str:
         """Return the finding for a value that does not fit."""
-        advice = _ROUND.format(words=words()) if isinstance(value, Rounded) else ""
-        if self.can_widen:
-            advice = ": pass evolve='widen' to the sink to widen the column" + advice.replace(
-                ":", ", or"
-            )
+        return f"{self.finding}, so {value} cannot be stored unchanged"
+
+    def advice(self, value: Exception) -> str:
+        """Return what the user can do about that value, beside the usual remedies."""
         if isinstance(value, Merged) and self.rules:
-            advice = _MERGED.format(words=words(), zone=self.rules.zone)
-        return f"{self.finding}, so {value} cannot be stored unchanged{advice}"
+            return _MERGED.format(words=words(), zone=self.rules.zone)
+        ways = ["pass evolve='widen' to the sink to widen the column"] * self.can_widen
+        ways += [_ROUND.format(words=words())] * isinstance(value, Rounded)
+        return f"To store it, {', or '.join(ways)}." if ways else ""
 
     def remark(self, source: pyarrow.DataType) -> str:
         """Return the finding for a table that is refused before any value has been tried."""
@@ -169,6 +171,8 @@ def for_columns(
         kind, there = kinds.get(field.name), stored.get(fold(field.name))
         if not kind or there is None:
             continue
+        if kind != database.own_type(kind, declared_type(field)) == there.type:
+            continue
         form = database.form(there)
         fits = database.fits(kind, there.type)
         if fits and field.name not in general and not _is_adjusted(field.type, form, policy):
@@ -189,7 +193,7 @@ def for_columns(
             _warn_if_hexadecimal(field, wanted, there)
         found = _conversion(field, wanted, finding, form, policy, keyed, is_careful)
         # Spark's overwrite makes the table anew, so nobody has asked for its types to round.
-        if mode.name == "overwrite" and not mode.by and rounds and policy.exact is None:
+        if mode.replaces_all and rounds and policy.exact is None:
             exact = stored_type(field.type, there, database, form, rounds=False)
             careful = _conversion(field, exact, finding, form, policy, keyed, is_careful=True)
             found = replace(found, careful=careful)

@@ -20,6 +20,7 @@ from jdbc_sink.values import json_values, sqlite_values, to_json
 from windowlog.errors import warn
 from windowlog.rows.conversion import is_text
 from windowlog.rows.pieces import slices
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -204,7 +205,7 @@ def check_count(rejects: list[Reject], limit: int, sink: str, window_id: int) ->
             reason=first.reason,
             table=first.table,
             row=first.row[:200],
-        )
+        ).fixed_by(Fix("set more rows aside", target={"max_rejects": 10 * limit}))
 
 
 # ----------------------------------------------------------------------------
@@ -240,6 +241,7 @@ class DeadLetters:
             finding = "; ".join(findings)
             raise DeadLettersUnsuitable(table=str(self.name), sink=sink, finding=finding)
         if not is_table:
+            self._database.create_schema(connection, self.name)
             self._table.create(connection, checkfirst=False)
             for statement in self._database.keyless_statements(self.name.quoted(connection)):
                 execute(connection, statement)
@@ -247,9 +249,8 @@ class DeadLetters:
     def _name_findings(self, connection: Connection) -> list[str]:
         if self._database.is_view(connection, self.name):
             return ["it is a view"]
-        if not self._database.has_schema(connection, self.name):
-            return [f"there is no schema {self.name.schema}: create it first"]
-        return self._database.name_findings(connection, self.name)
+        findings = self._database.schema_findings(connection, self.name)
+        return findings or self._database.name_findings(connection, self.name)
 
     def _table_findings(self, connection: Connection) -> list[str]:
         found = self._database.columns(connection, self.name)
@@ -258,14 +259,20 @@ class DeadLetters:
             return [f"it has no column {', '.join(lacking)}"]
         return self._database.table_findings(connection, self.name, ())
 
-    def delete(self, connection: Connection, context: SinkContext, window_id: int) -> None:
-        """Delete the rejects of a window that is replaced."""
-        known = {"pipeline": context.pipeline, "sink": context.sink, "window_id": window_id}
+    def count(
+        self, connection: Connection, context: SinkContext, window_id: int | None = None
+    ) -> int:
+        """Count the sink's rejects of one window, or of all."""
+        if not self._database.is_table(connection, self.name):
+            return 0
+        query = sql.select(sql.func.count()).select_from(self._table)
+        return connection.scalar(query.filter_by(**_owner(context, window_id))) or 0
+
+    def delete(self, connection: Connection, context: SinkContext, window_id: int | None) -> None:
+        """Delete the sink's rejects of a window that is replaced, or of all."""
         # A published table without a replica identity refuses even a DELETE of no rows.
-        if connection.scalar(
-            sql.select(sql.func.count()).select_from(self._table).filter_by(**known)
-        ):
-            connection.execute(sql.delete(self._table).filter_by(**known))
+        if self.count(connection, context, window_id):
+            connection.execute(sql.delete(self._table).filter_by(**_owner(context, window_id)))
 
     def insert(
         self,
@@ -277,12 +284,17 @@ class DeadLetters:
         """Insert the rejects inside the window's transaction."""
         if rejects:
             limit = self._database.longest_text(connection)
-            known = {"pipeline": context.pipeline, "sink": context.sink, "window_id": window_id}
+            known = _owner(context, window_id)
             rows = [
                 {**known, "target": reject.table, "reason": reject.reason, "row": reject.row}
                 for reject in (_shortened(each, limit, context.sink) for each in rejects)
             ]
             connection.execute(sql.insert(self._table), rows)
+
+
+def _owner(context: SinkContext, window_id: int | None) -> dict[str, object]:
+    window = {} if window_id is None else {"window_id": window_id}
+    return {"pipeline": context.pipeline, "sink": context.sink, **window}
 
 
 def _shortened(reject: Reject, limit: int | None, sink: str) -> Reject:

@@ -75,7 +75,12 @@ class StoredRows:
             )
         with self._terms(given) as terms:
             self._refuse_spellings(terms, given.schema, names)
-            values = (database.read_sql(f"t.{terms.quote(e.name)}", e.type) for e in schema)
+            values = (
+                database.read_sql(
+                    f"t.{terms.quote(e.name)}", e.type, terms.stored[fold(e.name)].type
+                )
+                for e in schema
+            )
             query = f"SELECT s.{terms.quote(RANK)}, {', '.join(values)} FROM {_join(terms, names)}"
             if since is not None:
                 end = terms.quote(VALID_TO)

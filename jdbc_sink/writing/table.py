@@ -11,18 +11,29 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import Column, TableName, execute, fold, quote
-from jdbc_sink.errors import KeyFormDiffers, TargetUnsuitable
+from jdbc_sink.databases.base import Column, Origin, TableName, execute, fold, quote
+from jdbc_sink.databases.sqlite import AS_TEXT
+from jdbc_sink.errors import DecimalsAsText, KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, Overwrite, OwnStatements, ReplaceWindow
 from jdbc_sink.policy import ValuePolicy
 from jdbc_sink.statements import RANK, Terms
 from jdbc_sink.writing.conversions import Conversion, converted_schema, for_columns, for_database
-from jdbc_sink.writing.widening import changed_by_double, is_placeholder, is_wider
+from jdbc_sink.writing.widening import (
+    changed_by_double,
+    covering,
+    has_values,
+    has_wider_sizes,
+    is_placeholder,
+    is_wider,
+)
 from windowlog.access.urls import redacted
 from windowlog.caller import words
-from windowlog.errors import warn
-from windowlog.rows.conversion import completed, shape_of
+from windowlog.errors import tell, warn
+from windowlog.rows.conversion import completed, is_text, lacks_type, leaves, normalized, shape_of
+from windowlog.rows.declared import Declared, declared_key, declared_type
+from windowlog.wiring import TargetColumns
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -37,8 +48,8 @@ FAIL = "fail"
 ADD_COLUMNS = "add_columns"
 WIDEN = "widen"
 _RETYPE = (
-    "Column {} must become {}. Create a table with that type and the same key, copy the rows into"
-    " it, and give it this table's name."
+    "Column {} must become {}. If a view uses it, drop the view for this run. Otherwise create a"
+    " table with that type and the same key, copy the rows into it, and give it this table's name."
 )
 _NUMBERED = (
     "the database would replace it with a generated row id, so drop the column from the frame"
@@ -50,20 +61,94 @@ class TargetTable:
     """One target table with its mode.
 
     Attributes:
+        evolve: The sink's argument. `resolved` replaces None.
+        is_copy: The run has no transform.
         in_window: The ledger has moved in the current transaction, so nothing may commit it.
         stored: The table's columns by lower-case name, as `prepare` last found them.
         planned: In a check, the columns that a run would create or alter. No DDL is run then.
+        origin: Who has created the table, or is about to.
+        declared: The types that the frame's columns have in their source.
+        source_key: The primary key that a new table takes from its source.
+        retyped: The columns that get another type when an overwrite deletes the rows.
+        changes: What `prepare` has changed, for the user.
     """
 
     name: TableName
     mode: Mode
     sink: str
     database: Database
-    evolve: str = FAIL
+    evolve: str | None = FAIL
     policy: ValuePolicy = dataclass_field(default_factory=ValuePolicy)
+    is_copy: bool = False
     in_window: bool = False
     stored: dict[str, Column] = dataclass_field(default_factory=dict)
     planned: dict[str, Column] | None = None
+    origin: Origin = Origin.OTHER
+    declared: Mapping[str, Declared] = dataclass_field(default_factory=dict)
+    source_key: Sequence[str] = ()
+    retyped: dict[str, Column] = dataclass_field(default_factory=dict)
+    changes: list[str] = dataclass_field(default_factory=list)
+
+    def resolved(self, connection: Connection | None, schema: pyarrow.Schema) -> TargetTable:
+        """Return the target for one `prepare`. Without a connection, the table does not exist."""
+        database, origin = self.database, Origin.OTHER
+        if database.notes_origin and self.mode.makes_table:
+            origin = Origin.COPY if self.is_copy else Origin.SINK
+            if connection is not None and self.exists(connection):
+                origin = database.origin(connection, self.name)
+        is_copied = self.is_copy and origin is Origin.COPY
+        return replace(
+            self,
+            origin=origin,
+            evolve=self.evolve or (WIDEN if is_copied else FAIL),
+            policy=replace(self.policy, own_types=self.policy.own_types or is_copied),
+            declared={f.name: each for f in schema if (each := declared_type(f)) is not None},
+            # A transform may repeat a key, and so may the groups of `by` over time.
+            source_key=declared_key(schema) if self.is_copy and self.mode.replaces_all else (),
+            retyped={},
+            changes=[],
+        )
+
+    @property
+    def _is_copied(self) -> bool:
+        return self.is_copy and self.origin is Origin.COPY
+
+    def described(self, connection: Connection | None) -> TargetColumns:
+        """Return what `Sink.target_columns` does. Without a connection, the table is missing."""
+        if not self.mode.makes_table:
+            return TargetColumns()
+        database, target, stored = self.database, self.resolved(connection, pyarrow.schema([])), {}
+        is_table = True
+        if connection is not None and self.exists(connection):
+            stored = database.columns(connection, self.name)
+            is_table = database.is_table(connection, self.name)
+        types = {each.name: self._input_type(each) for each in stored.values()}
+        types = {name: kind for name, kind in types.items() if not lacks_type(kind)}
+        # SQLite's JSON takes a struct, but no text.
+        takes_text = all(each.name in types for each in stored.values() if each.type == "JSON")
+        return TargetColumns(
+            types,
+            follows=is_table and target.evolve == WIDEN and database.can_widen,
+            adds=is_table and target.evolve != FAIL,
+            nests_as_json=database.nests_as_json
+            and target.origin is not Origin.OTHER
+            and takes_text,
+        )
+
+    def _input_type(self, column: Column) -> pyarrow.DataType:
+        """A column that parses texts, such as uuid or jsonb, gets them as they are."""
+        database, text = self.database, pyarrow.string()
+        kind = normalized(database.arrow_type(column.type))
+        is_parsed = lacks_type(kind) and database.fits(self._kind_of(text), column.type)
+        # A number may be written as 1.234,5, and a column without a type takes anything.
+        is_open = database.form(column).any_decimal or not column.type
+        return text if is_parsed and not is_open else kind
+
+    def has_rows(self, connection: Connection) -> bool:
+        """Return whether the table, which must exist, has any row."""
+        table = sql.table(self.name.name, schema=self.name.schema)
+        query = sql.select(sql.literal_column("1", sql.Integer).label("one")).select_from(table)
+        return connection.execute(query.limit(1)).first() is not None
 
     def exists(self, connection: Connection) -> bool:
         """Return whether a table or view of this name exists."""
@@ -81,7 +166,7 @@ class TargetTable:
     def _columns(self, connection: Connection) -> dict[str, Column]:
         if self._is_only_planned(connection):
             return dict(self.planned or {})
-        return self.database.columns(connection, self.name) | (self.planned or {})
+        return self.database.columns(connection, self.name) | self.retyped | (self.planned or {})
 
     def _plan(self, column: Column, kind: str) -> None:
         if self.planned is not None:
@@ -90,6 +175,14 @@ class TargetTable:
     def _log(self, message: str, *values: object) -> None:
         if self.planned is None:
             logger.info("Sink %s: %s", self.sink, message % values)
+
+    def report_changes(self) -> None:
+        """Say in one line what `prepare` has changed. A copy may not have been asked to."""
+        text = f"Table {self.name} follows its source: {'; '.join(self.changes)}."
+        if self.changes and self._is_copied:
+            tell(text, logger)
+        elif self.changes:
+            logger.info("Sink %s: in table %s, %s.", self.sink, self.name, "; ".join(self.changes))
 
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
@@ -189,7 +282,7 @@ class TargetTable:
                     and database.can_widen
                     and database.is_table(connection, self.name)
                 ):
-                    self._widen(connection, converted_schema(schema, conversions), kinds)
+                    self._follow(connection, converted_schema(schema, conversions))
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
             stored = self._columns(connection)
             ignores = self.mode.on_conflict == "ignore"
@@ -219,42 +312,113 @@ class TargetTable:
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)
 
-    def _widen(
-        self, connection: Connection, schema: pyarrow.Schema, kinds: Mapping[str, str]
-    ) -> None:
-        """Give the frame's types to the columns that are narrower, or are empty text."""
-        database, found = self.database, self._columns(connection)
+    def _follow(self, connection: Connection, schema: pyarrow.Schema) -> None:
+        """Give the frame's types to the columns that are narrower, or whose rows all go."""
+        found = self._columns(connection)
+        is_replaced = self._is_copied and self.mode.replaces_all
         for field in schema:
-            there, kind = (
-                found.get(fold(field.name)),
-                self._stored_type(field.name, kinds[field.name]),
-            )
-            if (
-                there is None
-                or there.generated
-                or field.name == self.mode.flag
-                or kind == there.type
-            ):
+            there = found.get(fold(field.name))
+            if there is None or there.generated or field.name == self.mode.flag:
                 continue
-            stored = database.arrow_type(there.type)
-            if is_wider(field.type, stored) and not database.fits(kind, there.type):
-                to_double = field.type == pyarrow.float64()
-                if to_double and (value := changed_by_double(connection, self.name, there, stored)):
-                    finding = (
-                        f"column {there.name} cannot become {kind}, which would change {value}"
-                    )
-                    self.refuse(
-                        [finding], f"Cast the column to its present type {words().in_transform}."
-                    )
-            elif not (
-                self.policy.own_types
-                and is_placeholder(connection, database, self.name, there, field.type)
-            ):
+            if is_replaced and (kind := self._replacing_type(field, there)):
+                self.changes.append(f"column {there.name} becomes {kind}")
+                self._plan(there, kind)
+                if self.database.transactional_ddl:
+                    self.retyped[fold(there.name)] = replace(there, type=kind)
+                else:
+                    self._alter(connection, there, kind)
+            elif kind := self._wider_type(connection, field, there):
+                self.changes.append(f"column {there.name} becomes {kind}")
+                self._plan(there, kind)
+                self._alter(connection, there, kind)
+
+    def _kind_of(self, given: pyarrow.DataType) -> str:
+        return self.database.column_types(pyarrow.schema([("given", given)]))[0].get("given", "")
+
+    def _replacing_type(self, field: pyarrow.Field, there: Column) -> str | None:
+        """Return the type that a column needs if it is to have only the frame's values."""
+        database, kind = self.database, self._kind_of(field.type)
+        own = self._stored_type(field.name, kind, there.type)
+        stored = database.arrow_type(there.type)
+        if own == there.type or lacks_type(field.type):
+            return None
+        if not database.transactional_ddl:
+            # The old rows are converted too, and only text holds them all.
+            is_plain = is_text(field.type) and own == kind
+            return own if is_plain and not database.fits(kind, there.type) else None
+        if all(map(is_text, leaves(field.type))) and field.name in self.declared:
+            return None if own == kind and stored == field.type else own
+        is_roomy = is_wider(stored, field.type) and not pyarrow.types.is_floating(stored)
+        return None if is_roomy or database.fits(kind, there.type) else own
+
+    def _wider_type(
+        self, connection: Connection, field: pyarrow.Field, there: Column
+    ) -> str | None:
+        """Return the frame's type if the column is narrower, or is empty text."""
+        database, stored = self.database, self.database.arrow_type(there.type)
+        given = covering(field.type, stored) if self._is_copied else field.type
+        plain = self._kind_of(given)
+        kind = self._stored_type(field.name, plain, there.type)
+        if kind == there.type or not plain:
+            return None
+        if is_wider(given, stored) and not database.fits(plain, there.type):
+            to_double = given == pyarrow.float64()
+            if to_double and (value := changed_by_double(connection, self.name, there, stored)):
+                finding = f"column {there.name} cannot become {kind}, which would change {value}"
+                self.refuse(
+                    [finding], f"Cast the column to its present type {words().in_transform}."
+                )
+            return kind
+        if all(map(is_text, leaves(given))) and has_wider_sizes(kind, there.type):
+            return kind
+        is_free = self.policy.own_types and is_placeholder(
+            connection, database, self.name, there, field.type
+        )
+        return kind if is_free else None
+
+    def _alter(self, connection: Connection, column: Column, kind: str) -> None:
+        for statement in self.database.widening_statements(connection, self.name, column, kind):
+            self._run_ddl(connection, statement, _RETYPE.format(column.name, kind))
+        self._warn_if_text(column.name, kind, column.type)
+
+    def _warn_if_text(self, column: str, kind: str, before: str = "") -> None:
+        if self.planned is None and kind.startswith(AS_TEXT) and not before.startswith(AS_TEXT):
+            self._warn_of_text(column)
+
+    def _warn_of_text(self, column: str) -> None:
+        text = (
+            f"Column {column} of table {self.name} stores its decimals as text, since SQLite's"
+            " numbers keep only 15 digits. Queries that compare or sort it need"
+            f" CAST({column} AS REAL)."
+        )
+        warn(DecimalsAsText(text))
+
+    def retype(self, connection: Connection) -> None:
+        """Change the `retyped` columns, in the transaction that deletes all rows."""
+        for folded, wanted in self.retyped.items():
+            there = self.database.columns(connection, self.name)[folded]
+            if there.type != wanted.type:
+                change = connection, self.name, there, wanted.type
+                for statement in self.database.replacing_statements(*change):
+                    self._run_ddl(connection, statement, _RETYPE.format(there.name, wanted.type))
+
+    def keep_digits(self, connection: Connection, rows: pyarrow.Table) -> None:
+        """Change the columns that would round one of these rows, in the window's transaction."""
+        database = self.database
+        for name, known in self._stored_for(dict.fromkeys(rows.column_names, "")).items():
+            kind = database.exact_type(known, None if name in self.mode.sums() else rows[name])
+            if kind == known.type:
                 continue
-            self._log("widening column %s of %s to %s.", there.name, self.name, kind)
-            self._plan(there, kind)
-            for statement in database.widening_statements(connection, self.name, there, kind):
-                self._run_ddl(connection, statement, _RETYPE.format(there.name, kind))
+            if fold(name) in self.retyped:
+                self.retyped[fold(name)] = replace(known, type=kind)
+            elif (there := database.columns(connection, self.name)[fold(name)]).type == kind:
+                continue
+            elif statements := database.widening_statements(connection, self.name, there, kind):
+                for statement in statements:
+                    self._run_ddl(connection, statement, _RETYPE.format(name, kind))
+            else:
+                self.refuse([f"column {name} would lose digits"], _RETYPE.format(name, kind))
+            self._warn_of_text(name)
 
     def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
         """Give the frame's types to columns that were created without one."""
@@ -270,8 +434,7 @@ class TargetTable:
         if not typed:
             return
         kinds, _ = database.column_types(pyarrow.schema(typed))
-        any_row = database.first_row_sql(f"SELECT 1 FROM {self.name.quoted(connection)}")
-        if kinds.keys() & set(self.mode.key) and not execute(connection, any_row).first():
+        if kinds.keys() & set(self.mode.key) and not self.has_rows(connection):
             # A key column cannot be altered. It has no type only if all windows were empty.
             self._define(connection, "DROP", "")
             self._create(connection, {each.name: each.type for each in found.values()} | kinds)
@@ -302,9 +465,11 @@ class TargetTable:
             return
         if database.is_view(connection, self.name):
             self.refuse([*findings, "it is a view that takes no INSERT: name its table instead"])
-        if not database.has_schema(connection, self.name):
-            findings.append(f"there is no schema {self.name.schema}: create it first")
-        self.refuse([*findings, *database.name_findings(connection, self.name)])
+        findings += database.schema_findings(connection, self.name)
+        findings += database.name_findings(connection, self.name)
+        self.refuse(findings, fixes=self.mode.corrections(kinds))
+        if self.planned is None:
+            database.create_schema(connection, self.name)
         self._create(connection, kinds)
 
     def _check_and_evolve(
@@ -337,13 +502,25 @@ class TargetTable:
             )
             if "value" in new and not kinds.keys().isdisjoint({"topic", "routing_key"}):
                 remedy += " With flatten=True, the input gives the value's fields as columns."
+            fixes = self.mode.corrections([*kinds, *filter(None, [self.mode.flag])])
             if new and is_table and not adds:
                 remedy += " With evolve='add_columns', the sink adds missing columns itself."
-            self.refuse([*findings, *remarks], remedy)
+                fixes += [Fix("add the columns to the table", target={"evolve": ADD_COLUMNS})]
+            self.refuse([*findings, *remarks], remedy, fixes)
+        if self._is_copied and self.mode.replaces_all:
+            self._note_lost_columns(connection, found.keys() - set(map(fold, kinds)), found)
         for column in new:
             definition = self._definition(connection, column, kinds[column])
-            self._log("adding column %s to %s.", column, self.name)
+            self.changes.append(f"column {column} is added")
             self._define(connection, "ALTER", f"{database.add_column} {definition}")
+
+    def _note_lost_columns(
+        self, connection: Connection, lost: Iterable[str], found: Mapping[str, Column]
+    ) -> None:
+        """Name those that still have values. They are not dropped, since views may need them."""
+        for column in (found[name] for name in sorted(lost)):
+            if not column.generated and has_values(connection, self.database, self.name, column):
+                self.changes.append(f"column {column.name} is not in the source")
 
     def _option_findings(self) -> Iterator[str]:
         if self.mode.on_conflict == "ignore" and isinstance(self.database, Generic):
@@ -365,16 +542,19 @@ class TargetTable:
 
     def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         self._log("creating table %s.", self.name)
-        kinds = {**kinds, **self.database.key_types({key: kinds[key] for key in self.mode.key})}
+        key = self.mode.key or self.source_key
+        of_key = {name: self._stored_type(name, kinds[name]) for name in key}
+        kinds = {**kinds, **self.database.key_types(of_key)}
         definitions = [self._definition(connection, *column) for column in kinds.items()]
-        if self.mode.key:
-            keys = ", ".join(quote(connection, column) for column in self.mode.key)
-            definitions.append(f"PRIMARY KEY ({keys})")
-        self._define(connection, "CREATE", f"({', '.join(definitions)}){self._options(connection)}")
+        if key:
+            definitions.append(f"PRIMARY KEY ({', '.join(quote(connection, n) for n in key)})")
         table, statements = self.name.quoted(connection), []
+        definition = f"({', '.join(definitions)}){self._options(connection)}"
+        for statement in self.database.create_statements(table, definition, self.origin):
+            self._run_ddl(connection, statement)
         for column in self.mode.added():
             statements += self.database.window_column_statements(table, quote(connection, column))
-        if isinstance(self.mode, Overwrite | ReplaceWindow):
+        if isinstance(self.mode, Overwrite | ReplaceWindow) and not key:
             statements += self.database.keyless_statements(table)
         for statement in statements if self.planned is None else ():
             execute(connection, statement)
@@ -387,10 +567,16 @@ class TargetTable:
 
     def _definition(self, connection: Connection, column: str, kind: str) -> str:
         self._plan(Column(column, kind, optional=True), self._stored_type(column, kind))
+        if self.origin is not Origin.OTHER:
+            self._warn_if_text(column, self._stored_type(column, kind))
         return f"{quote(connection, column)} {self._stored_type(column, kind)}"
 
-    def _stored_type(self, column: str, kind: str) -> str:
-        return (self.database.sum_type(kind) or kind) if column in self.mode.sums() else kind
+    def _stored_type(self, column: str, kind: str, present: str = "") -> str:
+        if column in self.mode.sums():
+            return self.database.sum_type(kind) or kind
+        if self.origin is Origin.OTHER:
+            return kind
+        return self.database.own_type(kind, self.declared.get(column), present)
 
     def _define(self, connection: Connection, verb: str, what: str) -> None:
         self._run_ddl(connection, f"{verb} TABLE {self.name.quoted(connection)} {what}")
@@ -453,9 +639,9 @@ class TargetTable:
         for column in database.inexact_keys(connection, self.name, keys_there):
             yield f"the collation of column {column} makes distinct keys equal: use a binary one"
 
-    def refuse(self, findings: Sequence[str], remedy: str = "") -> None:
+    def refuse(self, findings: Sequence[str], remedy: str = "", fixes: Sequence[Fix] = ()) -> None:
         """Raise TargetUnsuitable if there are findings. Most name their own remedy."""
         if findings:
             raise TargetUnsuitable(
                 table=str(self.name), sink=self.sink, findings="; ".join(findings), remedy=remedy
-            )
+            ).fixed_by(*fixes)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 _DIGITS_MAX = 38
 # A double keeps every number of this many digits.
 _DOUBLE_DIGITS = 15
+# Inference leaves this many digits before the point, however many places it has seen.
+_INFERRED_DIGITS = 29
+_SIZES = re.compile(r"\(([\d,]+)\)")
 
 
 def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
@@ -29,7 +33,9 @@ def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
     if arrow.is_date(stored):
         return bool(arrow.is_timestamp(given) and given.tz is None)
     if arrow.is_floating(given):
-        free = arrow.is_decimal(stored) and stored.precision == _DIGITS_MAX
+        free = arrow.is_decimal(stored) and (
+            stored.precision == _DIGITS_MAX or _digits(stored)[0] == _INFERRED_DIGITS
+        )
         numbers = free or arrow.is_integer(stored) or stored == pyarrow.float32()
         return bool(given == pyarrow.float64() and numbers)
     if not all(arrow.is_integer(each) or arrow.is_decimal(each) for each in (given, stored)):
@@ -42,6 +48,30 @@ def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
         and places >= scale
         and (digits >= room or (is_full and places > scale))
     )
+
+
+def covering(given: pyarrow.DataType, stored: pyarrow.DataType) -> pyarrow.DataType:
+    """Return a decimal with the frame's places and the digits that the column has before them."""
+    if not (arrow.is_decimal(given) and (arrow.is_decimal(stored) or arrow.is_integer(stored))):
+        return given
+    (digits, places), (room, scale) = _digits(given), _digits(stored)
+    if places <= scale and digits <= room:
+        return given
+    places = max(places, scale)
+    return pyarrow.decimal128(min(max(digits, room) + places, _DIGITS_MAX), places)
+
+
+def has_wider_sizes(kind: str, present: str) -> bool:
+    """Compare two SQL types by the numbers in their parentheses. Without any, there is no limit."""
+    ours, theirs = _SIZES.search(kind), _SIZES.search(present)
+    if theirs is None or _SIZES.sub("", kind) != _SIZES.sub("", present):
+        return False
+    if ours is None:
+        return True
+    (digits, places, *_), (room, scale, *_) = (
+        [*map(int, each[1].split(",")), 0] for each in (ours, theirs)
+    )
+    return places >= scale and digits - places >= room - scale
 
 
 def _is_wider_inside(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
@@ -72,9 +102,16 @@ def is_placeholder(
     [plain] = database.column_types(pyarrow.schema([("text", pyarrow.string())]))[0].values()
     if column.type != plain or is_text(given) or arrow.is_null(given):
         return False
+    return not has_values(connection, database, table, column)
+
+
+def has_values(
+    connection: Connection, database: Database, table: TableName, column: Column
+) -> bool:
+    """Return whether the column has anything but NULL."""
     name = quote(connection, column.name)
     query = f"SELECT 1 FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"
-    return execute(connection, database.first_row_sql(query)).first() is None
+    return execute(connection, database.first_row_sql(query)).first() is not None
 
 
 def changed_by_double(
@@ -88,6 +125,6 @@ def changed_by_double(
     large = f"{name} + 0 NOT BETWEEN -1e{limit} AND 1e{limit}"
     query = f"SELECT DISTINCT {name} FROM {table.quoted(connection)} WHERE {large}"
     for (value,) in execute(connection, query):
-        if Decimal(repr(float(value))) != Decimal(value):
+        if Decimal(repr(float(value))) != Decimal(str(value)):
             return str(value)
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
+from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.databases.guard import Aborted, Ended
 from jdbc_sink.errors import AmbiguousKey, BadValue, OverwriteRounds, TransactionEnded
@@ -27,6 +29,7 @@ from windowlog.errors import Choice, pipeline_command, warn
 from windowlog.rows.conversion import Changed, Unrelated
 from windowlog.rows.pieces import by_key, piece_bytes, slices
 from windowlog.rows.spill import Spill
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -34,6 +37,8 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Column, ValueCheck
     from windowlog.window import Window
 
+SET_ASIDE = Fix("set such rows aside in a table of their own", target={"dead_letters": "rejected"})
+_Change = tuple[Conversion, Changed]
 # What Arrow needs to group a row, beside its key.
 _HASH_BYTES = 24
 _FOR_TYPES = "Cast the column {words.in_transform}, or change its type in the table."
@@ -70,6 +75,7 @@ class Writer:
         checks: The value checks that the table's columns need, by column of the frame.
         checked: The table's columns that `checks` were made for.
         direct: pyarrow.Table are appended as they are, without a relation in between.
+        parses: The same, but the database parses some texts for their columns.
     """
 
     target: TargetTable
@@ -80,6 +86,7 @@ class Writer:
     checks: Mapping[str, ValueCheck]
     checked: Sequence[Column]
     direct: bool
+    parses: bool
 
     def accepts_rows_of(self, earlier: Writer) -> bool:
         """Return whether rows that the earlier writer converted and checked still suit."""
@@ -90,36 +97,52 @@ class Writer:
         """Return the rows in the table's types. Raise TargetUnsuitable if a value would change."""
         if rows.num_rows and not self.kinds and self.target.mode.makes_table:
             self.target.refuse(["the frame has no columns"])
-        rows, findings = self._convert(rows)
-        self.target.refuse(findings, _FOR_VALUES.format(words=words()))
+        rows, changed = self._convert(rows)
+        self._refuse(changed, _FOR_VALUES, SET_ASIDE)
         return rows
 
-    def _convert(self, rows: pyarrow.Table) -> tuple[pyarrow.Table, list[str]]:
+    def _refuse(self, changed: Sequence[_Change], remedy: str, *last: Fix) -> None:
+        if not changed:
+            return
+        fixes = []
+        if all(conversion.can_widen for conversion, _ in changed) and self.target.evolve != WIDEN:
+            fixes.append(Fix("widen the table's columns", target={"evolve": WIDEN}))
+        if all(isinstance(value, Rounded) for _, value in changed):
+            fixes.append(Fix("round such values", target={"exact": False}))
+        advice = dict.fromkeys(conversion.advice(value) for conversion, value in changed)
+        remedy = " ".join(filter(None, [*advice, remedy.format(words=words())]))
+        findings = [conversion.refusal(value) for conversion, value in changed]
+        self.target.refuse(findings, remedy, [*fixes, *last])
+
+    def _convert(self, rows: pyarrow.Table) -> tuple[pyarrow.Table, list[_Change]]:
         """Convert and report changed values. Unrelated types raise, as they are no dead letters."""
-        findings, unrelated = [], False
+        changed = []
         for name, conversion in self.conversions.items():
             try:
                 column = converted_column(conversion, rows[name])
                 rows = rows.set_column(rows.schema.get_field_index(name), name, column)
             except Changed as value:
-                findings.append(conversion.refusal(value))
-                unrelated |= isinstance(value, Unrelated)
-        if unrelated:
-            self.target.refuse(findings, _FOR_TYPES.format(words=words()))
-        return rows, findings
+                changed.append((conversion, value))
+        if any(isinstance(value, Unrelated) for _, value in changed):
+            self._refuse(changed, _FOR_TYPES)
+        return rows, changed
 
     def warn_of_rounding(self, column: str, value: str) -> None:
         """Report one of the `rounded_values`."""
         target, conversion = self.target, self.conversions[column]
         widens = conversion.can_widen and target.evolve != WIDEN
-        remedy = 'pass evolve="widen"' if widens else "give the table's column the frame's type"
+        widen, refuse, accept = (
+            words().passing(Fix("", target=each))
+            for each in ({"evolve": WIDEN}, {"exact": True}, {"exact": False})
+        )
+        remedy = f"pass {widen}" if widens else "give the table's column the frame's type"
         cause = (
             f"Sink {target.sink} overwrites table {target.name}, which keeps its types:"
             f" {conversion.finding}"
         )
         advice = (
-            f"To keep such values, {remedy}. Pass exact=True to refuse them, or exact=False to"
-            " accept this."
+            f"To keep such values, {remedy}. Pass {refuse} to refuse them, or {accept} to accept"
+            " this."
         )
         text = f"{cause}, so {value} loses digits. {advice}"
         warn(OverwriteRounds(text), logged=f"{cause}, so a value loses digits. {advice}")
@@ -133,14 +156,14 @@ class Writer:
                 value=value,
                 window_id=window.id,
                 reason=reason,
-            )
+            ).fixed_by(SET_ASIDE)
 
     def refusal(self, rows: pyarrow.Table) -> str | None:
         """Return why these rows would be rejected, or None."""
         for piece in slices(rows):
             converted, changed = self._convert(piece)
-            if changed:
-                return changed[0]
+            for conversion, value in changed:
+                return f"{conversion.refusal(value)}. {conversion.advice(value)}".rstrip(". ")
             for column, value, reason in self._findings(converted):
                 return f"column {column} holds {value}: {reason}"
         return None
@@ -258,6 +281,8 @@ class Writer:
             # Appending needs no memory for grouping. For 10 million rows, one statement is
             # a sixth faster than ten.
             return database.append(connection, rows, table)
+        if self.parses and (taken := database.append_parsed(connection, rows, table)) is not None:
+            return taken
         counts = []
         for part in database.parts(rows, self.rows_per_statement):
             with database.source(connection, part) as source:
@@ -380,7 +405,19 @@ class Writer:
             (f"Combine these rows {words().in_transform}, and run again", ""),
             change_of_mode(advice, sink, window),
         ]
-        return AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
+        error = AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
+        return error.fixed_by(*self._orderings())
+
+    def _orderings(self) -> list[Fix]:
+        """Suggest the first times that may tell the rows of a key apart."""
+        mode, arrow_type = self.target.mode, self.target.database.arrow_type
+        times = [
+            name
+            for name, kind in self.kinds.items()
+            if arrow.is_temporal(arrow_type(kind)) and name not in (*mode.key, mode.order_by)
+        ]
+        times.sort(key=lambda name: not re.search("(?i)updat|modif|chang", name))
+        return [Fix(f"keep the row with the latest {n}", target={"order_by": n}) for n in times[:2]]
 
     def _terms(
         self, connection: Connection, source: str, window: Window, *, repeats: bool = True

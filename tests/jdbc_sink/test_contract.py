@@ -14,12 +14,14 @@ import sqlalchemy
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
 from tests.jdbc_sink import windows
 from windowed.testing import (
+    KnowsColumnsContract,
     ListSink,
     ListStore,
     MirrorsChangesContract,
     RedoesRunsContract,
     ReplacesWindowsContract,
     StagesBatchesContract,
+    StartsOverContract,
 )
 from windowed.testing.sink_contract import SinkContract, SparkSinkContract
 from windowlog.contracts import Sink
@@ -225,6 +227,10 @@ class TestRedo(InMode, RedoesRunsContract, ReplacesWindowsContract):
 
 class TestMirror(InMode, MirrorsChangesContract):
     mode = "apply_changes"
+
+
+class TestCopy(InMode, KnowsColumnsContract, StartsOverContract):
+    mode = append()
 
 
 class TestBatches(InMode, StagesBatchesContract):

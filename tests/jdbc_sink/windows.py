@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import ExitStack, closing, contextmanager, nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,8 @@ import pytest
 from jdbc_sink import JdbcSink
 from tests import servers
 from windowed.testing.sink_story import Story, hold
+from windowlog.contracts import SinkContext
+from windowlog.values import Part, Plan
 from windowlog.window import Window
 
 DATABASES = ("duckdb", "sqlite")
@@ -117,6 +120,42 @@ class Bench:
         """What the database itself says, once the sink has let go."""
         self.sink.close()
         return ask(self.path, self.database, query)
+
+
+class Copy(Bench):
+    """The sink of a pipeline without a transform, whose windows have input."""
+
+    def __init__(self, path, database, **arguments):
+        super().__init__(path, database, **arguments)
+        self.again(**arguments)
+
+    def again(self, *, is_copy=True, **arguments):
+        """Begin the next run, with these arguments."""
+        self.sink.close()
+        where = {} if "tables" in arguments else {"table": "words"}
+        self.story.sink = self.sink = sink_on(self.path, self.database, **{**where, **arguments})
+        ids = self.story.log.header.log_id, self.story.run_id
+        self.sink.open(SinkContext("contract", "out", *ids, is_sole=True, is_copy=is_copy))
+        self.sink.held()
+
+    def window(self):
+        return replace(self.story.window(), plans={"lines": Plan((Part("all", {}),), 1)})
+
+    def stage(self, frame):
+        self.prepare(frame)
+        self.sink.stage(window := self.window(), frame)
+        return window
+
+    def types(self, table="words"):
+        """Return the columns' types as the database names them, in lower case."""
+        query = {
+            "sqlite": f"SELECT name, type FROM pragma_table_info('{table}')",
+            "duckdb": f"SELECT column_name, column_type FROM (DESCRIBE {table})",
+            "mariadb": f"SHOW COLUMNS FROM {table}",
+            "postgresql": "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute"
+            f" WHERE attrelid = '{table}'::regclass AND attnum > 0 ORDER BY attnum",
+        }
+        return {name: kind.lower() for name, kind, *_ in self.ask(query[self.database])}
 
 
 def ask(path: Path, database: str, query: str) -> list[Any]:

@@ -26,14 +26,18 @@ from jdbc_sink.databases.base import (
     Column,
     Database,
     Merge,
+    Origin,
     TableName,
     fold,
+    mentions,
     process_name,
     quote,
+    widened_sql,
 )
 from jdbc_sink.databases.duckdb import memory
 from jdbc_sink.databases.duckdb import types as duckdb_types
 from jdbc_sink.databases.guard import Guard
+from jdbc_sink.databases.rebuilding import rebuilding_statements
 from jdbc_sink.errors import TransactionOpen
 from windowlog.access.sql.embedded.duckdb_engines import (
     NEEDS_DEFAULT,
@@ -42,6 +46,7 @@ from windowlog.access.sql.embedded.duckdb_engines import (
 )
 from windowlog.access.sql.embedded.duckdb_recovery import sync_folder
 from windowlog.arguments import known_arguments
+from windowlog.rows.conversion import is_text, leaves
 from windowlog.rows.pieces import piece_bytes, slices
 
 if TYPE_CHECKING:
@@ -86,6 +91,8 @@ class DuckDb(Database):
     ignores_conflicts = False
     waits_for_locks = False
     concurrent_ddl = False
+    notes_origin = True
+    creates_schemas = True
     remedies = _REMEDIES
 
     def __init__(self) -> None:
@@ -259,6 +266,38 @@ class DuckDb(Database):
         """Look for the schema in the current database, ignoring case."""
         return bool(connection.execute(_SCHEMA, {"schema": table.schema}).scalar())
 
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Refuse the name of a database, since DuckDB could not tell the two apart."""
+        names = connection.exec_driver_sql("SELECT database_name FROM duckdb_databases()").scalars()
+        if fold(table.schema or "") in map(fold, names) and not self.has_schema(connection, table):
+            return [f"there is no schema {table.schema}, and a database has that name: use another"]
+        return super().schema_findings(connection, table)
+
+    def origin(self, connection: Connection, table: TableName) -> Origin:
+        """Read the table's comment."""
+        return Origin.of(connection.execute(_COMMENT, _parameters(table)).scalar())
+
+    def table_statements(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the DDL of the table, its indexes and its comments."""
+        name, statements = table.quoted(connection), []
+        for query in (_TABLE_SQL, _INDEX_SQL):
+            statements += connection.execute(query, _parameters(table)).scalars()
+        for column, comment in connection.execute(_COMMENTS, _parameters(table)):
+            what = f"COLUMN {name}.{quote(connection, column)}" if column else f"TABLE {name}"
+            text = comment.replace("'", "''")
+            statements.append(f"COMMENT ON {what} IS '{text}'")
+        return statements
+
+    def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Look in the table's schema, which a foreign key cannot leave."""
+        names = connection.execute(_REFERRERS, _parameters(table)).scalars().all()
+        return [TableName(name, self.schema_of(connection, table)) for name in names]
+
+    def has_views(self, connection: Connection, table: TableName) -> bool:
+        """Search the definitions."""
+        views = connection.exec_driver_sql("SELECT sql FROM duckdb_views() WHERE NOT internal")
+        return any(mentions(text, table) for text in views.scalars())
+
     def is_table(self, connection: Connection, table: TableName) -> bool:
         """Look for the table in the current database, ignoring case."""
         return bool(connection.execute(_TABLE, _parameters(table)).scalar())
@@ -309,6 +348,7 @@ class DuckDb(Database):
     placeholder_type = duckdb_types.PLACEHOLDER
     column_types = staticmethod(duckdb_types.column_types)
     arrow_type = staticmethod(duckdb_types.arrow_type)
+    own_type = staticmethod(duckdb_types.own_type)
     fits = staticmethod(duckdb_types.fits)
     sum_type = staticmethod(duckdb_types.sum_type)
     sum_sql = staticmethod(duckdb_types.sum_sql)
@@ -324,7 +364,40 @@ class DuckDb(Database):
 
     def cast_sql(self, value: str, kind: str, column: Column) -> str:
         """Parse UUIDs before rows are grouped, so that two spellings are one key."""
-        return f"CAST({value} AS UUID)" if (kind, column.type) == ("VARCHAR", "UUID") else value
+        return duckdb_types.cast_sql(value, kind, column.type)
+
+    def widening_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Make the table again if an index is in the way of ALTER TABLE."""
+        altering = super().widening_statements(connection, table, column, kind)
+        keyed = {fold(name) for key in self.unique_keys(connection, table) for name in key}
+        has_index = connection.execute(_INDEX_SQL, _parameters(table)).first()
+        if not (has_index or fold(column.name) in keyed):
+            return altering
+        value = widened_sql(connection, column, kind)
+        return rebuilding_statements(connection, self, table, column, kind, value) or altering
+
+    def replacing_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Make the table again, or else alter it first. ALTER TABLE brings back deleted keys."""
+        altering = super().replacing_statements(connection, table, column, kind)[1:]
+        return rebuilding_statements(connection, self, table, column, kind, None) or altering
+
+    def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
+        """Make tables again that refer to each other. Until the commit, deleted rows still do."""
+        places = [self.place_of(connection, table) for table in tables]
+        pairs = [
+            (parent, self.place_of(connection, child))
+            for parent in places
+            for child in self.referrers(connection, parent)
+        ]
+        if any(child not in places for _, child in pairs):
+            return []
+        linked = [table for table in places if any(table in pair for pair in pairs)]
+        drops = [f"DROP TABLE {table.quoted(connection)}" for table in reversed(linked)]
+        return drops + [each for t in linked for each in self.table_statements(connection, t)]
 
     def order_sql(self, column: str, kind: str) -> str:
         """Compare strings by their bytes."""
@@ -346,6 +419,10 @@ class DuckDb(Database):
             )
         parts = [merge.with_stored_ids(), merge.of_new_keys()] if merge.serials else [merge]
         return [statement for part in parts for statement in Database.merge_statements(self, part)]
+
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
+        """Print the values that have arrived as text."""
+        return duckdb_types.text_sql(column, stored) if all(map(is_text, leaves(kind))) else column
 
     def read_pieces(
         self, connection: Connection, query: str, size: int = ROWS_PER_PIECE
@@ -506,8 +583,17 @@ _KEYS = sql.text(
     " AND constraint_type IN ('PRIMARY KEY', 'UNIQUE')"
 )
 _INDEXES = sql.text(f"SELECT expressions FROM duckdb_indexes(){_HERE} AND is_unique")
-_DEFINITION = sql.text(
-    f"SELECT sql FROM duckdb_tables(){_HERE} UNION ALL SELECT sql FROM duckdb_indexes(){_HERE}"
+_TABLE_SQL = sql.text(f"SELECT sql FROM duckdb_tables(){_HERE}")
+_INDEX_SQL = sql.text(f"SELECT sql FROM duckdb_indexes(){_HERE}")
+_DEFINITION = sql.text(f"{_TABLE_SQL.text} UNION ALL {_INDEX_SQL.text}")
+_COMMENT = sql.text(f"SELECT comment FROM duckdb_tables(){_HERE}")
+_COMMENTS = sql.text(
+    f"SELECT NULL, comment FROM duckdb_tables(){_HERE} AND comment IS NOT NULL UNION ALL"
+    f" SELECT column_name, comment FROM duckdb_columns(){_HERE} AND comment IS NOT NULL"
+)
+_REFERRERS = sql.text(
+    "SELECT DISTINCT table_name FROM duckdb_constraints()"
+    + _HERE.replace("table_name", "referenced_table")
 )
 # A foreign key forbids deleting a row to insert it again. After a kill, DuckDB 1.5 would lose such
 # a row from an index of CREATE INDEX.

@@ -20,6 +20,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import first_failing, inner_types, lacks_type, shown_value
+from windowlog.rows.declared import Declared
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -67,6 +68,67 @@ _ARROW_TYPES = {
     "TIMESTAMP WITH TIME ZONE": pyarrow.timestamp("us", "UTC"),
     PLACEHOLDER: pyarrow.null(),
 }
+# The types of sources whose texts DuckDB parses without a change. MySQL's TIME is a length of time.
+_COUNTERPARTS = {
+    "postgresql": {
+        "uuid": "UUID",
+        "json": "JSON",
+        "jsonb": "JSON",
+        "time without time zone": "TIME",
+        "time with time zone": "TIME WITH TIME ZONE",
+        "interval": "INTERVAL",
+    },
+    "mysql": {"uuid": "UUID", "json": "JSON", "time": "INTERVAL"},
+    "duckdb": {
+        name.lower(): name
+        for name in (
+            "UUID",
+            "JSON",
+            "TIME",
+            "TIME WITH TIME ZONE",
+            "INTERVAL",
+            "HUGEINT",
+            "UHUGEINT",
+        )
+    },
+}
+
+
+def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
+    """Give a text, or a list of texts, the type that it has in its source."""
+    brackets = "[]" * kind.endswith("[]")
+    if declared is None or kind != f"VARCHAR{brackets}" or not declared.type.endswith(brackets):
+        return kind
+    name = re.sub(r"\(\d\)|(?<=^interval) [a-z ]+", "", declared.type.removesuffix(brackets))
+    found = _COUNTERPARTS.get(declared.database, {}).get(name)
+    return kind if found is None else found + brackets
+
+
+def cast_sql(value: str, source: str, target: str) -> str:
+    """Parse texts before rows are grouped, so that two spellings are one key."""
+    item = target.removesuffix("[]")
+    if source.removesuffix("[]") != "VARCHAR" or item not in _COUNTERPARTS["duckdb"].values():
+        return value
+    if item == "INTERVAL":
+        # DuckDB does not read the plus sign that PostgreSQL prints after a negative part.
+        value = _for_each("replace({}, '+', '')", value, target)
+    return value if target == "JSON" else f"CAST({value} AS {target})"
+
+
+def text_sql(column: str, stored: str) -> str:
+    """Print a column of an `own_type` as PostgreSQL does, whose changes a mirror has."""
+    text = "CAST({} AS VARCHAR)"
+    if stored.startswith("INTERVAL"):
+        text = rf"regexp_replace(replace({text}, 'month', 'mon'), '(-1 [a-z]+[rny])\b', '\1s', 'g')"
+        text = rf"regexp_replace({text}, '(-\d+ [a-z]+) (\d)', '\1 +\2', 'g')"
+    is_own = stored.removesuffix("[]") in _COUNTERPARTS["duckdb"].values()
+    return _for_each(text, column, stored) if is_own else column
+
+
+def _for_each(template: str, value: str, kind: str) -> str:
+    if kind.endswith("[]"):
+        return f"[{template.format('windowed_item')} FOR windowed_item IN {value}]"
+    return template.format(value)
 
 
 def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:

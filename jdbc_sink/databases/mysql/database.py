@@ -16,9 +16,11 @@ from jdbc_sink.databases.base import (
     RELATION,
     Column,
     Database,
+    Origin,
     TableName,
     execute,
     fold,
+    mentions,
     quote,
 )
 from jdbc_sink.databases.guard import Guard
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Deletion, Merge, ValueCheck
     from windowlog.access.sql.servers import Password
+    from windowlog.rows.declared import Declared
 
 # The collation that compares bytes and does not ignore trailing spaces. Each server has its own
 # name for it, and executes only the comment that is meant for it.
@@ -55,10 +58,15 @@ _MODES_OFF = {"", "EMPTY_STRING_IS_NULL", "PAD_CHAR_TO_FULL_LENGTH", "ORACLE", "
 # names no table.
 _QUALIFIED = re.compile(r"(?<![.`])`([^`]+)`\.`([^`]+)`")
 _SELECTED = re.compile(r"(?:^select |,)(?:`[^`]+`\.)+`([^`]+)` AS `([^`]+)`")
+_REFERRERS = (
+    "SELECT table_name, constraint_schema FROM information_schema.referential_constraints"
+    " WHERE unique_constraint_schema = %s AND referenced_table_name = %s"
+)
 _LONGEST_WAIT_S = 365 * 86_400
 
 # Error numbers. The drivers report most of these as OperationalError.
 _NO_TABLE = (1049, 1146, 1059, 1102, 1103)  # The last three say that no table can have the name.
+_NO_DATABASE = 1049
 _NO_SAVEPOINT = 1305
 _DENIED = (1044, 1142, 1143)
 _BAD_DATA = {
@@ -85,6 +93,8 @@ class MySql(Database):
     _server_in_utc = False
     transactional_ddl = False
     began_in_utc = True
+    notes_origin = True
+    creates_schemas = True
     # INSERT IGNORE stores bad values changed, and ON DUPLICATE KEY runs the triggers of an UPDATE.
     ignores_conflicts = False
     checks_merge_key = False
@@ -119,6 +129,8 @@ class MySql(Database):
             self.cuts_seconds = "TIME_TRUNCATE_FRACTIONAL" in mode or (
                 "MariaDB" in version and "TIME_ROUND_FRACTIONAL" not in mode
             )
+            # MariaDB keeps the text of JSON. MySQL rounds its numbers to doubles.
+            self.nests_as_json = "MariaDB" in version
             self._server_in_utc |= zone in ("UTC", "Etc/UTC", "+00:00")
             modes = ",".join(sorted({*mode.split(","), *_MODES_ON} - _MODES_OFF))
             # Sorting and grouping look only at the first max_sort_length bytes of a text.
@@ -175,6 +187,13 @@ class MySql(Database):
                 rolled_back = trouble is not None and trouble.transient
                 raise
 
+    @contextmanager
+    def sole_use(self, connection: Connection, table: TableName) -> Iterator[None]:
+        """Take a lock that outlives the commit before DDL. After an error, the sink disconnects."""
+        execute(connection, f"LOCK TABLES {table.quoted(connection)} WRITE")
+        yield
+        execute(connection, "UNLOCK TABLES")
+
     # Errors
 
     def is_data_error(self, error: sql.exc.DBAPIError) -> bool:
@@ -204,14 +223,39 @@ class MySql(Database):
         probe = f"CREATE TABLE {name} (id INT PRIMARY KEY)"
         if _about(connection, table, "1"):
             probe = f"INSERT INTO {name} (skips) VALUES (0) ON DUPLICATE KEY UPDATE skips = skips"
-        try:
-            connection.exec_driver_sql("PREPARE windowed_probe FROM %s", (probe,))
-        except sql.exc.DBAPIError as error:
-            if _number(error) in _DENIED:
-                return False
-            raise
-        execute(connection, "DEALLOCATE PREPARE windowed_probe")
-        return True
+        return _is_allowed(connection, probe)
+
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Also ask for the right, without which even an existing database is hidden."""
+        findings = super().schema_findings(connection, table)
+        if findings or self.has_schema(connection, table):
+            return findings
+        # The same right lets a user create the database.
+        if _is_allowed(connection, f"CREATE TABLE {table.quoted(connection)} (id INT PRIMARY KEY)"):
+            return []
+        remedy = f"create it first, or grant the user CREATE on {table.schema}.*"
+        return [f"there is no schema {table.schema} for this user, who may not create it: {remedy}"]
+
+    def origin(self, connection: Connection, table: TableName) -> Origin:
+        """Read the table's comment."""
+        found = _about(connection, table, "table_comment")
+        return Origin.of(found[0][0] if found else None)
+
+    def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Look at all foreign keys that this user may see."""
+        place = self.schema_of(connection, table), table.name
+        return [TableName(row[0], row[1]) for row in connection.exec_driver_sql(_REFERRERS, place)]
+
+    def has_views(self, connection: Connection, table: TableName) -> bool:
+        """Search the definitions. A view of the same database may hide its own from this user."""
+        schema = self.schema_of(connection, table)
+        query = "SELECT table_schema, view_definition FROM information_schema.views"
+        return any(
+            mentions(text, table) and mentions(text, TableName(schema, None))
+            if text
+            else place == schema
+            for place, text in execute(connection, query)
+        )
 
     def has_schema(self, connection: Connection, table: TableName) -> bool:
         """Return whether the table's database exists."""
@@ -284,11 +328,7 @@ class MySql(Database):
 
     def dependents(self, connection: Connection, table: TableName) -> list[TableName]:
         """Look for foreign keys with ON DELETE CASCADE or SET NULL."""
-        query = (
-            "SELECT table_name, constraint_schema FROM information_schema.referential_constraints"
-            " WHERE unique_constraint_schema = %s AND referenced_table_name = %s"
-            " AND delete_rule IN ('CASCADE', 'SET NULL')"
-        )
+        query = f"{_REFERRERS} AND delete_rule IN ('CASCADE', 'SET NULL')"
         found = []
         for each in _behind(connection, table):
             place = self.schema_of(connection, each), each.name
@@ -355,6 +395,12 @@ class MySql(Database):
         ]
         return {name: kind for name, kind in kinds.items() if kind}, findings
 
+    def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
+        """Give a text the type that it has in its source."""
+        if declared is None or kind != TEXT:
+            return kind
+        return mysql_types.source_type(declared, is_mariadb=self.nests_as_json)
+
     def fits(self, source: str, target: str) -> bool:
         """Also accept narrower texts and times, whose values `value_check` examines."""
         return mysql_types.fits(source, target)
@@ -396,6 +442,10 @@ class MySql(Database):
 
     # SQL
 
+    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+        """Give the table its comment in the same statement, since each one commits."""
+        return [f"CREATE TABLE {table} {definition} COMMENT '{origin.value}'"]
+
     def merge_statements(self, merge: Merge) -> list[str]:
         """Use ON DUPLICATE KEY UPDATE, and fail if the row that it finds has another key."""
         if merge.serials:
@@ -423,6 +473,9 @@ class MySql(Database):
 
     def cast_sql(self, value: str, kind: str, column: Column) -> str:
         """Move an instant to the session's zone, from which a TIMESTAMP column moves it back."""
+        if kind == TEXT and family(column.type) in ("TIME", "DECIMAL"):
+            # As text they would sort wrongly, and be compared with a decimal as doubles.
+            return f"CAST({value} AS {column.type})"
         if kind != mysql_types.INSTANT or self._is_in_utc():
             return value
         local = f"CONVERT_TZ({value}, '+00:00', @@time_zone)"
@@ -475,8 +528,11 @@ class MySql(Database):
 
     # Reading rows
 
-    def read_sql(self, column: str, kind: pyarrow.DataType) -> str:
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
         """Read a TIMESTAMP as microseconds, which do not depend on the session's zone."""
+        if pyarrow.types.is_string(kind) and stored == "TIME(6)":
+            # Other databases print no trailing zeros.
+            return f"TRIM(TRAILING '.' FROM TRIM(TRAILING '0' FROM CAST({column} AS CHAR)))"
         if kind == pyarrow.float32():
             return f"{column} + 0e0"  # The server prints only six digits of a FLOAT.
         if pyarrow.types.is_integer(kind):
@@ -496,7 +552,8 @@ class MySql(Database):
 
     def value_check(self, kind: str, column: Column) -> ValueCheck | None:
         """Return a check for what this column would change even in strict mode."""
-        return mysql_types.value_check(column.type)
+        is_parsed = kind == TEXT and family(column.type) == "TIME"
+        return None if is_parsed else mysql_types.value_check(column.type)
 
     @contextmanager
     def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
@@ -527,6 +584,17 @@ def _number(error: Exception) -> int | None:
     """Return the server's or the driver's number for an error."""
     cause = error.orig if isinstance(error, sql.exc.DBAPIError) else error
     return cause.args[0] if cause and cause.args and isinstance(cause.args[0], int) else None
+
+
+def _is_allowed(connection: Connection, statement: str) -> bool:
+    try:
+        connection.exec_driver_sql("PREPARE windowed_probe FROM %s", (statement,))
+    except sql.exc.DBAPIError as error:
+        if _number(error) in (*_DENIED, _NO_DATABASE):
+            return _number(error) == _NO_DATABASE
+        raise
+    execute(connection, "DEALLOCATE PREPARE windowed_probe")
+    return True
 
 
 def _behind(connection: Connection, table: TableName) -> list[TableName]:

@@ -15,7 +15,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.values import per_second, sqlite_values
+from jdbc_sink.values import json_texts, per_second
 from windowlog.rows.conversion import is_bytes, is_text
 
 # The protocol's flag for a client that can answer LOAD DATA LOCAL, and its command for a query.
@@ -209,7 +209,8 @@ def _texts(column: pyarrow.Array) -> pyarrow.Array:
     if _is_bytes(kind):
         return _hexadecimal(column.cast(_BYTES))
     if arrow.is_nested(kind):
-        column = pyarrow.array(sqlite_values(column), pyarrow.large_string())
+        # MySQL would round a longer number to a double.
+        column = pyarrow.array(json_texts(column, doubles_only=True), pyarrow.large_string())
     elif arrow.is_boolean(kind):
         column = column.cast(pyarrow.int8())
     elif arrow.is_floating(kind):

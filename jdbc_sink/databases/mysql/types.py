@@ -22,6 +22,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
+from windowlog.rows.declared import Declared
 
 # (value, reason), or None if all values are good.
 Finding = tuple[str, str] | None
@@ -117,6 +118,27 @@ def declared_type(kind: pyarrow.DataType) -> str:
         if test(kind):
             return "" if kind.unit == "ns" else name
     return TEXT if is_text(kind) else BYTES if is_bytes(kind) else _NAMES.get(kind, "")
+
+
+def source_type(declared: Declared, *, is_mariadb: bool) -> str:
+    """Return the column type for the text of a source's type."""
+    name, is_same = declared.type, declared.database == "mysql"
+    if declared.database == "sqlite":
+        return TEXT  # It enforces none of its types.
+    if name in ("json", "jsonb") and (is_same or is_mariadb):
+        return "JSON"
+    if name == "uuid":
+        # MariaDB's own type refuses some values that other databases have.
+        return "UUID" if is_same and is_mariadb else "CHAR(36)"
+    if re.fullmatch(r"time(\([0-6]\))?( without time zone)?", name):
+        return name.upper() if is_same else "TIME(6)"
+    if name in ("hugeint", "uhugeint"):
+        return "DECIMAL(39,0)"
+    if found := re.fullmatch(r"(?:numeric|decimal)\(([0-9]+),([0-9]+)\)", name):
+        digits, places = map(int, found.groups())
+        if places <= min(digits, _DECIMAL_PLACES) and digits <= _DECIMAL_DIGITS:
+            return f"DECIMAL({digits},{places})"
+    return TEXT
 
 
 def _is_json(kind: pyarrow.DataType) -> bool:

@@ -1,4 +1,4 @@
-"""Sends Arrow rows to PostgreSQL by binary COPY, with psycopg 3 or psycopg2.
+"""Sends Arrow rows to PostgreSQL by COPY, with psycopg 3 or psycopg2.
 
 This also runs in Spark's tasks. pgpq sends bytes as they are, so the types that it lacks are
 encoded here and passed as bytes.
@@ -13,9 +13,10 @@ from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
+import pyarrow.csv as csv
 import pyarrow.types as arrow
 
-from jdbc_sink.values import json_values, sqlite_values, to_json
+from jdbc_sink.values import json_scalars, json_values, to_json
 from windowlog.rows.conversion import is_bytes, is_text
 
 # About what a socket buffers, so the server stores one piece while the next is encoded.
@@ -35,9 +36,21 @@ def load_rows(
 
     The table must have the types of `column_types(schema)`, since binary COPY converts nothing.
     """
+    return _copy(driver, table, schema, "binary", _encoded(batches))
+
+
+def load_texts(
+    driver: Any, table: str, schema: pyarrow.Schema, batches: Iterable[pyarrow.RecordBatch]
+) -> int:
+    """Like `load_rows`, but the server parses each value. All types must pass `has_text`."""
+    return _copy(driver, table, schema, "csv", map(_as_csv, batches))
+
+
+def _copy(
+    driver: Any, table: str, schema: pyarrow.Schema, form: str, pieces: Iterator[bytes]
+) -> int:
     names = ", ".join('"' + name.replace('"', '""') + '"' for name in schema.names)
-    statement = f"COPY {table} ({names}) FROM STDIN (FORMAT binary)"
-    pieces = _encoded(batches)
+    statement = f"COPY {table} ({names}) FROM STDIN (FORMAT {form})"
     with driver.cursor() as cursor:
         if hasattr(cursor, "copy_expert"):
             _Psycopg2File(pieces).copy(cursor, statement)
@@ -80,6 +93,50 @@ class _Psycopg2File:
         finally:
             if self._error is not None:
                 raise self._error
+
+
+# ----------------------------------------------------------------------------
+# CSV
+
+
+def has_text(kind: pyarrow.DataType) -> bool:
+    """Return whether the server reads Arrow's text for this type as the same value."""
+    if arrow.is_list(kind):
+        item = kind.value_type
+        return bool(arrow.is_string(item) or arrow.is_integer(item) or arrow.is_decimal(item))
+    numbers = arrow.is_integer, arrow.is_float32, arrow.is_float64, arrow.is_decimal
+    others = arrow.is_boolean, arrow.is_string, arrow.is_large_string
+    return any(test(kind) for test in (*numbers, *others, arrow.is_date32, arrow.is_timestamp))
+
+
+def _as_csv(batch: pyarrow.RecordBatch) -> bytes:
+    """Arrow quotes every text, so only NULL is an empty field."""
+    texts = pyarrow.record_batch([*map(_for_csv, batch.columns)], names=batch.schema.names)
+    buffer = pyarrow.BufferOutputStream()
+    csv.write_csv(texts, buffer, csv.WriteOptions(include_header=False))
+    return bytes(buffer.getvalue())
+
+
+def _for_csv(array: pyarrow.Array) -> pyarrow.Array:
+    kind, text = array.type, pyarrow.string()
+    if arrow.is_timestamp(kind) and kind.tz is not None:
+        # Printing a zone is much slower.
+        local = array.view(pyarrow.timestamp(kind.unit)).cast(text)
+        return compute.binary_join_element_wise(local, "+00", "")
+    if not arrow.is_list(kind):
+        return array
+    items = compute.replace_substring_regex(array.flatten().cast(text), r'["\\]', r"\\\0")
+    items = compute.binary_join_element_wise('"', items, '"', "").fill_null("NULL")
+    return compute.binary_join_element_wise(
+        "{", compute.binary_join(_like(array, items), ","), "}", ""
+    )
+
+
+def _like(lists: pyarrow.Array, items: pyarrow.Array) -> pyarrow.Array:
+    """Return lists of the same lengths with other items."""
+    lengths = compute.list_value_length(lists).cast(pyarrow.int64()).fill_null(0)
+    offsets = pyarrow.concat_arrays([pyarrow.array([0]), compute.cumulative_sum(lengths)])
+    return pyarrow.LargeListArray.from_arrays(offsets, items, mask=lists.is_null())
 
 
 # ----------------------------------------------------------------------------
@@ -126,7 +183,7 @@ def _for_pgpq(array: pyarrow.Array) -> pyarrow.Array:
 
 
 def _json_scalars(array: pyarrow.Array) -> list[Any]:
-    return sqlite_values(array.cast(pyarrow.string()) if arrow.is_time(array.type) else array)
+    return json_scalars(array.cast(pyarrow.string()) if arrow.is_time(array.type) else array)
 
 
 def _arrays(lists: pyarrow.Array) -> pyarrow.Array:
@@ -136,9 +193,7 @@ def _arrays(lists: pyarrow.Array) -> pyarrow.Array:
         # pgpq labels these items as timestamps without a zone, which the server rejects.
         oid = _TIMESTAMPTZ_OID
         items = items.cast(pyarrow.timestamp("us", "UTC")).cast(pyarrow.int64())
-    lengths = compute.list_value_length(lists).cast(pyarrow.int64()).fill_null(0)
-    offsets = pyarrow.concat_arrays([pyarrow.array([0]), compute.cumulative_sum(lengths)])
-    lists = pyarrow.LargeListArray.from_arrays(offsets, items, mask=lists.is_null())
+    lists = _like(lists, items)
     if oid is None:
         return lists
     encoded = [None if each is None else _array(oid, each) for each in lists.to_pylist()]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from importlib.util import find_spec
@@ -22,6 +22,7 @@ from jdbc_sink.databases.base import (
     RELATION,
     Column,
     Database,
+    Origin,
     RowSecurity,
     TableName,
     execute,
@@ -72,6 +73,9 @@ class PostgreSql(Database):
 
     temporary_table = f"pg_temp.{RELATION}"
     has_search_path = True
+    notes_origin = True
+    creates_schemas = True
+    nests_as_json = True
 
     # Connections and errors
 
@@ -164,6 +168,30 @@ class PostgreSql(Database):
     def has_schema(self, connection: Connection, table: TableName) -> bool:
         """Look for the schema by its exact name."""
         return not table.schema or bool(connection.scalar(_SCHEMA, {"schema": table.schema}))
+
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Also ask for the right, and refuse a name that probably means an existing schema."""
+        if table.schema is None or self.has_schema(connection, table):
+            return []
+        twin, grant = connection.execute(_NEW_SCHEMA, {"schema": table.schema}).one()
+        missing = f"there is no schema {table.schema}"
+        if twin:
+            return [f"{missing}, but {twin} differs only in letter case: spell the name that way"]
+        if grant:
+            return [f"{missing}, and this user may not create it: create it first, or run {grant}"]
+        return super().schema_findings(connection, table) + types.long_name("schema", table.schema)
+
+    def origin(self, connection: Connection, table: TableName) -> Origin:
+        """Read the table's comment."""
+        return Origin.of(_ask(connection, _COMMENT, table).scalar())
+
+    def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Look at all foreign keys."""
+        return [TableName(row.relname, row.nspname) for row in _ask(connection, _REFERRERS, table)]
+
+    def has_views(self, connection: Connection, table: TableName) -> bool:
+        """Look for all that keeps DROP TABLE from working, apart from foreign keys."""
+        return bool(_ask(connection, _IS_USED, table).scalar())
 
     def is_table(self, connection: Connection, table: TableName) -> bool:
         """Look for a plain, partitioned or foreign table along the search path."""
@@ -270,6 +298,7 @@ class PostgreSql(Database):
     placeholder_type = types.PLACEHOLDER
     column_types = staticmethod(types.column_types)
     arrow_type = staticmethod(types.arrow_type)
+    own_type = staticmethod(types.own_type)
     fits = staticmethod(types.fits)
     sum_type = staticmethod(types.sum_type)
     bad_value = staticmethod(types.bad_value)
@@ -284,7 +313,7 @@ class PostgreSql(Database):
 
     def value_check(self, kind: str, column: Column) -> ValueCheck | None:
         """Check lengths and fractions of seconds."""
-        return types.Limit.of(column.type)
+        return None if types.is_parsed_from(kind, column.type) else types.Limit.of(column.type)
 
     # SQL
 
@@ -326,7 +355,7 @@ class PostgreSql(Database):
         """Compare strings by their bytes."""
         return f'{column} COLLATE "C"' if kind == "TEXT" else column
 
-    def read_sql(self, column: str, kind: pyarrow.DataType) -> str:
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
         """Keep the driver from parsing texts such as JSON, which would round their numbers."""
         if pyarrow.types.is_list(kind) and is_text(kind.value_type):
             return f"CAST(CAST({column} AS TEXT) AS TEXT[])"
@@ -383,15 +412,27 @@ class PostgreSql(Database):
 
     def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> int:
         """Send all rows in one COPY. A trigger may leave some out."""
-        if not rows.num_rows:
-            return 0
-        driver, base = _driver(connection), connection.dialect.loaded_dbapi.Error
-        try:
-            return postgresql_copy.load_rows(driver, table, rows.schema, batches_of(rows))
-        except base as error:
-            raise sql.exc.DBAPIError.instance(
-                f"COPY {table}", None, error, base, connection_invalidated=bool(driver.closed)
-            ) from error
+        return _copy(connection, postgresql_copy.load_rows, rows, table)
+
+    def can_parse(self, connection: Connection, table: TableName, schema: pyarrow.Schema) -> bool:
+        """Return whether COPY of CSV into the table has the same effect as INSERT with casts."""
+        found = {each.name: each.type for each in self.columns(connection, table).values()}
+        kinds, _ = self.column_types(schema)
+        return (
+            all(name in found for name in kinds)
+            and all(map(postgresql_copy.has_text, schema.types))
+            and all(
+                types.has_same_format(kind, found[name]) or types.is_parsed_from(kind, found[name])
+                for name, kind in kinds.items()
+            )
+            and not _ask(connection, _NEEDS_INSERT, table).scalar()
+        )
+
+    def append_parsed(self, connection: Connection, rows: pyarrow.Table, table: str) -> int | None:
+        """Send all rows in one COPY of CSV, which spares the server a temporary table."""
+        if any(_has_odd_year(array) for column in rows.columns for array in column.chunks):
+            return None
+        return _copy(connection, postgresql_copy.load_texts, rows, table)
 
     def staging_table_sql(self, table: str, columns: str) -> str:
         """Spare a table that lives for one window the write-ahead log and vacuuming."""
@@ -404,6 +445,18 @@ class PostgreSql(Database):
 
 def _driver(connection: Connection) -> Any:
     return connection.connection.driver_connection
+
+
+def _copy(connection: Connection, load: Callable[..., int], rows: pyarrow.Table, table: str) -> int:
+    if not rows.num_rows:
+        return 0
+    driver, base = _driver(connection), connection.dialect.loaded_dbapi.Error
+    try:
+        return load(driver, table, rows.schema, batches_of(rows))
+    except base as error:
+        raise sql.exc.DBAPIError.instance(
+            f"COPY {table}", None, error, base, connection_invalidated=bool(driver.closed)
+        ) from error
 
 
 # ----------------------------------------------------------------------------
@@ -431,12 +484,18 @@ def _as_records(rows: pyarrow.Table) -> str | None:
     return to_json([dict(zip(names, row, strict=True)) for row in zip(*columns, strict=True)])
 
 
+def _has_odd_year(array: pyarrow.Array) -> bool:
+    kind = array.type
+    if not (arrow.is_date(kind) or arrow.is_timestamp(kind)):
+        return False
+    day = 1 if arrow.is_date(kind) else 86_400 * per_second(kind)
+    return first_beyond(array, _ISO_DAYS[0] * day, (_ISO_DAYS[1] + 1) * day - 1) is not None
+
+
 def _as_texts(array: pyarrow.Array) -> list[Any] | None:
     kind = array.type
     if arrow.is_date(kind) or arrow.is_timestamp(kind):
-        day = 1 if arrow.is_date(kind) else 86_400 * per_second(kind)
-        beyond = first_beyond(array, *(end * day for end in _ISO_DAYS))
-        return None if beyond else sqlite_values(array)
+        return None if _has_odd_year(array) else sqlite_values(array)
     if arrow.is_string(kind) or arrow.is_large_string(kind):
         return list(array.to_pylist()) if array.nbytes <= _RECORD_BYTES_MAX else None
     plain = (arrow.is_boolean, arrow.is_integer, arrow.is_floating, arrow.is_decimal)
@@ -507,7 +566,24 @@ SELECT relname FROM pg_class
 WHERE relkind IN ('r', 'p') AND lower(relname) = lower(:name) AND relname <> :name
     AND coalesce(relnamespace = to_regnamespace(quote_ident(:schema)), pg_table_is_visible(oid))
 """)
+_NEW_SCHEMA = sql.text("""
+SELECT (SELECT min(nspname::text) FROM pg_namespace WHERE lower(nspname) = lower(:schema)),
+    CASE WHEN NOT has_database_privilege(current_database(), 'CREATE')
+    THEN format('GRANT CREATE ON DATABASE %I TO %I', current_database(), current_user) END
+""")
 _KIND = _of_table("relkind::text")
+_COMMENT = _of_table("obj_description(c.oid, 'pg_class')")
+_REFERRERS = sql.text("""
+SELECT DISTINCT relname, nspname FROM pg_constraint
+JOIN pg_class c ON c.oid = coalesce(pg_partition_root(conrelid), conrelid)
+JOIN pg_namespace n ON n.oid = relnamespace WHERE confrelid = to_regclass(:table)
+""")
+# The table's own parts, such as its policies, also depend on it automatically.
+_IS_USED = _of_table("""EXISTS (
+    SELECT FROM pg_depend
+    WHERE (refclassid, refobjid) IN (('pg_class'::regclass, c.oid), ('pg_type'::regclass, reltype))
+        AND classid <> 'pg_constraint'::regclass
+    GROUP BY classid, objid HAVING bool_and(deptype = 'n'))""")
 _SCHEMA_OF = sql.text("""
 SELECT coalesce(
     (SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace

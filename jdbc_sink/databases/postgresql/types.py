@@ -27,6 +27,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
+from windowlog.rows.declared import Declared
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -89,8 +90,28 @@ _PARSED = (
     "TSVECTOR",
 )
 # What to_jsonb writes in the same way under any settings.
-_JSON_ITEMS = ("BOOLEAN", "TEXT", "REAL", DOUBLE, PLACEHOLDER, *_INTEGER_DIGITS)
+_JSON_ITEMS = ("BOOLEAN", "TEXT", "NUMERIC", "REAL", DOUBLE, PLACEHOLDER, *_INTEGER_DIGITS)
 _MODIFIERS = re.compile(r"\(([-\d,]+)\)")
+_FIELD = "(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND)"
+# The types of a PostgreSQL source whose values arrive as text, and are parsed again unchanged.
+_KEPT = re.compile(
+    rf"({'|'.join(_PARSED)}|NUMERIC(\(\d+,-?\d+\))?|TIME(\(\d\))? WITH(OUT)? TIME ZONE"
+    rf"|INTERVAL( {_FIELD}( TO {_FIELD})?)?(\(\d\))?)(\[\])?",
+    re.ASCII,
+)
+# The same for other sources. MySQL's TIME is a length of time, which may be negative.
+_COUNTERPARTS = {
+    "duckdb": {
+        "uuid": "UUID",
+        "json": "JSON",
+        "time": _TIME,
+        "time with time zone": "TIME WITH TIME ZONE",
+        "interval": "INTERVAL",
+        "hugeint": "NUMERIC",
+        "uhugeint": "NUMERIC",
+    },
+    "mysql": {"uuid": "UUID", "json": "JSON", "time": "INTERVAL", "decimal": "NUMERIC"},
+}
 
 
 def _split(kind: str) -> tuple[str, list[int]]:
@@ -111,6 +132,21 @@ def _is_parsed(kind: str) -> bool:
 def _takes_text(kind: str) -> bool:
     """Return whether the server is left to parse a text, since the column rounds nothing."""
     return _is_parsed(kind) or kind.removesuffix("[]") in ("NUMERIC", "INTERVAL")
+
+
+def is_parsed_from(source: str, target: str) -> bool:
+    """Return whether the server parses these values. Where it might round, they are converted."""
+    return _split(source)[0] == "TEXT" and _split(target)[0] not in _TEXTS
+
+
+def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
+    """Give a text, or a list of texts, the type that it has in its source."""
+    if declared is None or _split(kind)[0] != "TEXT":
+        return kind
+    name = declared.type.upper()
+    if declared.database != "postgresql":
+        name = _COUNTERPARTS.get(declared.database, {}).get(declared.type.partition("(")[0], "")
+    return name if _KEPT.fullmatch(name) and _is_array(name) == _is_array(kind) else kind
 
 
 def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
@@ -166,7 +202,7 @@ def _scalar(kind: pyarrow.DataType) -> str:
 def fits(source: str, target: str) -> bool:
     """Return whether `target` stores all values of `source` that pass `Limit` and the server."""
     if _is_array(source) and target in _JSONS:
-        return source.removesuffix("[]") in _JSON_ITEMS
+        return _split(source)[0] in _JSON_ITEMS
     if _is_array(source) != _is_array(target):
         return source == PLACEHOLDER
     if source.startswith(PLACEHOLDER):
@@ -235,7 +271,7 @@ def cast_sql(value: str, source: str, target: str) -> str:
     rounds = _split(source)[0] in ("REAL", DOUBLE) and _split(target)[0] == "NUMERIC"
     if rounds or source.startswith(PLACEHOLDER):
         return f"CAST(CAST({value} AS TEXT) AS {target})"
-    parses = _takes_text(target) if source.startswith("TEXT") else _is_parsed(target)
+    parses = is_parsed_from(source, target) or _is_parsed(target)
     return f"CAST({value} AS {target})" if parses or target == "MONEY" else value
 
 
