@@ -121,10 +121,9 @@ def test_a_table_that_only_has_its_name_is_refused_and_left_alone(
     assert len(table_names(bench.path, database)) == 2
 
 
-@everywhere
-def test_a_ledger_in_a_schema_that_is_not_there_is_refused(tmp_path: Path, database: str) -> None:
+def test_a_ledger_in_a_schema_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
     """When it would be made; to look for it is no error."""
-    sink = sink_on(tmp_path / "x.db", database, table="w", ledger_table="nope.ledger")
+    sink = sink_on(tmp_path / "x.db", "sqlite", table="w", ledger_table="nope.ledger")
     story = Story(sink)
     story.open(sink)
     with pytest.raises(LedgerUnsuitable, match="there is no schema nope"):

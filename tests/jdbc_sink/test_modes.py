@@ -146,9 +146,9 @@ def test_sums_and_extremes_of_decimals_are_exact(tmp_path: Path, database: str) 
         frame(("99999999999999999999.000000000000000001", "10", "9"), ("0", "-9", "10")),
         frame(("-0.000000000000000002", "-10", "-11")),
     )
-    zeros = "0" * 18
+    zeros = "" if database == "sqlite" else "." + "0" * 18
     assert [tuple(map(str, row)) for row in bench.ask("SELECT n, low, high FROM words")] == [
-        ("99999999999999999998.999999999999999999", f"-10.{zeros}", f"10.{zeros}")
+        ("99999999999999999998.999999999999999999", f"-10{zeros}", f"10{zeros}")
     ]
 
 

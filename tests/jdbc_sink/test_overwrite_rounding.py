@@ -26,7 +26,7 @@ def stored(job):
 def test_each_remedy_of_the_warning_works(job):
     job.ask("CREATE TABLE t (v INTEGER)")
     assert write(job, 1, 7.0) == [7]
-    with pytest.warns(OverwriteRounds, match='column v .* 0.4 loses .* evolve="widen"') as said:
+    with pytest.warns(OverwriteRounds, match="column v .* 0.4 loses .* evolve='widen'") as said:
         assert write(job, 2, 0.4, 1.6) == [0, 2]
     assert len(said) == 1
     with pytest.raises(TargetUnsuitable, match=r"0\.4"):

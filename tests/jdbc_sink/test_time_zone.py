@@ -137,7 +137,7 @@ def test_the_repeated_hour_does_not_overwrite_the_one_before(job):
     first, second = (datetime(2026, 10, 25, hour, tzinfo=UTC) for hour in (0, 1))
     options = {"mode": overwrite(by="ts"), "time_zone": BERLIN}
     job.write(1, {"n": [1], "ts": [first]}, **options)
-    with pytest.raises(TargetUnsuitable, match="the clocks of Europe/Berlin change"):
+    with pytest.raises(TargetUnsuitable, match="The clocks of Europe/Berlin change"):
         job.write(2, {"n": [2], "ts": [second]}, **options)
 
 
@@ -157,7 +157,7 @@ def test_own_sql_that_a_released_version_began_keeps_the_zone_of_the_server(job)
 def test_the_repeated_hour_is_not_ignored_as_a_conflict(job):
     job.ask("CREATE UNIQUE INDEX once ON t (ts)")
     rows = {"ts": [datetime(2026, 10, 25, hour, tzinfo=UTC) for hour in (0, 1)]}
-    with pytest.raises(TargetUnsuitable, match="the clocks of Europe/Berlin change"):
+    with pytest.raises(TargetUnsuitable, match="The clocks of Europe/Berlin change"):
         job.write(1, rows, mode=append(on_conflict="ignore"), time_zone=BERLIN)
 
 

@@ -258,7 +258,11 @@ def given(bench: Bench, column: str, kind: pyarrow.DataType) -> list[Any]:
         query = f"SELECT {column} FROM words ORDER BY n"
     else:
         query = f"SET TimeZone = 'UTC'; SELECT {column}::VARCHAR FROM words ORDER BY n"
-    return [row[0] for row in bench.ask(query)]
+    values = [row[0] for row in bench.ask(query)]
+    if bench.database == "sqlite" and pyarrow.types.is_decimal(kind):
+        # Short decimals are stored as numbers.
+        return [None if v is None else f"{Decimal(str(v)):.{kind.scale}f}" for v in values]
+    return values
 
 
 def has_instant(kind: pyarrow.DataType) -> bool:

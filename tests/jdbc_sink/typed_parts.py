@@ -70,7 +70,7 @@ PARTED = [
         pyarrow.list_(pyarrow.decimal128(5, 2)),
         [Decimal("1.50"), Decimal("-1.50")],
         [Decimal("1.50"), Decimal("-1.50")],
-        '["1.50","-1.50"]',
+        "[1.5,-1.5]",
     ),
     Case(
         "array<double>",

@@ -22,7 +22,7 @@ def test_the_repeated_hour_neither_merges_nor_misorders_rows(tmp_path, database,
     kind = {"postgresql": "TIMESTAMP", "mariadb": "DATETIME(6)"}.get(database, "DATETIME")
     bench.ask(f"CREATE TABLE words (hour {kind}, n BIGINT, PRIMARY KEY ({mode.key[0]}))")
     bench.hold_all(pyarrow.table({"hour": [FIRST], "n": [1]}))
-    with pytest.raises(TargetUnsuitable, match="the clocks of Europe/Berlin change"):
+    with pytest.raises(TargetUnsuitable, match="The clocks of Europe/Berlin change"):
         bench.hold_all(pyarrow.table({"hour": [SECOND], "n": [2]}))
     assert bench.ask("SELECT n FROM words") == [(1,)]
 
@@ -30,14 +30,14 @@ def test_the_repeated_hour_neither_merges_nor_misorders_rows(tmp_path, database,
 @pytest.mark.parametrize("database", ["mariadb"])
 def test_nor_does_it_in_a_new_table(tmp_path, database):
     bench = Bench(tmp_path / "x.db", database, mode=upsert(["hour"]), time_zone=BERLIN)
-    with pytest.raises(TargetUnsuitable, match="the clocks of Europe/Berlin change"):
+    with pytest.raises(TargetUnsuitable, match="The clocks of Europe/Berlin change"):
         bench.hold_all(pyarrow.table({"hour": [FIRST, SECOND]}))
 
 
 def test_the_skipped_hour_is_no_key(tmp_path):
     bench = Bench(tmp_path / "x.db", mode=upsert(["hour"]), time_zone=BERLIN)
     bench.ask("CREATE TABLE words (hour TIMESTAMPTZ PRIMARY KEY)")
-    with pytest.raises(TargetUnsuitable, match=r"02:30:00.* the clocks of"):
+    with pytest.raises(TargetUnsuitable, match=r"02:30:00.* The clocks of"):
         bench.hold_all(pyarrow.table({"hour": [at("2026-03-29 03:30"), at("2026-03-29 02:30")]}))
 
 

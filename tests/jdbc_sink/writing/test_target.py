@@ -138,10 +138,9 @@ def test_names_are_compared_as_the_database_does(tmp_path: Path, name: str) -> N
     assert bench.ask("SELECT word, n FROM words") == [("a", 3)]
 
 
-@everywhere
-def test_a_schema_that_is_not_there_is_a_finding(tmp_path: Path, database: str) -> None:
-    """It is not made: it may be a slip of the pen."""
-    bench = Bench(tmp_path / "x.db", database, table="nope.words")
+def test_a_schema_that_cannot_be_made_is_a_finding(tmp_path: Path) -> None:
+    """In SQLite, it is an attached file."""
+    bench = Bench(tmp_path / "x.db", "sqlite", table="nope.words")
     with pytest.raises(TargetUnsuitable, match="there is no schema nope: create it first"):
         bench.sink.prepare(SCHEMA)
 

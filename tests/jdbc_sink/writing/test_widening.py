@@ -32,7 +32,6 @@ def numbers(values):
 @pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(("first", "later"), STEPS.values(), ids=STEPS)
-@pytest.mark.filterwarnings("ignore:.*which SQLite stores as text")
 def test_a_column_is_widened_and_keeps_its_values(job, first, later):
     job.write(1, {"v": first, "k": [1]}, mode=upsert("k"))
     job.write(2, {"v": later, "k": [2], "new": [1]}, mode=upsert("k"), evolve="widen")

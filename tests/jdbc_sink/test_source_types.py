@@ -1,0 +1,127 @@
+"""A new table has its source's types and keeps numbers as numbers, without changing a value."""
+
+from __future__ import annotations
+
+import json
+import warnings
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import pyarrow
+import pytest
+
+from jdbc_sink import accumulate
+from jdbc_sink.comparing import all_rows
+from jdbc_sink.databases.base import TableName
+from jdbc_sink.errors import DecimalsAsText
+from tests.jdbc_sink.windows import Copy, ask, everywhere
+from windowlog.rows.declared import Declared, with_declared
+
+# Each type with a value as PostgreSQL prints it, and its type in DuckDB, SQLite and MariaDB.
+TYPES = {
+    "numeric": ("9.50", "varchar", "decimal_number", "longtext"),
+    "numeric(50,2)": ("1.25", "varchar", "decimal_number", "decimal(50,2)"),
+    "uuid": ("6ba7b810-9dad-f1d1-00b4-00c04fd430c8", "uuid", "text", "char(36)"),
+    "jsonb": ('{"a": 1.000000000000000000001}', "json", "json_text", "longtext"),
+    "time(3) without time zone": ("24:00:00", "time", "text", "time(6)"),
+    "interval": ("-1 years +2 days -04:05:06.7", "interval", "text", "longtext"),
+    "interval[]": (["-1 days +02:00:00", None], "interval[]", "json", "longtext"),
+    "json[]": (['{"a": "\\"\\\\"}', "null"], "json[]", "json", "longtext"),
+    "uuid); drop table words; --": ("x", "varchar", "text", "longtext"),
+}
+LONG = "12345678901234567.89"
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "x.db"
+
+
+def declared_rows(**others):
+    rows = pyarrow.table(
+        {**others, **{f"c{n}": [e[0], None] for n, e in enumerate(TYPES.values())}}
+    )
+    fields = list(rows.schema)
+    typed = zip(fields[len(others) :], TYPES, strict=True)
+    own = [with_declared(field, Declared("postgresql", name)) for field, name in typed]
+    return rows.cast(pyarrow.schema(fields[: len(others)] + own))
+
+
+def decimals(*texts):
+    return pyarrow.array(map(Decimal, texts), pyarrow.decimal128(31, 2))
+
+
+@everywhere
+def test_added_columns_get_the_sources_types_and_read_back_the_same(path, database):
+    copy = Copy(path, database, mode="upsert", key="id")
+    copy.hold_all(pyarrow.table({"id": [1]}), rows := declared_rows(id=[1, 2]))
+    copy.again(mode="upsert", key="id")
+    copy.hold_all(rows)
+    wanted = [*list(TYPES)[:-1], "text"]
+    if database != "postgresql":
+        place = ["duckdb", "sqlite", "mariadb"].index(database) + 1
+        wanted = [each[place] for each in TYPES.values()]
+    assert list(copy.types().values())[1:] == wanted
+    if database == "duckdb":
+        length = timedelta(days=-358, hours=-4, minutes=-5, seconds=-6.7)
+        assert copy.ask("SELECT c5 FROM words WHERE id = 1") == [(length,)]
+    stored = copy.sink._connections.run(lambda c: read_back(c, copy, rows.schema), reads=True)
+    copy.sink.close()
+    expected = rows.to_pylist()
+    expected[0]["c0"] = "9.5" if database == "sqlite" else "9.50"
+    assert sorted(stored, key=lambda row: row["id"]) == expected
+
+
+def read_back(connection, copy, schema):
+    found = all_rows(connection, copy.sink._database, TableName("words", None), schema, "UTC")
+    return found.table().to_pylist()
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_batches_replace_a_table_through_copy_of_text(path, database):
+    instant = datetime(2001, 2, 3, 4, 5, 6, 7, UTC)
+    rows = declared_rows(word=["", '\\.\n"a",'], at=[instant, None], x=[0.1, float("inf")])
+    copy = Copy(path, database, mode="overwrite")
+    copy.hold_all(rows.slice(1))
+    window = copy.window()
+    assert copy.sink.stage_batches(window, iter(rows.to_batches(1)))
+    assert ask(path, database, "SELECT count(*) FROM words") == [(1,)]
+    copy.sink.hold(window)
+    assert not copy.sink.stage_batches(copy.window(), iter([]))
+    assert copy.ask("SELECT word, at, x, c0, c6::text[], c7::text[] FROM words ORDER BY x") == [
+        ("", instant, 0.1, Decimal("9.50"), TYPES["interval[]"][0], TYPES["json[]"][0]),
+        ('\\.\n"a",', None, float("inf"), None, None, None),
+    ]
+
+
+@pytest.mark.parametrize("database", ["sqlite", "postgresql", "mariadb"])
+def test_decimals_in_json_are_numbers(path, database):
+    item = pyarrow.StructArray.from_arrays([decimals("9.50", "100.00", LONG)], ["price"])
+    copy = Copy(path, database)
+    copy.hold_all(pyarrow.table({"id": [1, 2, 3], "item": item}))
+    text = "item::text" if database == "postgresql" else "item"
+    found = copy.ask(f"SELECT {text} FROM words ORDER BY id")
+    # MySQL would round the long one.
+    long = LONG if database == "mariadb" else Decimal(LONG)
+    prices = [json.loads(each, parse_float=Decimal)["price"] for (each,) in found]
+    assert prices == [Decimal("9.5"), 100, long]
+
+
+def test_amounts_in_sqlite_are_numbers_until_one_would_lose_a_digit(path):
+    warnings.simplefilter("error", DecimalsAsText)
+    copy = Copy(path, "sqlite", mode="upsert", key="amount")
+    copy.hold_all(pyarrow.table({"amount": decimals("9.50", "100.00", "9999999999999.99")}))
+    assert copy.ask("SELECT min(amount), sum(amount > 10) FROM words") == [(9.5, 2)]
+    with pytest.warns(DecimalsAsText, match="amount"):
+        copy.hold_all(pyarrow.table({"amount": decimals(LONG)}))
+    copy.hold_all(pyarrow.table({"amount": decimals("9.50", LONG)}))
+    found = copy.ask("SELECT amount FROM words ORDER BY amount + 0")
+    assert found == [("9.50",), ("100.00",), ("9999999999999.99",), (LONG,)]
+
+
+def test_sums_in_sqlite_stay_exact_and_say_that_they_are_text(path):
+    copy = Copy(path, "sqlite", mode=accumulate("id", add="amount"))
+    rows = pyarrow.table({"id": [1], "amount": decimals("9999999999999.99")})
+    with pytest.warns(DecimalsAsText):
+        copy.hold_all(rows, rows)
+    assert copy.ask("SELECT amount FROM words") == [("19999999999999.98",)]
