@@ -188,7 +188,12 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
 
 def _has_rows(error: Refused) -> bool:
     """Tell whether starting over would delete rows that the user has not given up already."""
-    return bool(error.values.get("has_rows", True)) and not error.values.get("unfinished")
+    if error.values.get("unfinished"):
+        return False
+    # A refusal knows only the rows of its own sinks, and a table of rejects may be the only one.
+    sinks = str(error.values.get("sinks"))
+    is_partial = sinks.endswith("_rejects") and "," not in sinks
+    return is_partial or bool(error.values.get("has_rows", True))
 
 
 def _starting_over(line: Line) -> Offer:

@@ -147,6 +147,12 @@ def test_a_bad_record_can_be_set_aside(copy):
     assert "4,too,many" in rows("orders_rejects", columns="*")[0]
 
 
+def test_a_dropped_table_of_rejects_does_not_cost_the_target_its_rows(copy):
+    copy(line := f"{ORDERS} -s on_bad_record=set_aside")
+    ask(LITE, "DROP TABLE orders_rejects")
+    assert "--apply" not in copy(line, 1)
+
+
 def test_a_bad_record_of_a_topic_can_be_set_aside(copy, broker):
     broker.send(topic := broker.create(), b'{"id": 1, "item": "pen"}', b"{", b"[")
     line = f"kafka://{broker.bootstrap}/{topic} {LITE} --table orders"
