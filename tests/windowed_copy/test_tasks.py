@@ -302,5 +302,5 @@ def test_30_a_table_into_delta_by_key(copy, shop):
     line = copy.load(f"{shop} delta:lake/orders --table orders --cursor at --key id")
     change(shop)
     copy.load(line)
-    found = pyarrow.table(deltalake.DeltaTable("lake/orders").scan()).sort_by("id")
-    assert found.select(["id", "item"]).to_pydict() == {"id": [1, 2], "item": ["pad", "ink"]}
+    found = pyarrow.table(deltalake.DeltaTable("lake/orders").scan()).to_pylist()
+    assert sorted((row["id"], row["item"]) for row in found) == CHANGED
