@@ -100,6 +100,8 @@ def compare(server: PostgresService, sizes: Sizes, folder: Path, dlt: Path | Non
 def _timed(name: str, command: Sequence[str | Path], folder: Path) -> tuple[float, float]:
     """Return a program's seconds, and its CPU seconds without the server's."""
     settings = {"RUNTIME__DLTHUB_TELEMETRY": "false", "DLT_DATA_DIR": str(folder / "dlt")}
+    # pip has compiled dlt, but nobody may have compiled the kit. The first load compiles both.
+    settings |= {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(folder / "compiled")}
     environment = os.environ | settings | {"PYTHONPATH": str(_ROOT)}
     before_s, start_s = _children_s(), time.perf_counter()
     done = subprocess.run(
@@ -126,7 +128,7 @@ def _result(sizes: Sizes, timings: Mapping[str, list[tuple[float, float]]]) -> R
     if seconds:
         speed = min(seconds.values()) / ours_s
         figures.insert(0, Figure("speed against dlt's fastest way", speed, "x", 1, at_least=True))
-    columns = ("", "median s", "rows/s", "CPU s, program", "first load s")
+    columns = ("", "median s", "rows/s", "CPU s, program", "first run s")
     return Result(
         "replace",
         f"How fast does a command replace {sizes.rows:,} rows from PostgreSQL in PostgreSQL?",
