@@ -202,13 +202,13 @@ def _unmatched_text(document: Mapping[str, Any], decoding: ValueDecoding, name: 
     # A change event has the same keys in "before" and "after". The later one is usually meant.
     paths = list(_paths(document, set(wanted), decoding.json.unwrap))
     shared, path = max(reversed(paths), key=lambda one: one[0])
-    remedy = "Correct schema=, or set unwrap= to the key that holds the fields"
+    remedy = f"Correct {words().schema}, or set unwrap= to the key that holds the fields"
     if shared:
         remedy = f"Pass unwrap={'.'.join(path)!r} to read the object inside"
     return (
         f"Input {name}: a record has the keys {_keys_text(list(document))}, but none of those in"
-        f" schema= ({_keys_text(wanted)}), so all its fields are null. {remedy}. A field that is"
-        " declared NOT NULL makes such records bad records."
+        f" {words().schema} ({_keys_text(wanted)}), so all its fields are null. {remedy}."
+        " A field that is declared NOT NULL makes such records bad records."
     )
 
 

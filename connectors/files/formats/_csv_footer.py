@@ -14,19 +14,23 @@ from connectors.files.formats._csv_syntax import Record
 def footer(layout: Layout, read: Read, end: int, most: int) -> list[Record]:
     """Return up to `most` of the last lines that are not empty.
 
-    A line that has a date or number where the first record has one ends the search. So no record
-    is lost if one file has a shorter footer than the others.
+    A line that has a date or number where the first record has one ends the search, as does one
+    with several values in a table of words. So a file with a shorter footer keeps its records.
     """
     syntax = layout.syntax
     blocks = deque(syntax.blocks(read, layout.data_start, end, with_tail=True), maxlen=2)
     last = deque(_filled(layout, (r for block in blocks for r in syntax.records(*block))), most)
     head = islice(_filled(layout, records_of(syntax, read, layout.data_start, end)), HEAD_ROWS)
-    marks = _marks(next(filter(None, (_fields(layout, record) for record in head)), []))
+    first: list[str] = next(filter(None, (_fields(layout, record) for record in head)), [])
+    marks = _marks(first)
 
     def is_no_record(record: Record) -> bool:
         """Compare the line with the first record."""
-        fields = _fields(layout, record)
-        return not (fields and marks) or not any(_is_figure(fields[at]) for at in marks)
+        if not (fields := _fields(layout, record)):
+            return True
+        if marks:
+            return not any(_is_figure(fields[at]) for at in marks)
+        return _count(fields) == 1 < _count(first)
 
     return list(takewhile(is_no_record, reversed(last)))[::-1]
 
@@ -37,13 +41,16 @@ def likely_footer(layout: Layout, read: Read, end: int, bad_offset: int) -> list
     def is_full(record: Record) -> bool:
         """Tell whether the line has a value for most columns."""
         values = [] if record.malformed else layout.syntax.fields(record.text)
-        return 2 * sum(bool(value.strip()) for value in values) > max(len(layout.names), 4)
+        return 2 * _count(values) > max(len(layout.names), 4)
 
     lines = footer(layout, read, end, HEAD_ROWS)
     full_above = [
         at + 1 for at, line in enumerate(lines) if line.start < bad_offset and is_full(line)
     ]
     lines = lines[max(full_above, default=0) :]
+    # A record that was cut off, or has a field too many, still begins with its id or date.
+    if any(_is_figure(layout.syntax.fields(line.text)[0]) for line in lines):
+        return []
     return lines if lines and lines[0].start <= bad_offset and sum(map(is_full, lines)) < 2 else []
 
 
@@ -64,6 +71,10 @@ def _marks(first: list[str]) -> list[int]:
     kinds = list(map(kind_of, first))
     dates = [at for at, kind in enumerate(kinds) if kind == "date"]
     return dates or [at for at, kind in enumerate(kinds) if kind in ("number", "year")][:1]
+
+
+def _count(fields: list[str]) -> int:
+    return sum(bool(value.strip()) for value in fields)
 
 
 def _is_figure(text: str) -> bool:

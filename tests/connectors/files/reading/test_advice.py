@@ -96,6 +96,16 @@ def test_a_shorter_footer_costs_no_record(copy, capsys, below):
     assert ("as a footer" in capsys.readouterr().err) == bool(below)
 
 
+def test_a_table_of_words_keeps_its_last_record(copy):
+    assert len(copy.run("a,b\nv,w\nx,y\n", options={"skipFooter": 1})) == 2
+
+
+@pytest.mark.parametrize("last", ["4,too,many", "4"])
+def test_a_damaged_last_record_is_not_offered_as_a_footer(copy, last):
+    fixes = stop_at(copy, f"id,item\n3,pad\n{last}\n").fixes
+    assert not any("options.skipFooter" in fix.source for fix in fixes)
+
+
 def test_short_records_at_the_end_are_not_offered_as_a_footer(copy):
     rows = mended(copy, "a,b,c,d,e\nv,w,x,y,z\nv,w,x,y,z\nv,w,x,y\nv,w,x,y\n")
     assert [row["e"] for row in rows] == ["z", "z", None, None]
