@@ -72,6 +72,7 @@ def _checked_stop(errors):
     """Hold every stop of every test to the same form."""
     lines = errors.splitlines()
     starts = [at for at, line in enumerate(lines) if _CODE.search(line) or "copy failed" in line]
+    assert starts, errors
     stop = "\n".join(lines[starts[-1] :])
     assert len(lines) - starts[-1] <= 5, stop
     assert "windowed copy " in stop

@@ -137,11 +137,11 @@ def test_the_command_in_a_warning_names_the_job(copy):
         copy(line)
 
 
-def test_numbers_that_become_text_in_sqlite_are_reported(copy):
+def test_widened_numbers_stay_numbers_in_sqlite(copy):
     copy(line := "landing shop.sqlite --table orders -t evolve=widen")
     put("landing/b.csv", "id,item\n2.5,pad\n")
-    with pytest.warns(UserWarning, match="Column id of table orders .* as text"):
-        copy(line)
+    copy(line)
+    assert rows(url="sqlite:///shop.sqlite") == [*FIRST, (2.5, "pad")]
 
 
 def test_a_change_log_is_mirrored_and_compared(copy, source, monkeypatch):

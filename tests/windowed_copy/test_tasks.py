@@ -1,5 +1,6 @@
 """Thirty everyday loads. Each works at the first try or after one pasted command, but for two."""
 
+import csv
 import gzip
 import json
 import uuid
@@ -253,7 +254,8 @@ def test_23_a_table_as_one_csv_file(copy, shop):
     line = copy.load(f"{shop} orders.csv --table orders --cursor id")
     ask(shop, "INSERT INTO orders (item) VALUES ('pad')")
     copy(line)
-    assert Path("orders.csv").read_text() == "id,item\n1,pen\n2,ink\n3,pad\n"
+    found = list(csv.reader(Path("orders.csv").read_text().splitlines()))
+    assert found == [["id", "item"], ["1", "pen"], ["2", "ink"], ["3", "pad"]]
 
 
 def test_24_a_table_as_files_in_a_bucket(copy, shop, s3, on_s3):
