@@ -51,8 +51,9 @@ def _folder_moved(world: FileWorld) -> None:
     begin(world)
     world.folder("in").rename(world.folder("in2"))
     world.wiring["inputs"]["lines"] = "in2"
-    # For whoever still writes there.
-    world.folder("in").symlink_to("in2")
+    # For whoever still writes there. With a link to the folder, both paths would be one input.
+    world.folder("in").mkdir()
+    (world.folder("in") / "a.txt").symlink_to("../in2/a.txt")
 
 
 def _input_added(world: FileWorld) -> None:

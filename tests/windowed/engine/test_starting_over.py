@@ -200,6 +200,7 @@ def test_a_paused_driver_adds_no_row_after_a_start_over():
 
 
 @pytest.mark.parametrize("starts_over", [False, True])
+@pytest.mark.slow
 def test_a_paused_start_over_loses_no_row_of_another_driver(starts_over):
     def other(world):
         if starts_over:
@@ -255,11 +256,13 @@ def test_a_corrected_job_works_wherever_it_is_killed(build):
 
 
 @pytest.mark.parametrize("build", [failed, failed_after_pinning])
+@pytest.mark.slow
 def test_two_corrected_jobs_write_each_row_once(build):
     for world in pauses(build, lambda world, fuse: world.run(fuse=fuse), World.run):
         world.run().has("one")
 
 
+@pytest.mark.slow
 def test_a_job_is_changed_only_while_a_paused_driver_has_committed_nothing():
     def other(world):
         with suppress(TargetChanged):
