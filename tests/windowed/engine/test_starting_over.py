@@ -181,11 +181,13 @@ def start_over(world, fuse=None):
 def run_or_start_over(world):
     try:
         world.run()
+        return
     except LogMismatch as error:
-        assert error.values["unfinished"]  # noqa: PT017
-        assert [shlex.split(line)[3] for _, line in error.choices] == ["start-over"]
-        start_over(world)
-        world.run()
+        refusal = error
+    assert refusal.values["unfinished"]
+    assert [shlex.split(line)[3] for _, line in refusal.choices] == ["start-over"]
+    start_over(world)
+    world.run()
 
 
 def test_a_killed_start_over_has_changed_nothing_or_must_be_repeated():
