@@ -94,7 +94,7 @@ ONLY = ""
 class Ready:
     """The result of `prepare`: each table's Arrow schema, writer and definition at that time.
 
-    If several tables are overwritten, `order` has each after those that it refers to.
+    If overwritten tables have foreign keys, `order` has each after those that it refers to.
     """
 
     schemas: Mapping[str, pyarrow.Schema]
@@ -259,8 +259,9 @@ class Tables:
         self._check_dependents(connection)
         for key in self.mirrors:
             check_side_effects(connection, self._targets[key])
-        replaced = sum(isinstance(mode, Overwrite) for _, mode in self._modes.values())
-        order = list(self.parents_first(connection)) if replaced > 1 else ()
+        replaced = [name for name, mode in self._modes.values() if isinstance(mode, Overwrite)]
+        referred = (self._database.referrers(connection, name) for name in replaced)
+        order = list(self.parents_first(connection)) if len(replaced) > 1 and any(referred) else ()
         ready = Ready(self.schemas(schema), {}, {}, order)
         refused: list[TargetUnsuitable] = []
         for key, columns in ready.schemas.items():

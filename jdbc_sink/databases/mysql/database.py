@@ -250,11 +250,12 @@ class MySql(Database):
         """Search the definitions. A view of the same database may hide its own from this user."""
         schema = self.schema_of(connection, table)
         query = "SELECT table_schema, view_definition FROM information_schema.views"
+        views: Sequence[Any] = execute(connection, query).all()
         return any(
             mentions(text, table) and mentions(text, TableName(schema, None))
             if text
             else place == schema
-            for place, text in execute(connection, query)
+            for place, text in views
         )
 
     def has_schema(self, connection: Connection, table: TableName) -> bool:
