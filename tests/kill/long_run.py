@@ -30,7 +30,7 @@ GEARS = "tests.kill --rounds 0 --spark-rounds 0"
 OUTBOX = "tests.kill.outbox --rounds {} --relay-to"
 # The options of tests.kill, with the kills without Spark and on Spark.
 _OF_THE_GEARS = {
-    "sqlite": ("--database sqlite", 3800, 0),
+    "sqlite": ("--database sqlite", 3500, 0),
     "sqlite-tasks": ("--database sqlite --load executors", 0, 8),
     "duckdb": ("--database duckdb", 200, 30),
     "duckdb-tasks": ("--database duckdb --load executors", 0, 8),
@@ -88,6 +88,11 @@ _OF_THE_STORIES = {
     "bucket-append": ("folders append --s3", 95, 5),
     "bucket-overwrite": ("folders overwrite --s3", 100, 0),
     "bucket-overwrite-by": ("folders overwrite-by --s3", 100, 0),
+    **{
+        f"replace-{source}-{target}": (f"full_loads {source} {target}", 30, 0)
+        for source in ("table", "files")
+        for target in ("postgresql", "sqlite", "duckdb", "delta", "iceberg")
+    },
 }
 VARIANTS = {
     **{
