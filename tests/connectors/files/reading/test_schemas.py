@@ -210,7 +210,7 @@ def test_the_driver_that_logs_first_fixes_the_schema_for_the_replay(job):
         job.write("b.csv", "id,n\nB,many\n")
         with pytest.raises(Fenced):
             second.next()
-    assert job.pipeline().preview(None)["out"].to_pylist() == [{"id": "A", "n": 2}]
+    assert job.pipeline().read_window(None, 1)["orders"].to_pylist() == [{"id": "A", "n": 2}]
 
 
 @pytest.mark.parametrize("words", [["--to", "id bigint, n string"], ["--infer"]])

@@ -156,10 +156,13 @@ def test_the_declared_types_of_a_file_are_left_to_the_sink(copy):
     assert list(map(str, values(rows))) == ["3.10"]
 
 
-def test_a_whole_export_may_change_its_columns_and_types(copy):
+def test_a_whole_export_may_change_its_columns_and_types(make_world):
+    world = make_world(format="csv", scope="all")
+
     def export(content):
-        (copy.folder / "export.csv").write_text(content)
-        return copy.run(scope="all")
+        world.write("export.csv", content)
+        world.restart()
+        return world.run.drain()
 
     export("id,day,price,old\n1,24/12/2026,9.50,x\n")
     assert export("id,day,price,new\nA2,01/02/2027,7,y\n") == [
