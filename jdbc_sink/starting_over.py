@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
-from jdbc_sink.databases.base import Origin, execute
+from jdbc_sink.databases.base import Origin, TableName, execute
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable
 from jdbc_sink.writing.clearing import Clearing
 from windowlog.access.urls import redacted
@@ -86,7 +86,8 @@ def _steps(run: Committer, connection: Connection, *, keeps_rows: bool) -> Itera
     """Yield the tables that change, each before those that it refers to."""
     database, targets = run.database, list(run.tables.parents_first(connection).values())
     place = partial(database.place_of, connection)
-    ours, gone = {place(each.name) for each in targets}, set()
+    ours = {place(each.name) for each in targets}
+    gone: set[TableName] = set()
     for target in reversed(targets):
         name = target.name
         if not target.takes_rows(connection):

@@ -162,8 +162,8 @@ class Writer:
         """Return why these rows would be rejected, or None."""
         for piece in slices(rows):
             converted, changed = self._convert(piece)
-            for conversion, value in changed:
-                return f"{conversion.refusal(value)}. {conversion.advice(value)}".rstrip(". ")
+            for conversion, fault in changed:
+                return f"{conversion.refusal(fault)}. {conversion.advice(fault)}".rstrip(". ")
             for column, value, reason in self._findings(converted):
                 return f"column {column} holds {value}: {reason}"
         return None

@@ -8,7 +8,7 @@ import pyarrow
 import pytest
 
 from jdbc_sink.errors import OverwriteRefused
-from tests.jdbc_sink.windows import Copy, ask, everywhere
+from tests.jdbc_sink.windows import Copy, ask, everywhere, home_schema
 from windowlog.errors import KitError
 
 
@@ -49,6 +49,22 @@ def test_a_missing_schema_is_created_and_has_the_ledger(path, database):
     copy = Copy(path, database, table="raw.words")
     copy.hold_all(numbers(1))
     assert copy.ask("SELECT n, window_id FROM raw.words, raw.window_ledger") == [(1, 1)]
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_a_schema_that_differs_only_in_case_is_not_created(path, database):
+    ask(path, database, "CREATE SCHEMA raw")
+    with pytest.raises(KitError, match="raw differs only in letter case"):
+        Copy(path, database, table="Raw.words")
+
+
+@pytest.mark.parametrize("database", ["mariadb"])
+def test_a_missing_database_is_created_like_a_schema(path, database):
+    name = f"{home_schema(path, database)}_raw"
+    copy = Copy(path, database, table=f"{name}.words")
+    copy.hold_all(numbers(1))
+    assert copy.ask(f"SELECT n, window_id FROM {name}.words, {name}.window_ledger") == [(1, 1)]
+    copy.ask(f"DROP DATABASE {name}")
 
 
 @pytest.mark.parametrize(

@@ -279,7 +279,8 @@ class DuckDb(Database):
 
     def table_statements(self, connection: Connection, table: TableName) -> list[str]:
         """Return the DDL of the table, its indexes and its comments."""
-        name, statements = table.quoted(connection), []
+        name = table.quoted(connection)
+        statements: list[str] = []
         for query in (_TABLE_SQL, _INDEX_SQL):
             statements += connection.execute(query, _parameters(table)).scalars()
         for column, comment in connection.execute(_COMMENTS, _parameters(table)):
