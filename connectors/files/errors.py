@@ -135,8 +135,8 @@ class FileUnfinished(KitError):
 
 
 class TooManyFiles(KitError):
-    """Input {input}: {files:,} files with {size:,} bytes are too much to load in one step, which
-    takes {limit:,} files or pieces of 4 MiB. Nothing was changed. Load fewer files, such as one
+    """Input {input}: {files} files with {size} bytes are too much to load in one step, which
+    takes {limit} files or pieces of 4 MiB. Nothing was changed. Load fewer files, such as one
     subfolder at a time, or join small ones.
     """
 

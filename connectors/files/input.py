@@ -54,7 +54,7 @@ from connectors.files.reading.inference import Sampler
 from connectors.files.reading.left_out import LeftOutReport
 from connectors.files.reading.problems import record_named
 from connectors.files.reading.reader import Reader, Request
-from connectors.files.reading.schemas import RULES, Schemas, logged_schema
+from connectors.files.reading.schemas import RULES, NoSchema, Schemas, logged_schema
 from connectors.files.reading.zones import DefaultZone, logged_zone, with_zone
 from connectors.files.settings import (
     MAX_REJECTS,
@@ -537,7 +537,13 @@ class FileInput(Input, InfersSchema):
         plan = self._scope.plan(self._cutter(), self._tree, bounds, complete, self._rows_of)
         empty = Plan((), self._index.end(), bytes=0)
         # No schema is inferred from files that are still being written.
-        return plan or (complete(empty) if self._index.files or not self._scope.waiting else empty)
+        plan = plan or (complete(empty) if self._index.files or not self._scope.waiting else empty)
+        lacks_rows = self.is_full and not (self._scope.waiting or self.knows_columns(plan))
+        # Without columns no window is logged, so no sink would refuse the empty source.
+        if lacks_rows and self._context is not None and self._context.target().types:
+            reason = "the files have no rows to replace the target with"
+            raise NoSchema(input=self._name, reason=reason, remedy="put the files back")
+        return plan
 
     def _rows_of(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Table | None:
         if not self.knows_columns(plan):
