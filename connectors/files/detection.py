@@ -47,11 +47,6 @@ def _format(path: str) -> str | None:
     return _FORMATS.get(posixpath.splitext(unrotated(name_of(path.lower())))[1])
 
 
-def is_delta_table(folder: FileSystem, name: str) -> bool:
-    """Tell whether the folder has files of a lake table."""
-    return lake_table_in(folder, None, name) is not None
-
-
 def warn_of_roll_ups(paths: Iterable[str], notices: Notices) -> None:
     """Warn of the new files that a FileSink has written in place of others."""
     for path in filter(_REWRITTEN.search, map(printable, paths)):
