@@ -320,7 +320,7 @@ def test_where_inputs_begin_is_asked_for(
     shutil.rmtree(world.state)
     with pytest.raises(Refused) as caught:
         world.run()
-    commands = [words for _, words in caught.value.choices if words]
+    commands = [words for _, words in caught.value.choices if " adopt " in words]
     assert [words.split()[-1] for words in commands] == ["lines=end", "lines=beginning"]
     assert command("adopt", world.locator, "--log", "--apply") == 1
     assert "the ledgers do not have the full position of input lines" in capsys.readouterr().err

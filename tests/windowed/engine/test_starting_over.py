@@ -83,6 +83,7 @@ class Table(ListSink):
 
     def clearing(self, *, keeps_rows):
         def clear():
+            self.fuse.call("clear", lambda: None)
             for window_id in [*self.store.windows]:
                 self.fuse.call("clear", partial(self.store.windows.pop, window_id, None))
 
