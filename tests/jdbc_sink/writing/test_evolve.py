@@ -140,7 +140,7 @@ def test_a_preparation_whose_commit_failed_is_done_again(
     assert bench.ask("SELECT n FROM words") == [(1,)]
 
 
-@pytest.mark.parametrize("evolve", ["", "add", None, True])
+@pytest.mark.parametrize("evolve", ["", "add", 0, True])
 def test_wrong_arguments_are_named(evolve: Any) -> None:
     """On construction."""
     with pytest.raises(BadArgument, match=r"^evolve="):
