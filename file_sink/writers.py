@@ -102,6 +102,7 @@ def nested_as_json(table: pyarrow.Table) -> pyarrow.Table:
     """Return the table with JSON text in place of each nested column."""
 
     def as_text(some: pyarrow.Table) -> pyarrow.Table:
+        """Convert one slice of one column."""
         values = (
             value for part in some.to_batches() for row in rows_of(part) for value in row.values()
         )
