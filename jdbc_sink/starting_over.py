@@ -36,7 +36,7 @@ class _Step:
 def proposal(run: Committer, *, keeps_rows: bool) -> RollUp:
     """Return what `Sink.clearing` does."""
 
-    def lines(connection: Connection) -> list[str]:
+    def _lines(connection: Connection) -> list[str]:
         found = [step.line for step in _steps(run, connection, keeps_rows=keeps_rows)]
         if run.letters and not keeps_rows and (count := run.letters.count(connection, run.context)):
             found.append(f"Delete this sink's {count:,} dead letter(s) from {run.letters.name}.")
@@ -44,7 +44,7 @@ def proposal(run: Committer, *, keeps_rows: bool) -> RollUp:
 
     found = []
     with _if_allowed(keeps_rows):
-        found = [] if run.connections.missing else run.connections.run(lines, reads=True)
+        found = [] if run.connections.missing else run.connections.run(_lines, reads=True)
     return found, partial(_clear, run, keeps_rows=keeps_rows) if found else None
 
 
