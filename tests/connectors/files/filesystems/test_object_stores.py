@@ -121,7 +121,9 @@ def check_format(bucket, suffix, spark=None, **options):
 @pytest.mark.parametrize("suffix", FILES)
 def test_a_new_object_is_read_at_once_with_one_request(bucket, suffix):
     check_format(bucket, suffix, quiet_s=3600)
-    assert bucket.recorder.take() == ["LIST", "GET"]
+    # Once in a run, the two folders above are searched for the metadata of Delta and Hudi.
+    above = ["LIST"] * 4 if suffix in ("parquet", "orc", "avro") else []
+    assert bucket.recorder.take() == ["LIST", "GET", *above]
 
 
 @pytest.mark.spark
