@@ -45,6 +45,7 @@ def job_for(line: Line) -> tuple[JobFile, Path]:
     title = identifier(bare(subject[0]) if subject else "rows")
 
     def home_of(target: Endpoint) -> Path:
+        """Return the copy's folder for one spelling of its target."""
         folder = re.sub(
             r"[^\w.-]+", "_", "-".join(filter(None, [*target.words, *subject, line.name]))
         )

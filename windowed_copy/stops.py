@@ -71,6 +71,7 @@ class _Way:
 
     @property
     def heading(self) -> str:
+        """The words in front of the command."""
         needs = f" (first set {' and '.join(self.unset)}, as no password is shown)"
         return f"{self.why}{needs if self.unset else ''}:"
 

@@ -144,6 +144,13 @@ def test_widened_numbers_stay_numbers_in_sqlite(copy):
     assert rows(url="sqlite:///shop.sqlite") == [*FIRST, (2.5, "pad")]
 
 
+def test_numbers_that_become_text_in_sqlite_are_reported(copy):
+    copy(line := "landing shop.sqlite --table orders -t evolve=widen")
+    put("landing/b.csv", "id,item\n12345678901234567.5,pad\n")
+    with pytest.warns(UserWarning, match="Column id of table orders .* as text"):
+        copy(line)
+
+
 def test_a_change_log_is_mirrored_and_compared(copy, source, monkeypatch):
     for table in ("orders", "stock"):
         ask(source, f"CREATE TABLE {table} (id int PRIMARY KEY, item text)")
