@@ -80,7 +80,8 @@ class Words:
         spelled = []
         for path, value in (*fix.source.items(), *fix.target.items()):
             name, _, entry = path.partition(".")
-            spelled.append(f"{name}={({entry: value} if entry else value)!r}")
+            given = {entry: value} if entry else value
+            spelled.append(f"{name}={given!r}")
         return " and ".join(spelled)
 
     def fill(self, template: str, values: Mapping[str, object]) -> str:
