@@ -198,8 +198,14 @@ def with_tables(line: Line, source: Endpoint, target: Endpoint) -> tuple[Endpoin
 
 def is_itself(source: Endpoint, target: Endpoint) -> bool:
     """Tell whether the copy would write a table or topic that it reads."""
-    shared = {*map(_shortest, source.tables)} & {*map(_shortest, target.tables)}
+    shared = _used(source) & _used(target)
     return bool(shared) and "query" not in source.options and source.is_at(target.place)
+
+
+def _used(end: Endpoint) -> set[str]:
+    """Return the tables of the connector, for which -s or -t overrides the flags."""
+    named = end.options.get("table")
+    return {*map(_shortest, [named] if isinstance(named, str) else end.tables)}
 
 
 def _shortest(table: str) -> str:

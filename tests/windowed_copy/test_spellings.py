@@ -72,3 +72,10 @@ def test_files_of_one_name_in_two_folders_are_two_copies(copy, monkeypatch):
     for target in ("shop.sqlite", "../shop.sqlite") * 2:
         copy(f"landing {target} --table orders")
         assert rows(url=f"sqlite:///{target}") == FIRST
+
+
+@pytest.mark.parametrize("option", ["-s table=other", "-t table=orders"])
+def test_an_option_cannot_make_the_source_its_own_target(copy, option):
+    ask(SHOP, "CREATE TABLE orders AS SELECT 1 id, 'pen' item", "CREATE TABLE other AS FROM orders")
+    line = f"{SHOP} {SHOP} --from-table orders --table other --replace {option}"
+    assert "the source itself" in copy(line, 1)
