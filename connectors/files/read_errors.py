@@ -1,6 +1,6 @@
 """Errors in the content of files with typed columns. Each docstring is a message template.
 
-ContentError
+ContentError         FI0
 ├── BadFileRecord    FI10  a record does not fit the schema
 ├── TooManyRejects   FI11  a window has more bad records than max_rejects
 ├── AmbiguousFile    FI12  a file can be read in more than one way
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 class ContentError(KitError):
     """The base class. `problem` is what the format has reported, if there is one such thing."""
 
+    code = "FI0"
     problem: Problem | None = None
 
 

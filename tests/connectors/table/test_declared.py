@@ -50,16 +50,16 @@ def copying(url, folder, **options):
     return copy
 
 
-@pytest.mark.parametrize("name", [*TYPES, "postgresql+psycopg2"])
+@pytest.mark.parametrize("name", [*TYPES, "postgresql-psycopg2"])
 def test_each_column_has_the_type_of_its_source(request, tmp_path, name):
-    kind = name.partition("+")[0]
+    kind = name.partition("-")[0]
     url, expected = url_of(request, kind), list(TYPES[kind].values())
     if kind == "postgresql":
         ask(url, "CREATE DOMAIN code AS varchar(3)")
     columns = ", ".join(f"c{at} {each}" for at, each in enumerate(TYPES[kind]))
     ask(url, f"CREATE TABLE orders (id integer PRIMARY KEY, {columns})")
     ask(url, "INSERT INTO orders (id) VALUES (1)")
-    url = url.replace("postgresql:", f"{name}:")
+    url = url.replace("postgresql:", f"{name.replace('-', '+')}:")
     copy = copying(url, tmp_path)
     copy.kill_after_logging()
     copy.run()

@@ -15,7 +15,6 @@ from windowed.components import Parts
 from windowed.engine import lifecycle
 from windowed.engine.loop import Loop
 from windowed.recovery.facts import Facts
-from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.testing.fakes import ListSink
 from windowlog import log as log_module
 from windowlog import records
@@ -216,15 +215,7 @@ def rows_before_header(patch: pytest.MonkeyPatch) -> None:
 
 def read_once(patch: pytest.MonkeyPatch) -> None:
     """A refusal after one reading."""
-
-    def decide_start(parts: Parts, run_id: str, spark: object = None) -> tuple[Facts, Decision]:
-        facts = lifecycle.open_and_read(parts, run_id)
-        decision = decide(facts)
-        if decision.refused:
-            raise refusal_error(parts, facts, decision)
-        return facts, decision
-
-    patch.setattr(lifecycle, "decide_start", decide_start)
+    patch.setattr(lifecycle, "check_unchanged", lambda parts, facts: None)
 
 
 def any_header(patch: pytest.MonkeyPatch) -> None:
