@@ -22,6 +22,7 @@ from file_sink.layout import file_name, join_path, parent_of
 from file_sink.tree import LocalTree
 from windowlog.caller import words
 from windowlog.errors import KitError, StorageFailed
+from windowlog.rows.conversion import is_bytes
 from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.row_numbers import sorted_by
 from windowlog.spark.casts import quoted
@@ -99,18 +100,22 @@ def to_json(value: Any) -> str:
 
 
 def nested_as_json(table: pyarrow.Table) -> pyarrow.Table:
-    """Return the table with JSON text in place of each nested column."""
+    """Return the table with JSON text for nested values. Bytes become Base64, as in JSON."""
+
+    def text_of(value: Any) -> str:
+        """Convert one value."""
+        return base64.b64encode(value).decode() if isinstance(value, bytes) else to_json(value)
 
     def as_text(some: pyarrow.Table) -> pyarrow.Table:
         """Convert one slice of one column."""
         values = (
             value for part in some.to_batches() for row in rows_of(part) for value in row.values()
         )
-        texts = [None if value is None else to_json(value) for value in values]
+        texts = [None if value is None else text_of(value) for value in values]
         return pyarrow.table([pyarrow.array(texts, pyarrow.string())], some.column_names)
 
     for at, field in enumerate(table.schema):
-        if types.is_nested(field.type):
+        if types.is_nested(field.type) or is_bytes(field.type):
             texts = map_slices(as_text, table.select([at]), row_bytes=_VALUE_BYTES)
             table = table.set_column(at, field.name, texts[0])
     return table

@@ -5,6 +5,7 @@ from __future__ import annotations
 import keyword
 import os
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
@@ -106,7 +107,7 @@ def endpoint(line: Line, side: Literal["source", "target"]) -> Endpoint:
         return Endpoint("folder", text, [], options)
     if rest.startswith("//") or scheme == "jdbc":
         return Endpoint("database", text, [], options)
-    return Endpoint("database", f"{_DATABASE_FILES[_suffix(text)]}:///{text}", [], options)
+    return Endpoint("database", f"{_dialect_of(text)}:///{text}", [], options)
 
 
 def is_folder(text: str) -> bool:
@@ -115,7 +116,20 @@ def is_folder(text: str) -> bool:
     if is_object_url(text) or is_hdfs(text) or (colon and scheme == "file"):
         return True
     has_scheme = rest.startswith("//") or (colon and scheme in ("jdbc", "delta", "iceberg"))
-    return not (has_scheme or _suffix(text) in _DATABASE_FILES)
+    return not (has_scheme or _dialect_of(text))
+
+
+def _dialect_of(path: str) -> str | None:
+    """Tell a database file by its name. Both databases use `.db`, so there the header decides."""
+    if _suffix(path) != ".db":
+        return _DATABASE_FILES.get(_suffix(path))
+    with suppress(OSError), open(path, "rb") as file:
+        head = file.read(16)
+        if head == b"SQLite format 3\0":
+            return "sqlite"
+        if head[8:12] == b"DUCK":
+            return "duckdb"
+    return None
 
 
 def _suffix(text: str) -> str:

@@ -277,10 +277,12 @@ class Sqlite(Database):
         """Store decimals as numbers, unless the column has become text."""
         if _DECIMAL.fullmatch(kind):
             return kind if present.startswith(AS_TEXT) else kind.replace(AS_TEXT, _AS_NUMBER)
-        if kind != "TEXT" or declared is None or declared.database == "sqlite":
+        if kind != "TEXT" or declared is None:
             return kind
-        if re.fullmatch(r"(numeric|decimal)(\([-0-9,]+\))?", declared.type):
+        if re.fullmatch(r"(numeric|decimal) ?(\([-0-9, ]+\))?|bool(ean)?", declared.type):
             return "TEXT" if present == "TEXT" else _AS_NUMBER
+        if declared.database == "sqlite":
+            return kind  # It enforces none of its types.
         # A column of type JSON would turn the document 1.10 into a number.
         return "JSON_TEXT" if declared.type in ("json", "jsonb") else kind
 

@@ -354,7 +354,7 @@ class TargetTable:
     def _wider_type(
         self, connection: Connection, field: pyarrow.Field, there: Column
     ) -> str | None:
-        """Return the frame's type if the column is narrower, or is empty text."""
+        """Return the frame's type if the column is narrower, was guessed, or is empty text."""
         database, stored = self.database, self.database.arrow_type(there.type)
         given = covering(field.type, stored) if self._is_copied else field.type
         plain = self._kind_of(given)
@@ -370,6 +370,10 @@ class TargetTable:
                 )
             return kind
         if all(map(is_text, leaves(given))) and has_wider_sizes(kind, there.type):
+            return kind
+        # Codes such as 10115 are guessed to be integers, until 01067 arrives.
+        is_code = is_text(given) and pyarrow.types.is_integer(stored)
+        if is_code and self._is_copied and field.name not in self.declared:
             return kind
         is_free = self.policy.own_types and is_placeholder(
             connection, database, self.name, there, field.type
@@ -569,7 +573,18 @@ class TargetTable:
         self._plan(Column(column, kind, optional=True), self._stored_type(column, kind))
         if self.origin is not Origin.OTHER:
             self._warn_if_text(column, self._stored_type(column, kind))
+            self._tell_of_numbers_as_text(column, self._stored_type(column, kind))
         return f"{quote(connection, column)} {self._stored_type(column, kind)}"
+
+    def _tell_of_numbers_as_text(self, column: str, kind: str) -> None:
+        declared = self.declared.get(column)
+        is_number = declared is not None and declared.type.startswith(("numeric", "decimal"))
+        if self.planned is None and is_number and kind in ("VARCHAR", "TEXT", "LONGTEXT"):
+            text = (
+                f"Column {column} of table {self.name} is text, because no type of this database"
+                " holds every number that its source allows. Cast it to compare or add it."
+            )
+            tell(text, logger)
 
     def _stored_type(self, column: str, kind: str, present: str = "") -> str:
         if column in self.mode.sums():

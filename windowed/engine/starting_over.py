@@ -381,7 +381,7 @@ def _source_lines(parts: Parts, window: Window | None) -> Iterator[str]:
         lost = "rows that it no longer has do not come back"
         if counts is not None and counts[0] < counts[1]:
             gone = count_text(counts[1] - counts[0], "file")
-            lost = f"it lacks {gone} that it had, whose rows do not come back"
+            lost = f"it lacks {gone} that it had, deleted or replaced, whose old rows do not return"
         yield f"the next run reads {source.identity().place} as a first run does; {lost}"
 
 

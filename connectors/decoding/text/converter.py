@@ -67,7 +67,7 @@ _WIDENINGS = (
     (pa.int64(), *map(with_scale, range(DECIMAL.scale + 1)), pa.float64()),
     (pa.date32(), TIMESTAMP_NTZ, TIMESTAMP),
 )
-NOT_AS_INFERRED = "would be changed by the type that was inferred (choose a type with types=)"
+NOT_AS_INFERRED = "would be changed by the type that was inferred"
 
 
 class Converter:

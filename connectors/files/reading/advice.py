@@ -141,8 +141,11 @@ class _Trials:
         """Tell whether `types` can name this column, and the target would then take it."""
         if self.given is not None or ("." in name and not isinstance(self.sampler.format, Csv)):
             return False
-        wanted = TargetTypes(self.sampler.format, self.sampler.target()).of(name)
-        return wanted is None or is_text(wanted)
+        target = self.sampler.target()
+        wanted = TargetTypes(self.sampler.format, target).of(name)
+        if wanted is None or is_text(wanted):
+            return True
+        return target.follows and pyarrow.types.is_integer(wanted)
 
     def encodings(self, offset: int) -> list[Fix]:
         """Offer the encodings that fit the file's head and the lines from this offset on."""

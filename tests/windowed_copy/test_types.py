@@ -1,0 +1,53 @@
+"""Values keep their meaning on the way, also where the two ends have other types."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.connectors.table.gear import ask
+from tests.windowed_copy.gear import FIRST, LITE, SHOP, put, rows
+
+APP = "sqlite:///app.db"
+
+
+@pytest.fixture(params=["sqlite", "duckdb", "postgresql", "mariadb"])
+def url(request):
+    files = {"sqlite": LITE, "duckdb": SHOP}
+    return files.get(request.param) or request.getfixturevalue(f"{request.param}_url")
+
+
+def test_a_code_that_was_guessed_to_be_a_number_becomes_text_by_one_command(copy, url):
+    put("towns.csv", "id,zip\n1,10115\n2,20095\n")
+    copy(f"towns.csv '{url}' --table towns --key id")
+    put("towns.csv", "id,zip\n2,01067\n3,A100\n")
+    copy(f"towns.csv '{url}' --table towns --key id", 1)
+    assert "types.zip=string" in copy.commands[0]
+    copy(f"towns.csv '{url}' --table towns --key id -s types.zip=string")
+    assert rows("towns", url, "id, zip") == [(1, "10115"), (2, "01067"), (3, "A100")]
+
+
+def test_sqlites_amounts_and_flags_stay_numbers_in_sqlite(copy):
+    create = "CREATE TABLE t (a numeric, b DECIMAL(10, 2), c boolean)"
+    ask(APP, create, "INSERT INTO t VALUES (1.1, 9.5, 1), (100, 'n/a', 0)")
+    copy(f"{APP} {LITE} --table t --replace")
+    assert rows("t", LITE, "a, b, c") == [(1.1, 9.5, 1), (100, "n/a", 0)]
+
+
+def test_numbers_that_fit_no_type_of_the_target_are_named(copy):
+    ask(APP, "CREATE TABLE t (id integer, amount numeric)", "INSERT INTO t VALUES (1, 9.5)")
+    copy(f"{APP} {SHOP} --table t --replace")
+    assert "Column amount of table t is text" in copy.said
+    assert rows("t", SHOP, "id, amount") == [(1, "9.5")]
+
+
+def test_bytes_reach_a_csv_file_as_base64(copy):
+    ask(APP, "CREATE TABLE t (data blob)", "INSERT INTO t VALUES (x'00ff')")
+    copy(f"{APP} out.csv --table t --replace")
+    assert Path("out.csv").read_text().replace('"', "").split() == ["data", "AP8="]
+
+
+@pytest.mark.parametrize("dialect", ["sqlite", "duckdb"])
+def test_an_existing_db_file_is_known_by_its_header(copy, dialect):
+    ask(f"{dialect}:///old.db", "CREATE TABLE orders (id bigint, item text)")
+    copy("landing/ old.db --table orders")
+    assert rows("orders", f"{dialect}:///old.db") == FIRST
