@@ -133,7 +133,8 @@ def test_a_new_object_is_read_at_once_with_one_request(bucket, suffix):
 )
 def test_tasks_read_each_format(bucket, spark, suffix):
     check_format(bucket, suffix, spark, reader="executors")
-    assert bucket.recorder.take() == ["LIST", "GET", "GET"]
+    above = ["LIST"] * 4 if suffix in ("parquet", "orc", "avro") else []
+    assert bucket.recorder.take() == ["LIST", "GET", *above, "GET"]
 
 
 @pytest.mark.parametrize("format_name", ["lines", "parquet"])
