@@ -56,14 +56,10 @@ def test_swapped_unique_values_name_a_remedy_that_loses_nothing(mirror, postgres
     assert mirror.check(columns="id, state") == [(1, "2"), (2, "1")]
 
 
-def test_a_key_that_duckdb_cannot_widen_names_a_remedy(mirror, tell):
+def test_a_key_is_widened_in_duckdb(mirror, tell):
     mirror.tables, mirror.sink_options = ["a"], {"evolve": "widen"}
     mirror.change(FAMILY[0], "INSERT INTO a VALUES (1)")
     mirror.run()
     mirror.change("ALTER TABLE a ALTER id TYPE bigint; INSERT INTO a VALUES (3000000000)")
     tell("reset", "changes", "--to", "copy:a", "--apply")
-    with pytest.raises(TargetUnsuitable, match="Column id must become BIGINT"):
-        mirror.run()
-    ask(mirror.target, "CREATE TABLE new (id bigint PRIMARY KEY, n int); INSERT INTO new FROM a")
-    ask(mirror.target, "DROP TABLE a; ALTER TABLE new RENAME TO a")
     assert len(mirror.check("a")) == 2
