@@ -425,6 +425,8 @@ class PostgreSql(Database):
                 types.has_same_format(kind, found[name]) or types.is_parsed_from(kind, found[name])
                 for name, kind in kinds.items()
             )
+            # An array's text is no JSON, and that of an empty one would pass for an object.
+            and all(kind.endswith("[]") == found[n].endswith("[]") for n, kind in kinds.items())
             and not _ask(connection, _NEEDS_INSERT, table).scalar()
         )
 

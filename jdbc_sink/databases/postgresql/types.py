@@ -90,7 +90,7 @@ _PARSED = (
     "TSVECTOR",
 )
 # What to_jsonb writes in the same way under any settings.
-_JSON_ITEMS = ("BOOLEAN", "TEXT", "NUMERIC", "REAL", DOUBLE, PLACEHOLDER, *_INTEGER_DIGITS)
+_JSON_ITEMS = ("BOOLEAN", "TEXT", "NUMERIC", "REAL", DOUBLE, *_INTEGER_DIGITS)
 _MODIFIERS = re.compile(r"\(([-\d,]+)\)")
 _FIELD = "(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND)"
 # The types of a PostgreSQL source whose values arrive as text, and are parsed again unchanged.
@@ -202,7 +202,7 @@ def _scalar(kind: pyarrow.DataType) -> str:
 def fits(source: str, target: str) -> bool:
     """Return whether `target` stores all values of `source` that pass `Limit` and the server."""
     if _is_array(source) and target in _JSONS:
-        return _split(source)[0] in _JSON_ITEMS
+        return source.startswith(PLACEHOLDER) or _split(source)[0] in _JSON_ITEMS
     if _is_array(source) != _is_array(target):
         return source == PLACEHOLDER
     if source.startswith(PLACEHOLDER):

@@ -98,7 +98,7 @@ def test_structs_maps_and_ragged_lists_are_jsonb(shop):
         numbered=pa.array([[(1, "\\u0000")], None], pa.map_(pa.int32(), pa.string())),
         ragged=[[[1], [], None, [2, None]], []],
     )
-    record |= {"at": "2024-03-31 12:00:00.000001+00:00", "price": "1.50", "raw": "FF"}
+    record |= {"at": "2024-03-31 12:00:00.000001+00:00", "price": 1.5, "raw": "FF"}
     record |= {"t": "01:00:00.000000"}
     assert shop.ask("SELECT *, record IS NULL FROM t") == [
         (record, {'é"': 0.1}, [[1, "\\u0000"]], [[1], [], None, [2, None]], False),
