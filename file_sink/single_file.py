@@ -140,6 +140,8 @@ class SingleFileRun(SinkRun):
         if not self._has_rows(after):
             self._check_file(WholeFile())
         elif after.window_id < (last := self.free_from() - 1):
+            if (now := self.held()) != held:
+                raise self._fenced(self._at(now))
             raise self._foreign(f"the file already has the rows up to {self._named(last)}")
 
     def _has_rows(self, after: Held) -> bool:

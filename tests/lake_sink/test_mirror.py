@@ -100,7 +100,7 @@ def test_an_added_column_needs_evolve(mirror, lake, mode):
     run(mirror, lake, mode)
     mirror.change("ALTER TABLE orders ADD n int", "UPDATE orders SET n = 5 WHERE id = 2")
     with pytest.raises(TableUnsuitable, match=r"no column 'n'.*evolve="):
-        run(mirror, lake, mode)
+        run(mirror, lake, mode, evolve="fail")
     check(mirror, lake, mode, evolve="add_columns")
 
 

@@ -42,7 +42,10 @@ class Cells:
         self.end = offset + len(data)
         self.bad: list[Bad] = []
         self.left_out: list[LeftOut] = []
-        self.columns: list[pyarrow.Array] = _split_in_arrow(layout, data) or self._split()
+        # Without a line end, Arrow takes an empty last field for quoted if the one before it is.
+        is_open = data.endswith(layout.syntax.encoding.encode(layout.syntax.sep))
+        in_arrow = None if is_open else _split_in_arrow(layout, data)
+        self.columns: list[pyarrow.Array] = in_arrow or self._split()
         self.quoted_empty: dict[int, pyarrow.Array] = {}
         quotes = layout.syntax.encoding.encode(layout.syntax.quote * 2)
         for at, column in enumerate(self.columns if quotes and quotes in data else ()):
