@@ -365,7 +365,7 @@ class Tables:
         return [each for each in database.dependents(connection, target.name) if each not in ours]
 
     def _warn_of_dependents(self, connection: Connection, target: TargetTable) -> None:
-        others = (each for each in self._targets.values() if each is not target)
+        others = (each for each in self._targets.values() if each.name != target.name)
         for other in self._dependents(connection, target, others)[:1]:
             text = (
                 f"Sink {target.sink} replaces rows of table {target.name}. A foreign key of table"
