@@ -143,8 +143,9 @@ def _passes(version, arguments):
         sys.exit(f"{python} imports PySpark {found}. Remove that one from PYTHONPATH.")
     sys.stderr.write(f"Testing PySpark {found}, installed in {time.monotonic() - began_s:.0f} s\n")
     # Kafka and HDFS, which other tests may start, need a newer Java.
-    is_oldest = version == "3.5" and arguments is CORE
-    return run_tests(python, arguments, {"JAVA_HOME": oldest_java()} if is_oldest else {})
+    if version == "3.5" and arguments is CORE:
+        return run_tests(python, ["--sample", *arguments], {"JAVA_HOME": oldest_java()})
+    return run_tests(python, arguments)
 
 
 def main():

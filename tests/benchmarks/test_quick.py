@@ -83,7 +83,7 @@ def test_log_on_hdfs(hdfs: HdfsService, tmp_path: Path, monkeypatch: pytest.Monk
     assert [row[0] for row in found.grids[0].rows] == ["log append", "write and rename by hand"]
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.spark
 def test_file_sink(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both rivals write every row, and a window's steps are told."""

@@ -36,6 +36,7 @@ def written(spark: SparkSession, bench: Bench, columns: str) -> DataFrame:
     return frames[0].union(frames[1]).union(frames[2])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("timestamps", ["INT96", "TIMESTAMP_MICROS"])
 def test_what_spark_wrote_is_joined_as_it_is(
@@ -78,6 +79,7 @@ def test_types_that_pyarrow_would_change_are_left_alone(
         spark.conf.unset("spark.sql.parquet.outputTimestampType")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @variants("orc", "csv", name=["orc", "csv", "json"])
 def test_other_formats_of_spark_are_joined(spark: SparkSession, tmp_path: Path, name: str) -> None:

@@ -33,6 +33,7 @@ def numbers(spark: SparkSession, count: int, tasks: int = 2) -> DataFrame:
     )
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @variants(
     ("parquet", "windows"),
@@ -79,6 +80,7 @@ def test_all_readers_agree(tmp_path: Path, spark: SparkSession) -> None:
     assert sorted(rows) == sorted(rows_by_pyarrow(bench.path)) == sorted(rows_by_duckdb(bench.path))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @variants("parquet", "csv", name=["parquet", "csv", "json"])
 def test_an_empty_window_publishes_nothing(tmp_path: Path, spark: SparkSession, name: str) -> None:

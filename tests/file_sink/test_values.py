@@ -91,6 +91,7 @@ def misread(bench, name, table, spark):
     return {who: " ".join(names) for who, names in wrong.items() if names}
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @variants(
     ("parquet", "spark"),

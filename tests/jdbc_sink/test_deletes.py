@@ -97,7 +97,7 @@ def random_window(chance, number):
     return rows if number % 2 else rows + chance.sample(rows, 3)
 
 
-@pytest.mark.sample(5)
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @every_load
 @pytest.mark.parametrize("seed", [1, *map(soak, range(2, 4))])

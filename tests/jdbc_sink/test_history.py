@@ -62,6 +62,7 @@ def test_late_rows_are_put_in_their_place(any_job):
     assert job.ask(VERSIONS) == first + others
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @everywhere()
 def test_both_modes_follow_a_source(any_job):
@@ -82,6 +83,7 @@ def test_both_modes_follow_a_source(any_job):
     assert job.ask("SELECT * FROM mirror") == []
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @everywhere()
 def test_stored_values_neither_look_changed_nor_change(any_job, is_generic):

@@ -38,6 +38,7 @@ def test_a_new_ledger_is_beside_its_table(job, other):
     assert job.ask(f"SELECT count(*) FROM {other}.window_ledger") == [(2,)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @on("postgresql", "mariadb", "duckdb")
 @pytest.mark.parametrize("released", [False, True])

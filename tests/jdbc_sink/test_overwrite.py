@@ -71,6 +71,7 @@ def test_all_rows_are_replaced_and_the_table_stays(job):
     assert job.ask("SELECT * FROM v ORDER BY n") == [("b", 3, "kept"), ("c", 4, "kept")]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @everywhere
 def test_a_failed_overwrite_keeps_the_old_rows(job):
@@ -94,7 +95,7 @@ def test_only_the_frames_groups_are_replaced(job, rows_per_statement):
     assert [n for _, n in job.ask(ROWS)] == [3, 4, 5, 7, 8, 11, 12, 13, 14]
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @on("postgresql", "mariadb", "duckdb")
 @pytest.mark.slow
 @pytest.mark.parametrize("load", ["driver", "executors"])
@@ -112,6 +113,7 @@ def test_each_load_replaces_a_day_and_counts_what_it_ignores(job, spark, load):
     assert job.ask("SELECT max(day) FROM t WHERE n < 3") == [(date(2026, 7, 2),)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @on("duckdb")
 @pytest.mark.parametrize(("by", "left"), [((), []), ("day", [("a", 1)])])
@@ -147,6 +149,7 @@ def test_a_pipeline_that_starts_without_input_keeps_the_table(job, tmp_path):
         assert job.ask(ROWS) == [expected]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(("by", "expected"), [((), 2), ("day", 1)])
@@ -175,6 +178,7 @@ def test_later_runs_that_failed_do_not_stop_a_retry(job):
     assert job.ask(ROWS) == [("a", 1)]
 
 
+@pytest.mark.sample(1)
 @on(*SERVERS)
 @pytest.mark.slow
 def test_two_jobs_that_overwrite_one_group_never_leave_both(job):
@@ -287,7 +291,7 @@ def test_modes_that_would_count_twice_have_no_redo(job, mode):
 # Kills
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES)
 @pytest.mark.parametrize(

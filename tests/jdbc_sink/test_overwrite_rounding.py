@@ -22,6 +22,7 @@ def stored(job):
     return [value for (value,) in job.ask("SELECT v FROM t ORDER BY v")]
 
 
+@pytest.mark.sample(1)
 @everywhere
 def test_each_remedy_of_the_warning_works(job):
     job.ask("CREATE TABLE t (v INTEGER)")

@@ -25,6 +25,7 @@ def rng(request):
         yield rng
 
 
+@pytest.mark.sample(2)
 @everywhere()
 @pytest.mark.usefixtures("any_job")
 def test_modes_with_keys_and_groups(job, rng):
@@ -54,6 +55,7 @@ def test_modes_with_keys_and_groups(job, rng):
         assert sorted(job.ask(f"SELECT id, ts, n, body FROM {name}")) == sorted(expected)
 
 
+@pytest.mark.sample(2)
 @everywhere()
 @pytest.mark.usefixtures("any_job")
 def test_changes_with_moved_keys_and_a_truncation(job, rng):

@@ -68,6 +68,7 @@ def test_two_sinks_of_one_pipeline_do_not_take_away_each_others_rows(
     assert ask(tmp_path / "x.db", database, "SELECT * FROM words") == []
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @everywhere
 @pytest.mark.filterwarnings("ignore::windowed.errors.TargetNotEmpty")

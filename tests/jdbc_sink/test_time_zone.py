@@ -61,6 +61,7 @@ def test_the_argument_goes_before_the_url_and_that_before_the_session(job, spark
     assert hours(job) == [19, 12, 6, 10]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @on(*SERVERS, "duckdb")
 def test_a_job_keeps_its_zone_until_another_is_adopted(job):

@@ -42,6 +42,7 @@ def check(tmp_path: Path, database: str, case: Case, expected: Any) -> None:
     assert repr(given(bench, "x", case.kind)) == repr([None, expected, None])
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("database", ["duckdb", *SERVERS])
 @pytest.mark.parametrize("mode", ["append", "upsert", "last"])

@@ -37,7 +37,7 @@ def stage(bench: Bench, frame: DataFrame) -> None:
     bench.sink.hold(window)
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("load", ["driver", "executors"])
@@ -59,6 +59,7 @@ def test_spark_values_come_back_on_every_way(
             assert repr(found) == repr([getattr(case, database), None]), case.name
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.parametrize("load", ["driver", "executors"])
 def test_what_sqlite_would_change_is_refused_on_every_way(

@@ -34,6 +34,7 @@ def _kill(folder, sink, moments, damage=None):
             story.check(finished=True)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("sink", "moments"),
     [

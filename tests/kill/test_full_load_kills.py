@@ -10,6 +10,7 @@ from tests.file_sink.variants import variants
 pytestmark = [pytest.mark.kill, pytest.mark.slow]
 
 
+@pytest.mark.sample(1)
 @variants(
     ("table", "postgresql"),
     ("files", "delta"),

@@ -56,6 +56,7 @@ def test_kills_around_the_commit_leave_each_record_once(quick_folder, cluster, p
     _kill_at(world, "some records sent", "before commit", "after commit", plain_gear.RANDOM)
 
 
+@pytest.mark.soak
 def test_the_group_of_an_input_topic_moves_with_the_records(quick_folder, cluster):
     source = Topic(cluster, group_is_exact=True)
     _kill_at(_world(quick_folder, cluster, PRODUCERS[0], source), "before commit", "after commit")

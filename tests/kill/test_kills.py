@@ -26,7 +26,7 @@ def test_a_driver_is_killed_at_every_named_moment(tmp_path):
     plain_gear.kill_at_every_moment(world)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("database", [pytest.param("duckdb", marks=pytest.mark.soak), "sqlite"])
 @pytest.mark.parametrize("mode", sorted(MODES))

@@ -122,6 +122,7 @@ def test_changes_give_what_sparks_merge_gives(spark, tmp_path, table, seed):
         assert content(spark, ours, feed) == content(spark, theirs, feed)
 
 
+@pytest.mark.soak
 def test_overwrites_remove_the_files_that_spark_named(spark, delta):
     rows = pyarrow.table({"id": range(len(CITIES)), "city": CITIES})
     create(spark, delta, rows, ") USING delta PARTITIONED BY (city)")

@@ -54,6 +54,7 @@ def add_all_types(mirror):
     )
 
 
+@pytest.mark.sample(1)
 @BOTH_MODES
 def test_every_kind_of_change_reaches_the_table(mirror, lake, mode):
     for statements in (
@@ -66,6 +67,7 @@ def test_every_kind_of_change_reaches_the_table(mirror, lake, mode):
         check(mirror, lake, mode, partition_by="state")
 
 
+@pytest.mark.sample(1)
 @BOTH_MODES
 def test_all_types_keep_their_values(mirror, lake, mode):
     values = add_all_types(mirror)
@@ -123,6 +125,7 @@ def test_a_replay_swaps_large_values_only_once(mirror, lake, mode, monkeypatch):
     check(mirror, lake, mode)
 
 
+@pytest.mark.sample(1)
 def test_the_command_compare_finds_a_row_that_the_source_lacks(mirror, lake, tell):
     add_all_types(mirror)
     mirror.change(insert(1, 2))
@@ -145,7 +148,7 @@ def test_versions_follow_each_other_at_the_times_of_their_commits(mirror, lake):
     assert mirrored(lake.sink(mode=history()), "id") is None
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @BOTH_MODES
 def test_a_transform_in_spark_may_shuffle_the_changes(mirror, lake, mode, spark):
     mirror.change("ALTER TABLE orders REPLICA IDENTITY FULL")

@@ -114,7 +114,7 @@ def states_after(windows, mode):
     return states
 
 
-@pytest.mark.sample(2)
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("reader", ["spark", "duckdb", soak("pandas")])
 def test_a_reader_sees_whole_windows_once_while_a_pipeline_writes(lake, reader, mode):
@@ -144,6 +144,7 @@ def test_a_reader_sees_whole_windows_once_while_a_pipeline_writes(lake, reader, 
     assert {2, 4, 6} <= set(seen)
 
 
+@pytest.mark.sample(1)
 def test_no_reader_sees_files_that_are_staged_but_not_committed(lake):
     seen, files = [], []
 
@@ -203,7 +204,7 @@ def test_all_readers_see_the_same_values(lake, mode):
     assert_all_read(lake, [*rows, nulls])
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 def test_a_null_list_or_map_of_structs_stays_null(lake, mode):
     kinds = {"points": pyarrow.list_(POINT), "named": pyarrow.map_(pyarrow.string(), POINT)}
@@ -212,7 +213,7 @@ def test_a_null_list_or_map_of_structs_stays_null(lake, mode):
     assert lake.read("spark", ("id", "=", 1)) == [{"id": 1, "points": None, "named": None}]
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_spark_reads_what_its_tasks_wrote_through_the_sink(lake):
     query = """SELECT id, string(id % 2) AS part, id / 4 AS share, decimal(id) AS amount,
         timestamp_micros(id) AS at, array(id) AS ids, map('id', id) AS tags, struct(id) AS inner
@@ -222,7 +223,7 @@ def test_spark_reads_what_its_tasks_wrote_through_the_sink(lake):
     assert_all_read(lake, lake.sql(query))
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 def test_all_readers_see_odd_column_names(lake, mode):
     names = [
@@ -246,7 +247,7 @@ def test_all_readers_see_odd_column_names(lake, mode):
 PARTITIONS = ["a b", "a/b", "a_b", "é😀", "50%25", "x=y", "a+b:c#?", " a ", "..", "null", None]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 def test_all_readers_see_odd_partition_values(lake, mode):
     schema = "id bigint, part string, day date, flag boolean, n int"
@@ -293,7 +294,7 @@ def write_bounds(lake, mode):
     return rows
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize(
     ("reader", "signs"), [("spark", "="), soak("spark", "<>"), ("duckdb", "=<>"), ("pandas", "=<>")]
@@ -309,6 +310,7 @@ def test_filters_find_the_rows_at_the_bounds_of_a_file(lake, reader, signs, mode
     assert wrong == []
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", [MODES[0], soak(UPSERT, id="upsert")])
 def test_spark_finds_nan_and_null_among_numbers(lake, mode):
     lake.write("id bigint, x double", [(1, 1.0), (2, math.nan)], [(3, 2.0), (4, None)], **mode)
@@ -353,7 +355,7 @@ def assert_sink_continues(lake, mode):
     assert words(lake) == sorted([(1, "old"), (3, "new"), (4, "new"), *kept])
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize(
     "feature", ["delta.columnMapping.mode=name", "delta.enableDeletionVectors=true"]

@@ -27,6 +27,7 @@ def proxy(s3):
         yield proxy
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("options", [{}, SUMS], ids=["append", "accumulate"])
 @pytest.mark.parametrize("faults", [["lose reply"], ["lose request"], [SLOW_DOWN] * 3], ids=str)
 def test_a_delta_commit_counts_once_whatever_is_lost(tmp_path, on_s3, proxy, options, faults):

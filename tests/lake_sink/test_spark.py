@@ -40,11 +40,13 @@ def test_both_loads_store_the_same_values(spark, lake, load, files):
     assert len(lake.data_files()) == files
 
 
+@pytest.mark.sample(1)
 def test_tasks_write_to_s3(spark, lake_on_s3):
     lake_on_s3.write(spark.range(0, 4, numPartitions=2), load="executors")
     assert lake_on_s3.rows() == [(0,), (1,), (2,), (3,)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_a_task_reports_bad_rows_and_no_other_tasks_files_are_committed(spark, lake):
     lake.write(spark.range(1).selectExpr("CAST(id AS int) AS n"), load="driver")
@@ -69,6 +71,7 @@ def test_a_variant_is_refused_instead_of_stored_as_bytes(spark, delta):
         delta.write(spark.sql("SELECT parse_json('{}') AS v"))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_a_stream_skips_the_batch_that_spark_repeats(spark, lake, tmp_path):
     source, checkpoint = tmp_path / "in", tmp_path / "checkpoint"
@@ -89,6 +92,7 @@ def test_a_stream_skips_the_batch_that_spark_repeats(spark, lake, tmp_path):
     assert lake.rows() == [("a",), ("b",), ("c",)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_tasks_convert_values_and_report_an_unrelated_type(spark, lake):
     lake.create(pyarrow.schema({"price": pyarrow.decimal128(12, 2)}))

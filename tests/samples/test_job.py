@@ -39,6 +39,7 @@ def _counted(spark: SparkSession, lines: list[str]) -> dict[str, int]:
     return {row["word"]: row["count"] for row in count_words(frame).collect()}
 
 
+@pytest.mark.sample(4)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("line", CASES)
@@ -71,7 +72,7 @@ def test_the_count_by_hand_knows_the_same_rule() -> None:
         assert words_of([line.encode()]) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.spark
 def test_a_copy_of_the_job_counts_each_word_once(spark, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -55,6 +55,7 @@ def _stored(location, options):
     return counts
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 def test_own_files_are_counted_once_into_an_own_table(tmp_path, table, one_session, capsys):

@@ -13,6 +13,7 @@ ROOT = Path(__file__).parents[2]
 SAMPLE = ROOT / "samples/orders"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("kind", ["duckdb", "postgresql"])

@@ -46,6 +46,7 @@ def test_other_bytes_are_noticed(tmp_path: Path, capsys: pytest.CaptureFixture[s
     assert "DIFFERENT" in capsys.readouterr().out
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("on_spark", [False, True], ids=["plain", "spark"])

@@ -74,6 +74,7 @@ def test_every_word_is_counted_once(
     assert str(place.state) in shown
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 def test_a_server_holds_counts_and_log_and_its_password_is_not_shown(
     place, one_session, server_url, capsys, monkeypatch

@@ -109,6 +109,7 @@ class OwnSink(ListSink):
         super().stage(window, frame.where("id > 1"))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("count", [2, 150_000])

@@ -81,6 +81,7 @@ def _kept(side: dict[str, bytes]) -> dict[str, bytes]:
     }
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @CHOICES
 def test_every_fault_on_either_side(required: bool) -> None:

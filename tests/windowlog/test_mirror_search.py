@@ -38,7 +38,7 @@ def _name(setting: Setting) -> str:
     return f"{setting}".partition("(")[2]
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "setting",

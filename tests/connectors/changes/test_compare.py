@@ -28,7 +28,7 @@ CREATE = "CREATE TABLE kinds (id int PRIMARY KEY, {})".format(
 )
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("database", DATABASES)
 def test_missing_extra_and_changed_rows_are_named(request, mirror, tell, database):
     mirror.target, mirror.options = url_of(request, database), {"max_records_per_window": 7}

@@ -5,6 +5,7 @@ import pytest
 from samples.mirror import demo
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("kills", "crashes", "on_spark"), [(2, 1, 0), pytest.param(10, 2, 1, marks=pytest.mark.soak)]
 )

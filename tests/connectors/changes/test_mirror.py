@@ -41,6 +41,7 @@ def frames(mirror, source=None):
     return run
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("database", DATABASES)
 def test_every_kind_of_change_reaches_every_database(request, mirror, database):
     mirror.target = url_of(request, database)
@@ -143,6 +144,7 @@ def begin_copy(mirror, rows):
     assert len(mirror.rows()) == 2
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("records", [2, 100])
 def test_a_row_that_moves_into_the_copied_part_keeps_its_large_value(mirror, records):
     begin_copy(mirror, 6)
@@ -249,6 +251,7 @@ def test_a_transform_is_warned_of_large_values_and_a_missing_row_stops_the_sink(
         mirror.run(transform=paid)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "statement", ["delete FROM orders", "truncate orders", "update orders SET state = 'paid'"]
 )

@@ -44,6 +44,7 @@ def fail(*_, **__):
     raise OSError("out of order")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("wrong", "corrected"),
     [

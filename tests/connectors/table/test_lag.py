@@ -149,6 +149,7 @@ def test_a_number_of_seconds_is_read_once_that_second_is_over(postgresql_url, tm
     assert ids(copy.run(listeners=[Waits(lambda _: ask(postgresql_url, same_second))])) == [1, 2]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("time_zone", [None, "-05:00"])
 def test_lag_s_works_if_the_writers_are_west_of_the_session(url, tmp_path, time_zone):

@@ -151,6 +151,7 @@ def test_prepared_transactions_and_a_standby(tmp_path):
         assert ids(Copy(url, tmp_path / "lagging", lag_s=0).run()) == [1, 2]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind", "now"),

@@ -246,6 +246,7 @@ def test_a_wait_for_a_locked_table_is_told(postgresql_url, tmp_path, monkeypatch
     assert told[0].endswith("queued behind a lock).")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("driver", ["own", "other"])
 def test_fetching_stops_at_the_budget_when_rows_get_wider(url, tmp_path, monkeypatch, driver):

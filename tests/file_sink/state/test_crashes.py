@@ -23,6 +23,7 @@ STEPS_MIN = 100
 STEPS = (13, 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @variants((False, 1, 13), (True, 3, 13), after=[False, True], every=[1, 3], step=STEPS)
 def test_a_driver_may_die_at_every_step(

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from windowed.testing.services import HdfsService
 
 
+@pytest.mark.soak
 @pytest.mark.spark
 def test_log_state_and_output_on_hdfs(spark: SparkSession, hdfs: HdfsService, on_hdfs: str) -> None:
     """Totals over three runs; the newest checkpoint is damaged between two of them; what is left

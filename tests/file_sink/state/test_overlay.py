@@ -171,6 +171,7 @@ def test_a_sink_gets_the_same_columns_however_a_change_reaches_it(tmp_path, spar
     assert list(sink.given.values()) == ([] if with_struct else [to_arrow(put)])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("same_frame", "windows", "committed"),

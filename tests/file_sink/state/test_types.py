@@ -42,6 +42,7 @@ EVERY = [
 ]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.usefixtures("either_ansi_mode")
 def test_every_type_is_kept(tmp_path: Path, spark: SparkSession) -> None:

@@ -121,6 +121,7 @@ def test_sums_by_two_columns_over_several_batches_equal_a_counter(other):
     assert other.rows() == sorted((*key, n) for key, n in expected.items())
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 def test_a_pipeline_writes_through_a_spool(other, spark, tmp_path):
     Pipeline(

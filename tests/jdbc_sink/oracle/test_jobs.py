@@ -92,7 +92,7 @@ def test_a_windowed_upsert(shop, tmp_path):
     shop.assert_equal("hour, shop, total", 3)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_a_nightly_overwrite_of_one_day(shop):
     shop.tables("day date NOT NULL, shop varchar(8), average decimal(8,2), newest {time}")
     nights = [("2026-07-01", MORNING), ("2026-07-02", LATER), ("2026-07-01", LATER)]

@@ -110,7 +110,7 @@ def comparable(server, zone, some):
     return [pair for pair in some if not (shifts and pair[1].startswith("timestamp"))]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("zone", "server_zone"), ZONES)
 def test_each_load_stores_what_spark_stores(server_in, tmp_path, zone, server_zone):
     server = server_in(zone, server_zone)
@@ -125,7 +125,7 @@ def test_each_load_stores_what_spark_stores(server_in, tmp_path, zone, server_zo
     assert found == {}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("zone", "server_zone"), ZONES)
 def test_own_statements_store_the_times_that_spark_stores(server_in, zone, server_zone):
     server = server_in(zone, server_zone)

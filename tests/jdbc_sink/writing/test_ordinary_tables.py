@@ -22,7 +22,7 @@ IDS = {
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("database", "column"), IDS.values(), ids=IDS)
 @pytest.mark.parametrize(
     ("mode", "total"),
@@ -80,6 +80,7 @@ def test_rows_that_conflict_with_any_key_are_left_out_and_counted(job):
     ]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @everywhere
 def test_other_violations_are_not_ignored(job):

@@ -81,6 +81,7 @@ def test_defaults_and_constraints_stay_and_money_keeps_its_type(job):
 HALF = pyarrow.array([Decimal("1.5")], INFERRED)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @on("duckdb")
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def passes(kind, arguments):
 if __name__ == "__main__":
     os.environ.pop("SPARK_HOME", None)
     kind = os.environ.get("LAKE_SPARK", "classic")
-    arguments = sys.argv[1:] or ["-k", " or ".join(SELECTION.split())]
+    arguments = sys.argv[1:] or ["--sample", "-k", " or ".join(SELECTION.split())]
     if arguments == ["--connect"]:
         kind = "connect"
         # After a deadlock, all later tests would hang too. This method prints the stacks and exits.

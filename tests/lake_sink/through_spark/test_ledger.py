@@ -45,6 +45,7 @@ def once(sink, run, word):
     return write_once(frame((word, 1)), "job", run=run, sinks={"out": sink})
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("options", MODES)
 def test_a_driver_that_was_paused_before_its_write_is_fenced(lake, options, monkeypatch):
     story = begun(lake.create(WORDS).sink(**options))
@@ -89,6 +90,7 @@ def test_an_iceberg_driver_that_was_paused_before_publishing_is_fenced(iceberg, 
     assert iceberg.rows() == [("rival", 1)]
 
 
+@pytest.mark.sample(1)
 def test_a_rollback_stops_a_running_sink_and_shows_at_the_next_start(lake):
     story = begun(lake.create(WORDS).sink())
     hold(story.sink, story.window(), ("a", 1))

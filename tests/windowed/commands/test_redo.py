@@ -137,6 +137,7 @@ def shop(tmp_path, database, capsys):
     return Shop(tmp_path, database, capsys)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @windows.everywhere
 def test_only_the_named_windows_change_and_the_pipeline_goes_on(shop):
@@ -262,6 +263,7 @@ def test_an_unpublished_window_must_be_run_first(shop, monkeypatch):
     assert "Run the pipeline first" in shop.refuses("1")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("log", ["folder", "mirror", "database"])
 def test_an_interrupted_redo_is_reported_until_it_is_finished(shop, log):
@@ -298,6 +300,7 @@ def test_a_run_publishes_what_a_redo_committed_and_a_redo_can_be_abandoned(shop)
     assert "nothing to do" in shop.command("redo 1..2 --abandon")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "where"),
@@ -325,6 +328,7 @@ def test_a_driver_and_a_redo_overtake_each_other(shop, where):
     shop.has(2, 3, 3, 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @on("sqlite", *windows.SERVERS)
 @pytest.mark.filterwarnings("ignore::windowed.errors.RedoUnfinished")
@@ -426,6 +430,7 @@ def test_a_recorded_input_is_read_from_the_log(shop):
     assert "the data of window 1 is gone" in shop.refuses("1")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @on("duckdb", "postgresql")

@@ -48,6 +48,7 @@ def crash():
     raise Crash
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @on(*KINDS)
 def test_runs_come_in_any_order_and_are_skipped_or_replaced(place, capsys):

@@ -18,7 +18,7 @@ def program(*arguments):
     return done.stdout
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [(3, 1), pytest.param((8, 2), marks=pytest.mark.soak)])
 @pytest.mark.parametrize("kind", KINDS)

@@ -223,6 +223,7 @@ def test_a_batch_without_input_that_closes_an_event_time_window_is_no_gap_to_jum
     query.refused(errors.BatchesMissing, 25)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "transform", [None, lambda rows: rows.where("n > 0").selectExpr("n + 1 AS n")]
 )
@@ -337,6 +338,7 @@ def test_write_once_is_refused_only_inside_a_query(query, spark, as_table):
     assert query.stored() == [0]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("has_jvm", [True, False])
 def test_a_checkpoint_on_hdfs(query, hdfs, has_jvm, monkeypatch):
     query.checkpoint = f"{hdfs.hdfs_url}/{uuid4().hex}/_state [a],b"

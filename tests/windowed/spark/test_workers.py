@@ -104,6 +104,7 @@ def pipeline(folder: Path, reader: str, load: str, transform: Any = None) -> Pip
     )
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize(

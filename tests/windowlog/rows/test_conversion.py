@@ -258,7 +258,7 @@ def test_a_spark_frame_is_respelled_and_converted_in_a_folder(tmp_path, spark):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(13)
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.usefixtures("either_ansi_mode")
 @pytest.mark.parametrize("kind", CASES, ids=str)

@@ -83,6 +83,7 @@ def test_values_at_their_limits_reach_spark_unchanged(session):
     assert (empty.dtypes, empty.collect()) == (wanted.dtypes, [])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("load", ["driver", "executors"])
 @pytest.mark.parametrize("options", [{}, {"deterministic": False}], ids=["direct", "recorded"])

@@ -223,6 +223,7 @@ def test_the_output_of_a_file_sink_is_an_input(world, tmp_path):
     assert run.start().drain() == ROWS
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("name", ["parquet", "orc"])

@@ -414,6 +414,7 @@ def test_the_fast_path_keeps_decimals_exact(digits, places):
         assert decode(lines_of(f"{number:f}"), "v decimal(38,9)")[0] == [{"v": number}]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("where", ["driver", "executors"])
 def test_a_pipeline_reads_all_layouts_from_one_folder(tmp_path, request, where):

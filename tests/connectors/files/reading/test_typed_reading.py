@@ -323,6 +323,7 @@ for file_format, data in zip(formats, files):
     assert found.split() == [b"2026-12-24"] * 2
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.parametrize("reader", ["driver", "executors"])

@@ -59,6 +59,7 @@ def two_records(one: bytes, other: bytes) -> bytearray:
     return data
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("codec", CODECS)
 @given(records=_records.filter(bool))

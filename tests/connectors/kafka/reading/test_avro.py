@@ -81,6 +81,7 @@ def values(rows):
     return [row["value"] for row in rows]
 
 
+@pytest.mark.sample(1)
 @readers("driver", "executors")
 def test_every_type_in_keys_and_values(broker, registry, confluent, how):
     topic = broker.create()

@@ -91,6 +91,7 @@ NEW = renamed(
 SENT = {"id": 1, "amt": 500, "part": 0.1, "note": b"n", "ship": {"zip": "z"}, "lines": [{"qty": 3}]}
 
 
+@pytest.mark.sample(1)
 @readers("driver", "executors")
 def test_an_older_record_is_resolved_as_the_specification_says(topic, how):
     topic.send(OLD, SENT)
@@ -131,6 +132,7 @@ def test_a_new_field_is_reported_in_its_first_window_and_once(topic, how):
         assert values(run.window()) == [{"id": 2, "ship": {"zip": 2}}]
 
 
+@pytest.mark.sample(1)
 @readers("driver", "executors")
 def test_evolve_adds_the_fields_of_every_version_and_a_replay_keeps_its_columns(topic, how):
     topic.send(record(id="long", old="int"), {"id": 1, "old": 1})

@@ -72,6 +72,7 @@ def both(run: InputRun) -> tuple[list[Row], list[Row]]:
     return as_rows(rows), as_rows(rejects)
 
 
+@pytest.mark.sample(1)
 @readers("driver", "spark")
 def test_every_reader_takes_the_same_json_and_refuses_the_same(
     broker: Broker, how: dict[str, Any]
@@ -163,6 +164,7 @@ def settings(spark: SparkSession, **values: str) -> Iterator[None]:
             spark.conf.set(name, old)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.parametrize("reader", ["driver", "executors"])
 def test_no_setting_of_the_session_changes_a_value(

@@ -68,6 +68,7 @@ def test_fields_are_columns_and_records_without_a_value_are_bad(broker):
     check_odd_names(broker, {"spark": None}, **ASIDE)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.parametrize(
     ("reader", "more"),
@@ -98,6 +99,7 @@ def test_a_tombstone_stops_the_window_whatever_the_transform_filters(broker, how
     assert "Remove flatten=True" in str(error)
 
 
+@pytest.mark.sample(1)
 @readers("driver", "executors")
 def test_columns_of_the_registry_are_flattened_as_they_are_added(broker, registry, confluent, how):
     topic = broker.create()

@@ -34,7 +34,7 @@ def measuring(request, monkeypatch):
         monkeypatch.setattr(readers, "WHOLE_RECORDS_MAX", 0)
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("before", "after"), [(0, 0), (1000, 0), (0, 1000)])
 @pytest.mark.usefixtures("first_client")
 def test_a_window_is_limited_by_bytes(broker: Broker, before, after) -> None:

@@ -82,6 +82,7 @@ def test_every_codec_is_read(broker: Broker, how: dict[str, Any]) -> None:
     assert values(rows) == [value * 20 for value in numbered(100)] * len(codecs)
 
 
+@pytest.mark.sample(1)
 @readers("driver", "spark")
 def test_a_range_that_holds_only_a_marker_gives_no_row(broker: Broker, how: dict[str, Any]) -> None:
     """And the next window is behind it. No read waits for what will not come."""
@@ -141,6 +142,7 @@ def test_a_window_ends_before_an_open_transaction(broker: Broker, how: dict[str,
         assert values(run.drain()) == [b"behind no"]
 
 
+@pytest.mark.sample(1)
 @readers("driver", "spark")
 def test_a_compacted_topic_with_most_offsets_gone(broker: Broker, how: dict[str, Any]) -> None:
     """Windows begin, end and lie wholly where no record is left."""
@@ -173,6 +175,7 @@ def test_records_larger_than_a_fetch(broker: Broker, how: dict[str, Any]) -> Non
         assert values(run.drain()) == large
 
 
+@pytest.mark.sample(1)
 def test_a_large_range_is_read_in_pieces(
     broker: Broker, how: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -234,6 +234,7 @@ def test_a_stalled_task_fails(broker: Broker, spark: SparkSession) -> None:
     assert "stuck at offset 3 of 5" in str(explained)
 
 
+@pytest.mark.sample(1)
 @readers("driver", *on_spark_4("spark"))  # the error of Spark 3.5 does not name the record
 def test_a_timestamp_out_of_range_is_a_bad_record(broker: Broker, how: dict[str, Any]) -> None:
     """As of producers that send nanoseconds. The skip of just this record lets the rest go on."""

@@ -416,6 +416,7 @@ def test_a_copy_keeps_a_header_without_a_value(broker, plain, how, tmp_path):
     assert [record.headers for record in plain.records()] == [headers]
 
 
+@pytest.mark.sample(1)
 def test_the_groups_offsets_are_committed_by_the_windows_transaction(
     broker, target, tmp_path, monkeypatch
 ):

@@ -107,7 +107,7 @@ def test_records_that_expire_in_the_client_fail_the_window(own, target, after_on
     write_again(target)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("noticed_by", ["our clock", "the broker"])
 def test_a_transaction_that_times_out_fails_the_window(own, target, after_one_record, noticed_by):
     def wait_for_the_abort(producer):
@@ -122,6 +122,7 @@ def test_a_transaction_that_times_out_fails_the_window(own, target, after_one_re
     write_again(target)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("refused_by", ["the client", "the broker"])
 def test_a_record_that_is_too_large_fails_the_window(target, monkeypatch, refused_by):
     if refused_by == "the client":
@@ -136,6 +137,7 @@ def test_a_record_that_is_too_large_fails_the_window(target, monkeypatch, refuse
 # Commits
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("lost", ["cut_before", "cut_after"])
 def test_a_lost_commit_or_reply_counts_once(own, target, lost):
     fault = getattr(own.proxy, lost)(b"")
@@ -178,6 +180,7 @@ def test_a_transaction_timeout_above_the_brokers_limit_is_explained(target):
         target.write(ROWS, transaction_timeout_s=901)
 
 
+@pytest.mark.sample(1)
 def test_show_and_preview_do_not_fence_a_running_pipeline(
     target, after_one_record, tmp_path, monkeypatch
 ):
@@ -211,6 +214,7 @@ def test_show_and_preview_do_not_fence_a_running_pipeline(
 # Logins and permissions
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("producer", PRODUCERS)
 @pytest.mark.parametrize("listener", ["BOTH", "MUTUAL"])
 def test_both_producers_log_in_like_the_input(kafka, broker, listeners, producer, listener):
@@ -227,6 +231,7 @@ def test_a_wrong_password_is_refused_and_not_shown(kafka, broker, listeners):
     assert wrong not in str(caught.value)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("producer", PRODUCERS)
 @pytest.mark.parametrize("lacking", [None, "topic", "transaction"])
 def test_the_documented_acls_are_enough_and_needed(kafka, broker, listeners, producer, lacking):

@@ -26,6 +26,7 @@ def test_a_limit_that_is_too_low_costs_further_attempts(job, monkeypatch, caplog
     assert job.ask("SELECT count(*), sum(n) FROM t") == [(5, 5)]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("way", ["url", "options", "engine", "connection", "beside"])
 def test_only_a_database_that_the_sink_has_to_itself_is_limited(job, way):

@@ -169,6 +169,7 @@ def test_accumulate_does_what_a_dictionary_does(
     assert found == expected
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.usefixtures("either_ansi_mode")
