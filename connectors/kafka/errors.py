@@ -21,9 +21,11 @@ KitError
 ├── RegistryRefused    KF18 it refused the login or a schema, or is not trusted
 ├── ColumnsUnknown     KF19 the registry has no schema that gives the columns
 ├── AvroMissing        KF20 fastavro is not installed
-└── TableUnknown       KF21 a topic of Debezium has no record that gives the columns
+├── TableUnknown       KF21 a topic of Debezium has no record that gives the columns
+├── DeleteFound        KF22 a record deletes its row, and deletes= is not set
+└── KeyUnknown         KF23 the records do not say what a column of the primary key is
 
-TransactionOpen, NothingMatches, NoKeyMatches, NewerSchema and ChangesInDoubt are warnings.
+The other classes are warnings.
 """
 
 from __future__ import annotations
@@ -196,6 +198,24 @@ class TableUnknown(KitError):
     written."""
 
     code = "KF21"
+
+
+class DeleteFound(KitError):
+    """Input {input}: topic {topic}, partition {partition}, offset {offset} {finding}, which asks to
+    delete a row. Window {window_id} was not written."""
+
+    code = "KF22"
+
+
+class KeyUnknown(KitError):
+    """Input {input} cannot read the primary key of topic {topic}: {reason}. Nothing was
+    written."""
+
+    code = "KF23"
+
+
+class KeyMoved(KitWarning):
+    """A key has records in two partitions, so that only their timestamps order them."""
 
 
 class ChangesInDoubt(KitWarning):
