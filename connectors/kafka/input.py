@@ -47,6 +47,7 @@ from connectors.kafka.cluster.settings import (
     first_position,
     milliseconds,
 )
+from connectors.kafka.cluster.timestamps import look_at_one_time
 from connectors.kafka.debezium.settings import Tables, checked_tables
 from connectors.kafka.debezium.windows import ChangeWindows, with_columns_of
 from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
@@ -288,7 +289,7 @@ class KafkaInput(Input, ReadsBatches):
 
     def bounds(self) -> Bounds:
         """Return the current offsets of all partitions, and warn about long open transactions."""
-        snapshot = self._client.look()
+        snapshot = look_at_one_time(self._connection, self._client)
         self._warnings.transactions(self._client.open_transactions(snapshot))
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
@@ -316,7 +317,7 @@ class KafkaInput(Input, ReadsBatches):
         self._position = position
         self._warnings.nothing_matches(position, snapshot)
         pieces, end, size = plan_within_bytes(
-            self._settings, position, snapshot, self._measurer.measure
+            self._connection, position, snapshot, self._measurer.measure
         )
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)

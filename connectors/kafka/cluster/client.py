@@ -156,6 +156,7 @@ class Connection:
         self.name = name
         self._admin: KafkaAdminClient | None = None
         self._consumer: KafkaConsumer | None = None
+        self._uncommitted: KafkaConsumer | None = None
         self._consumer_options: dict[str, Any] = {}
         self._outage = Outage(name, settings.where, self.role)
         self._preflight_passed = False
@@ -182,6 +183,17 @@ class Connection:
             self._consumer = self.connect(KafkaConsumer, self._consumer_options)
             keep_batches(self._consumer)
         return self._consumer
+
+    @property
+    def uncommitted_consumer(self) -> KafkaConsumer:
+        """The client that also sees open and aborted transactions. Use it inside `call`."""
+        if self._uncommitted is None:
+            from kafka import KafkaConsumer
+
+            options = consumer_options(self.settings) | {"isolation_level": "read_uncommitted"}
+            self._uncommitted = self.connect(KafkaConsumer, options)
+            keep_batches(self._uncommitted)
+        return self._uncommitted
 
     def read(
         self, ranges: Sequence[Range], when_quiet: Callable[[], None] = lambda: None
@@ -313,11 +325,11 @@ class Connection:
 
     def drop(self) -> None:
         """Close the clients. The next call creates new ones."""
-        for client in (self._consumer, self._admin):
+        for client in (self._consumer, self._uncommitted, self._admin):
             if client is not None:
                 with suppress(Exception):
                     client.close()
-        self._consumer = self._admin = None
+        self._consumer = self._uncommitted = self._admin = None
         self._preflight_passed = False
 
     def _need_package(self) -> None:
@@ -421,19 +433,18 @@ class Client:
 
     def offsets_at(self, timestamp_ms: int, snapshot: Snapshot) -> Offsets:
         """Return each partition's first offset at or after the timestamp, if it has one."""
+        return self.first_offsets({(name, n): timestamp_ms for name, n, _ in snapshot.partitions()})
+
+    def first_offsets(self, times_ms: Mapping[tuple[str, int], int]) -> Offsets:
+        """Return `offsets_at` with a timestamp for each topic and partition."""
 
         def request() -> Offsets:
-            return _by_topic(
-                self._offsets(
-                    dict.fromkeys(_all_partitions(snapshot), timestamp_ms), READ_UNCOMMITTED
-                )
-            )
+            from kafka import TopicPartition
 
-        return (
-            self._connection.call("an offset lookup by timestamp", request)
-            if snapshot.topics
-            else {}
-        )
+            wanted = {TopicPartition(*place): time_ms for place, time_ms in times_ms.items()}
+            return _by_topic(self._offsets(wanted, READ_UNCOMMITTED))
+
+        return self._connection.call("an offset lookup by timestamp", request) if times_ms else {}
 
     def group_offsets(self, group: str, snapshot: Snapshot) -> Offsets:
         """Return the group's committed offsets, for the partitions that have one."""

@@ -123,6 +123,11 @@ def last_offset(one: Any) -> int:
     return int(one.offsets[-1].as_py() if isinstance(one, Columns) else one.offset)
 
 
+def count_records(records: Iterable[Any]) -> int:
+    """Count the records among Columns and single ones."""
+    return sum(len(one) if isinstance(one, Columns) else 1 for one in records)
+
+
 class _Batches:
     """Wraps the fetched batches of one partition."""
 
@@ -352,11 +357,14 @@ def fetch_ranges(
     ranges: Sequence[Range],
     stall_timeout_s: float,
     when_quiet: Callable[[], None] = lambda: None,
+    *,
+    enough: int | None = None,
 ) -> Iterator[tuple[int, list[Any]]]:
     """Yield (index of a range, its next records for `to_chunks`) until all ranges are read.
 
     Each range must be of a different partition, and is read in order. `when_quiet` is called
-    periodically while nothing arrives, and may raise.
+    periodically while nothing arrives, and may raise. A range ends early once it has given `enough`
+    records.
 
     Raises Stalled, Undecodable, Damaged, and kafka-python's errors such as OffsetOutOfRangeError.
     """
@@ -373,10 +381,16 @@ def fetch_ranges(
         consumer.seek(tp, positions[tp])
     moved_s = looked_s = time.monotonic()
     longest_s = 0.0
+    counts = dict.fromkeys(numbers, 0)
     while positions:
         _allow_wait(consumer, longest_s)
-        for tp, wanted in _poll(consumer, positions, ends):
+        at_once = enough * len(positions) if enough else RECORDS_AT_ONCE
+        for tp, wanted in _poll(consumer, positions, ends, at_once):
             yield numbers[tp], wanted
+            if enough:
+                counts[tp] += count_records(wanted)
+                if counts[tp] >= enough:
+                    ends[tp] = last_offset(wanted[-1]) + 1
             if consumer.current_read is not numbers:
                 raise RuntimeError("Another read has moved the consumer while this one was open.")
         now_s = time.monotonic()
@@ -417,7 +431,7 @@ def _without_gc() -> Iterator[None]:
 
 
 def _poll(
-    consumer: Any, positions: Mapping[Any, int], ends: Mapping[Any, int]
+    consumer: Any, positions: Mapping[Any, int], ends: Mapping[Any, int], at_once: int
 ) -> Iterator[tuple[Any, list[Any]]]:
     """Poll once, and yield the wanted records with their partition."""
     from kafka.errors import CorruptRecordError
@@ -426,7 +440,7 @@ def _poll(
     needed = max(ends[tp] - position for tp, position in positions.items())
     try:
         with _without_gc():
-            polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, RECORDS_AT_ONCE))
+            polled = consumer.poll(timeout_ms=POLL_MS, max_records=min(needed, at_once))
     except CorruptRecordError as error:
         left = [(one.topic, one.partition, positions[one], ends[one]) for one in sorted(positions)]
         raise _kind(error)(*left) from None

@@ -12,11 +12,11 @@ from typing import Any
 
 import pyarrow
 
-from connectors.kafka.cluster.columns import Columns
 from connectors.kafka.cluster.fetch import (
     BYTES_AT_ONCE,
     SCHEMA,
     Range,
+    count_records,
     fetch_ranges,
     last_offset,
     open_consumer,
@@ -93,7 +93,7 @@ def _until_native_is_faster(
     usable = count >= _NATIVE_RECORDS_MIN and is_usable(options)
     for some, at, records in steps:
         yield some, at, records
-        count -= sum(len(one) if isinstance(one, Columns) else 1 for one in records)
+        count -= count_records(records)
         if usable and count >= _NATIVE_RECORDS_MIN and is_faster(records[-1]):
             return True
     return False

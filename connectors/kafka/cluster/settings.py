@@ -339,6 +339,8 @@ class Settings:
     stall_timeout_s: float
     client: Mapping[str, Any] = field(repr=False)
     decoding: Decoding = field(default_factory=Decoding)
+    cuts_by_time: bool = False
+    by_topic: bool = False
 
     @property
     def place(self) -> str:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from connectors.kafka.cluster.client import A_READ, Connection
+from connectors.kafka.cluster.cut import TimeCut
 from connectors.kafka.cluster.fetch import (
     Stalled,
     Undecodable,
@@ -22,7 +23,7 @@ from connectors.kafka.cluster.fetch import (
     to_chunks,
 )
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
-from connectors.kafka.cluster.settings import Settings
+from connectors.kafka.cluster.timestamps import cut_by_time
 
 logger = logging.getLogger(__name__)
 _T = TypeVar("_T")
@@ -48,16 +49,18 @@ class Sample:
 
 
 def plan_within_bytes(
-    settings: Settings,
+    connection: Connection,
     position: Position,
     snapshot: Snapshot,
     measure: Callable[[Sequence[OffsetRange]], int | None],
 ) -> tuple[list[OffsetRange], Position, int | None]:
     """Return the next ranges, the position after them, and their estimated bytes if known."""
-    limit = settings.max_records_per_window
-    bytes_max = settings.max_bytes_per_window
+    limit = connection.settings.max_records_per_window
+    bytes_max = connection.settings.max_bytes_per_window
+    readable = cut_by_time(connection, snapshot, TimeCut.before_transactions, position)
     while True:
-        pieces, end = plan_ranges(position, snapshot, limit)
+        oldest = cut_by_time(connection, readable, TimeCut.within, position, limit)
+        pieces, end = plan_ranges(position, oldest, limit)
         count = sum(piece.length for piece in pieces)
         if count <= min(_UNSAMPLED_RECORDS_MAX, bytes_max // _RECORD_BYTES_MAX):
             return pieces, end, None
