@@ -23,8 +23,8 @@ from connectors.kafka.cluster.credentials import prepare_options
 #
 # kafka-python still handles fetching, sessions, leaders, checksums and aborted transactions. But it
 # spends over ten times as long on the objects for each record as `parse_columns` needs. So the
-# consumer is made to return whole batches. This uses internals of version 3.0.12, and only speed
-# depends on them: if they change, the same records arrive one by one.
+# consumer is made to return whole batches. This uses internals of version 3.0.12. If they change,
+# the same records arrive one by one.
 
 # The batch format since 2017. Older formats are left to kafka-python.
 _FORMAT = 2
@@ -78,6 +78,11 @@ def keep_batches(consumer: Any) -> None:
 
         def _unpack_records(self, tp: Any, records: Any, *others: Any) -> Any:
             return super()._unpack_records(tp, _Batches(records), *others)
+
+        def _contains_abort_marker(self, batch: Any) -> bool:
+            # Compaction empties a marker that is no longer needed, and kafka-python fails on that.
+            is_emptied = batch.is_control_batch and not batch.records_count
+            return not is_emptied and bool(super()._contains_abort_marker(batch))
 
     fetcher.PartitionRecords = Unopened
 

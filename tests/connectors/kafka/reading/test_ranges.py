@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing, suppress
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ from tests.connectors.kafka.inputs import (
     skipping,
     values,
 )
+from windowed.testing.services import KafkaService
 
 pytestmark = pytest.mark.usefixtures("first_client")
 
@@ -162,6 +164,43 @@ def test_a_compacted_topic_with_most_offsets_gone(broker: Broker, how: dict[str,
         assert run.windows.newest == 5
     assert rows == expected(broker, topic, 0, 61)
     assert b"20" in values(rows)
+
+
+@pytest.fixture(scope="module")
+def emptied(kafka: KafkaService, broker: Broker) -> tuple[str, list[bytes]]:
+    """A topic that begins with a transaction marker that compaction has emptied, and its values."""
+    quick = {"segment_ms": "50", "min_cleanable_dirty_ratio": "0", "delete_retention_ms": "0"}
+    topic, sent = broker.create(cleanup_policy="compact", **quick), list[bytes]()
+    options = {"bootstrap_servers": broker.bootstrap, "transactional_id": topic}
+    with closing(KafkaProducer(**options)) as first, closing(KafkaProducer(**options)) as restarted:
+        first.init_transactions()
+        first.begin_transaction()
+        first.send(topic, b"aborted", key=b"aborted").get()
+        restarted.init_transactions()
+
+    def is_emptied() -> bool:
+        """Look on the broker's disk for a control batch whose count of records is 0."""
+        sent.append(b"%d" % len(sent))
+        broker.send(topic, sent[-1], key=sent[-1])
+        time.sleep(0.1)
+        with suppress(FileNotFoundError):
+            data = min(kafka.folder.glob(f"data/{topic}-0/*.log")).read_bytes()
+            return len(data) >= 61 and bool(data[22] & 32) and not any(data[57:61])
+        return False
+
+    until(is_emptied)
+    return topic, sent
+
+
+@readers("driver", "executors")
+@pytest.mark.parametrize("limit", [2, 1000])
+def test_an_emptied_transaction_marker_is_read_past(
+    broker: Broker, how: dict[str, Any], emptied: tuple[str, list[bytes]], limit: int
+) -> None:
+    """With the small limit, the marker ends the first window."""
+    topic, sent = emptied
+    with running(broker, topic, max_records_per_window=limit, **how) as run:
+        assert values(run.window()) == ([] if limit == 2 else sent)
 
 
 @readers("driver")
