@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import re
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -33,8 +35,17 @@ from connectors.kafka.writing.transaction import Move, Transactions
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.caller import words
 from windowlog.contracts import Sink, SinkContext
-from windowlog.errors import BadArgument, KitError, NotHeld, PreviousFailure, SinkUsedAlone, warn
+from windowlog.errors import (
+    BadArgument,
+    KitError,
+    NotHeld,
+    PreviousFailure,
+    SinkUsedAlone,
+    tell,
+    warn,
+)
 from windowlog.findings import Findings
+from windowlog.retry import RetryPolicy
 from windowlog.rows.modes import WriteMode, check_supported, column_names
 from windowlog.sink_place import SinkPlace
 from windowlog.spark.batches import consume_batches
@@ -43,6 +54,8 @@ from windowlog.wiring import Held, SinkIdentity, TargetState
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
     from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
 
 # A killed driver's transaction holds consumers back until it times out or the driver is restarted.
 # So only large windows get the brokers' default limit. kafka-python sends 5,000 records a second.
@@ -360,8 +373,26 @@ class _Run:
         topic = None if name is None else self._existing([name])[name]
         self.ledger.create(topic.replicas if topic else None)
         entry = Entry(self._context.sink, after, topic.id if topic else None)
-        self._commit(Move(lambda found: found == before, entry, self._tuning(Records())))
+        self._commit_with_retries(
+            Move(lambda found: found == before, entry, self._tuning(Records()))
+        )
         self._topic_id = entry.topic_id
+
+    def _commit_with_retries(self, move: Move) -> None:
+        """Retry as the loop does for a window. A cluster's first transaction is often slow."""
+        policy = RetryPolicy.current()
+        for failures in range(1, policy.window_attempts):
+            try:
+                return self._commit(move)
+            except NotHeld as error:
+                pause_s = policy.pause_s(failures)
+                line = (
+                    f"sink {self._context.sink}: a transaction in {self.ledger.name} failed"
+                    f" ({error.values['reason']}); retrying in {pause_s:g} s"
+                )
+                tell(line, logger, logging.WARNING)
+                time.sleep(pause_s)
+        return self._commit(move)
 
     # ------------------------------------------------------------------------
     # Staging

@@ -3,6 +3,7 @@
 import secrets
 import threading
 import time
+from contextlib import nullcontext
 
 import pytest
 from kafka.admin import (
@@ -123,6 +124,30 @@ def test_a_transaction_that_times_out_fails_the_window(own, target, after_one_re
 
 
 @pytest.mark.sample(1)
+@pytest.mark.parametrize("producer", PRODUCERS)
+@pytest.mark.parametrize("attempts", [1, 2])
+def test_a_first_transaction_that_times_out_is_retried(
+    broker, monkeypatch, tmp_path, producer, attempts
+):
+    """It only creates the ledger entry, before the loop and its retries begin."""
+    real = Producer.begin
+
+    def begin_late(late):
+        monkeypatch.setattr(Producer, "begin", real)
+        real(late)
+        late._deadline_s = time.monotonic()
+
+    monkeypatch.setattr(Producer, "begin", begin_late)
+    target, retry = Target(broker, producer), RetryPolicy(window_attempts=attempts, max_pause_s=0)
+    rows = RowsInput([[("a",)]], schema="value string")
+    parts = {"inputs": {"rows": rows}, "sinks": {"out": target.sink()}, "log": tmp_path}
+    with pytest.raises(NotHeld, match="took more than") if attempts == 1 else nullcontext():
+        Pipeline("late", transform=lambda rows: rows, retry=retry, **parts).run(
+            None, progress=False
+        )
+    assert target.values() == [b"a"] * (attempts - 1)
+
+
 @pytest.mark.parametrize("refused_by", ["the client", "the broker"])
 def test_a_record_that_is_too_large_fails_the_window(target, monkeypatch, refused_by):
     if refused_by == "the client":
