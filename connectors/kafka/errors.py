@@ -226,6 +226,14 @@ class TransactionOpen(KitWarning):
     """A transaction has been open for a long time and holds back later records."""
 
 
+class PartitionsAdded(KitWarning):
+    """A topic has more partitions than before, so offsets no longer order a key's records."""
+
+
+class GroupUnknown(KitWarning):
+    """The group from which an input is to start has no offsets for a topic."""
+
+
 class NothingMatches(KitWarning):
     """No topic matches an input's pattern, and it has read none yet."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -50,7 +50,14 @@ from connectors.kafka.cluster.settings import (
 from connectors.kafka.cluster.timestamps import look_at_one_time
 from connectors.kafka.debezium.settings import Tables, checked_tables
 from connectors.kafka.debezium.windows import ChangeWindows, with_columns_of
-from connectors.kafka.errors import AccessDenied, NothingMatches, TopicMissing, TransactionOpen
+from connectors.kafka.errors import (
+    AccessDenied,
+    GroupUnknown,
+    NothingMatches,
+    PartitionsAdded,
+    TopicMissing,
+    TransactionOpen,
+)
 from connectors.kafka.reading.avro_input import AvroInput, with_ids_of
 from connectors.kafka.reading.decoded import Decoded
 from connectors.kafka.reading.failures import explain_read_error
@@ -58,10 +65,12 @@ from connectors.kafka.reading.readers import Measurer, Reading, check_options, e
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
 from windowlog.arguments import known_arguments
+from windowlog.caller import words
 from windowlog.contracts import Input, ReadsBatches
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
@@ -72,6 +81,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+_GROUPS_SHOWN = 10
+
 
 class InputWarnings:
     """The warnings of one open input. Each is issued once."""
@@ -80,7 +91,8 @@ class InputWarnings:
         self._settings = settings
         self._name = name
         self._reported: set[tuple[str, int, int]] = set()
-        self._pattern_reported = False
+        self._pattern_reported = self._group_reported = False
+        self._partition_counts: dict[str, int] = {}
 
     def transactions(self, transactions: Iterable[OpenTransaction]) -> None:
         """Warn about transactions that have been idle for `stall_timeout_s`."""
@@ -104,6 +116,46 @@ class InputWarnings:
             " it must match the whole topic name. The user also needs DESCRIBE on the topic."
         )
         warn(NothingMatches(text))
+
+    def partitions_added(self, before: Position, after: Position) -> None:
+        """Warn if a window is the first to know of more partitions."""
+        for topic, old in before.topics.items():
+            count = len(after.topics[topic].offsets)
+            if count > max(len(old.offsets), self._partition_counts.get(topic, 0)):
+                risk = (
+                    "Timestamps decide their order, so the producers' clocks must agree"
+                    if self._settings.cuts_by_time
+                    else "Offsets no longer order them, so an upsert by offset or by arrival can"
+                    " lose updates. Appending is not affected"
+                )
+                text = (
+                    f"Input {self._name}: topic {topic} now has {count} partitions instead of"
+                    f" {len(old.offsets)}, so a key's records may be in two of them. {risk}."
+                    f" A version field in {words().order_by} does not depend on partitions."
+                )
+                warn(PartitionsAdded(text))
+                self._partition_counts[topic] = count
+
+    def group_unknown(self, client: Client, topics: Collection[str]) -> None:
+        """Warn that the group of start="group" has no offsets for these topics."""
+        group, fallback = self._settings.group_id, self._settings.fallback
+        if not topics or group is None or self._group_reported:
+            return
+        others = client.groups_with_offsets(topics, like=group)
+        advice = "No other group was found that has any"
+        if others:
+            fix = Fix("continue from that group", source={"group_id": others[0]})
+            advice = (
+                f"These groups have offsets: {', '.join(others[:_GROUPS_SHOWN])}. To continue from"
+                f" the first, begin a new {words().pipeline} with {words().passing(fix)}"
+            )
+        text = (
+            f"Input {self._name}: group {group} has no offsets for topic"
+            f" {', '.join(sorted(topics))}, so reading starts at the {fallback} offset. {advice}."
+            " Kafka Connect names its groups connect-CONNECTOR."
+        )
+        warn(GroupUnknown(text))
+        self._group_reported = True
 
 
 # A broker may answer from stale metadata, so a loss is checked again after this pause.
@@ -321,6 +373,7 @@ class KafkaInput(Input, ReadsBatches):
         )
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)
+        self._warnings.partitions_added(position, end)
         count = sum(piece.length for piece in pieces)
         if not pieces:
             return Plan((), after if after is not None else self._end(position, None), records=0)
@@ -350,6 +403,7 @@ class KafkaInput(Input, ReadsBatches):
         elif start == "group":
             assert self._settings.group_id is not None, "checked on construction"
             asked = self._client.group_offsets(self._settings.group_id, snapshot)
+            self._warnings.group_unknown(self._client, snapshot.topics.keys() - asked.keys())
         return first_position(self._settings, snapshot, asked)
 
     def _checked_position(self, after: Json, snapshot: Snapshot) -> Position:

@@ -128,6 +128,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
     gc.freeze()  # A collection would copy every page of the parent.
     try:
         warnings.filterwarnings("ignore", category=MirrorAway)
+        warnings.filterwarnings("ignore", ".*partitions instead of")
         windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
         file_sink.rollup_files.LISTING_S = 0  # who looks, does so when this driver is dead
         install_all(trap, world.archive, world.variant)

@@ -392,6 +392,8 @@ READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 # answers does not look like an open transaction.
 _LOOKUPS = (_EARLIEST, READ_UNCOMMITTED), (_LATEST, READ_UNCOMMITTED), (_LATEST, READ_COMMITTED)
 TRANSACTIONS_EVERY_S = 1.0
+# Each group takes two requests, and a cluster may have thousands.
+_GROUPS_ASKED_MAX = 200
 
 
 class Client:
@@ -460,6 +462,31 @@ class Client:
             if snapshot.topics
             else {}
         )
+
+    def groups_with_offsets(self, topics: Collection[str], like: str) -> list[str]:
+        """Return groups that have offsets for these topics, those named like `like` first.
+
+        Groups that this user may not see are left out.
+        """
+
+        def has_offsets(group: str) -> bool:
+            from kafka.errors import BrokerResponseError
+
+            with suppress(BrokerResponseError):
+                found = self._connection.admin.list_group_offsets(group)[group]
+                return any(tp.topic in topics and at.offset >= 0 for tp, at in found.items())
+            return False
+
+        def request() -> list[str]:
+            from kafka.errors import AuthorizationError
+
+            with suppress(AuthorizationError):
+                names = sorted({one["group_id"] for one in self._connection.admin.list_groups()})
+                names.sort(key=lambda name: (like not in name, not name.startswith("connect-")))
+                return list(filter(has_offsets, names[:_GROUPS_ASKED_MAX]))
+            return []
+
+        return self._connection.call("a lookup of consumer groups", request)
 
     def commit(self, group: str, offsets: Offsets) -> None:
         """Commit the group's offsets. Raises GroupTaken if the group has members."""

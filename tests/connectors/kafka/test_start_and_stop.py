@@ -17,9 +17,11 @@ from connectors.kafka import KafkaInput
 from connectors.kafka.cluster.offsets import position_from_json
 from connectors.kafka.errors import (
     GroupTaken,
+    GroupUnknown,
     NothingMatches,
     OffsetsLost,
     OffsetsTruncated,
+    PartitionsAdded,
     TransactionOpen,
 )
 from tests.connectors.kafka.broker import Broker, begin, numbered, until
@@ -103,6 +105,27 @@ def test_reading_starts_at_the_offsets_of_a_group(broker: Broker) -> None:
         assert values(run.drain()) == [b"v3", b"v10", b"v11", b"v12", b"v13"]
 
 
+@pytest.mark.parametrize("has_others", [True, False])
+def test_a_group_without_offsets_is_reported_with_those_that_have_some(
+    broker: Broker, has_others: bool
+) -> None:
+    topic, group = broker.create(), f"g-{secrets.token_hex(4)}"
+    broker.send(topic, *numbered(4))
+    commit(broker, f"{group}-elsewhere", broker.create(), 0, 0)
+    advice = "No other group"
+    if has_others:
+        commit(broker, f"a-{topic}", topic, 0, 1)
+        commit(broker, f"connect-{group}", topic, 0, 3)
+        advice = rf"offsets: connect-{group}, a-{topic}\. .* group_id='connect-{group}'"
+    with running(broker, topic, start="group", group_id=group) as run:
+        with pytest.warns(GroupUnknown, match=f"{group} has no .*{topic}.*{advice}"):
+            kafka_input(run).lag()
+        assert values(run.drain()) == numbered(4)
+    if has_others:
+        with running(broker, topic, start="group", group_id=f"connect-{group}") as run:
+            assert values(run.drain()) == [b"v3"]
+
+
 def test_the_position_is_committed_for_the_group_and_never_read_again(broker: Broker) -> None:
     """Lag tools see it; moving it moves nothing, before a plan (a start has committed it anew) and
     between plan and read."""
@@ -150,9 +173,11 @@ def test_new_partitions_are_read_from_their_beginning(broker: Broker) -> None:
         run.hold(run.log(run.plan()))
         broker.grow(topic, 3)
         broker.send(topic, b"early", partition=2)
+        with pytest.warns(PartitionsAdded, match="3 partitions instead of 1.*upsert"):
+            run.plan()
         assert values(run.drain()) == [b"early"]
         broker.send(topic, b"late", partition=1)
-        assert values(run.drain()) == [b"late"]
+        assert values(run.crash().start().drain()) == [b"late"]
 
 
 def test_a_loss_in_a_new_partition_is_a_loss(broker: Broker) -> None:
