@@ -64,7 +64,7 @@ def kit(job: Job) -> None:
 
 
 def kit_python(job: Job) -> None:
-    """Do the same as if the extra `kafka-fast` were not installed."""
+    """Do the same as if confluent-kafka were not installed."""
     sys.modules["confluent_kafka"] = None  # type: ignore[assignment]
     kit(job)
 

@@ -74,7 +74,7 @@ class Tuning:
 def why_not_fast(client: Mapping[str, Any]) -> str | None:
     """Say why confluent-kafka cannot be used with these client options, if so."""
     if find_spec("confluent_kafka") is None:
-        return "It is not installed. Run pip install 'windowed-connectors[kafka-fast]'"
+        return "It is not installed. Run pip install 'windowed-connectors[kafka]'"
     options = [name for name in ONLY_PLAIN if client.get(name) is not None]
     if security.is_sasl(client) and client["sasl_mechanism"] not in security.WITH_PASSWORD:
         options.append(f"sasl_mechanism={client['sasl_mechanism']}")
