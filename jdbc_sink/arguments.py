@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -11,6 +11,7 @@ from typing import Any
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.loads.spools import folder_beside
 from jdbc_sink.modes import Mode, with_statements
+from jdbc_sink.routing import Template
 from jdbc_sink.tables import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from windowlog.access.hdfs.paths import HdfsPlace, parse_folder
@@ -23,6 +24,7 @@ from windowlog.access.urls import (
 )
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import MODE_NAMES, WriteMode, checked_mode
+from windowlog.templates import is_template
 
 _CHOICES = {"evolve": (FAIL, ADD_COLUMNS, WIDEN), "load": ("auto", "driver", "executors")}
 MODE_OPTIONS = (
@@ -139,6 +141,37 @@ def dead_letter_table(
         allowed = "The modes sql(…) and call(…) cannot reject single rows. Remove dead_letters="
         raise BadArgument(argument="dead_letters", value=value, allowed=allowed)
     return name
+
+
+def checked_template(
+    modes: Mapping[str, tuple[TableName, Mode]], own_names: Any, reserved: Sequence[TableName]
+) -> Template | None:
+    """Return the template in `table`, if it has one, with the argument `table_names`."""
+    for key, (name, mode) in modes.items():
+        if is_template(str(name)) and (key != ONLY or is_template(name.schema)):
+            allowed = "A template belongs in table=, and after the schema, as in 'raw.{topic}'"
+            raise BadArgument(
+                argument="tables" if key else "table", value=str(name), allowed=allowed
+            )
+        if is_template(name.name) and mode.name not in MODE_NAMES:
+            allowed = f"With a template in table=, pass one of {', '.join(MODE_NAMES)}"
+            raise BadArgument(argument="mode", value=mode.describe(), allowed=allowed)
+    template = next((name for name, _ in modes.values() if is_template(name.name)), None)
+    if own_names is not None:
+        _check_table_names(own_names, template)
+    return None if template is None else Template(template, dict(own_names or {}), reserved)
+
+
+def _check_table_names(names: Any, template: TableName | None) -> None:
+    allowed = "It needs a template in table=, such as '{topic}'"
+    if template is not None:
+        allowed = "Pass a dict of topics and tables without a schema, as in {'a.b': 'a_b_2'}"
+        if isinstance(names, Mapping) and all(
+            isinstance(frame, str) and checked_table_name("table_names", name).schema is None
+            for frame, name in names.items()
+        ):
+            return
+    raise BadArgument(argument="table_names", value=names, allowed=allowed)
 
 
 def schemas_of(

@@ -20,7 +20,8 @@ KitError
 ├── DeleteFiltered               JS17 a policy or trigger keeps rows from being deleted
 ├── OverwriteRefused             JS18 an overwrite is empty or late, or cannot delete
 ├── LedgerInDoubt                JS19 a ledger in another schema may belong to this sink
-└── ClearingRefused              JS20 starting over cannot delete a table's rows
+├── ClearingRefused              JS20 starting over cannot delete a table's rows
+└── TableShared                  JS21 a template gives a frame a table that has another use
 """
 
 from __future__ import annotations
@@ -187,6 +188,13 @@ class ClearingRefused(KitError):
     rows that refer to them, or drop that foreign key, and start over again."""
 
     code = "JS20"
+
+
+class TableShared(KitError):
+    """The rows of {frame} would go to table {table}, which is already used for {other}. Sink {sink}
+    has written nothing of this {words.window}. Pass table_names={names}, or other free names."""
+
+    code = "JS21"
 
 
 class DeadLetterCut(KitWarning):

@@ -12,7 +12,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerUnsuitable
-from jdbc_sink.ledger_notes import Notes, joined_positions, split_positions
+from jdbc_sink.ledger_notes import Notes, joined_positions, notes_in, split_positions
 from jdbc_sink.ledger_site import RUN, Site
 from windowlog.wiring import Held, SinkIdentity
 
@@ -265,12 +265,12 @@ class Ledger:
         self._targets[shown] = target
         return replace(held, identity=replace(held.identity, target=shown))
 
-    def note_own_types(self, connection: Connection) -> None:
-        """Note in the sink's row, or the job's, that this transaction creates its tables."""
+    def note(self, connection: Connection, **changes: Any) -> None:
+        """Change the notes in the sink's row, or the job's, as this transaction creates tables."""
         key, table = {**self._key, "of_sink": self._sink}, self.table
         found = self.exists(connection) and self._one(connection, self._select, key)
         if found:
-            self._use(replace(self.notes, own_types=True))
+            self._use(replace(self.notes, **changes))
             same = {"pipeline": key["of_pipeline"], "sink": self._sink, "digest": found[0].digest}
             positions = joined_positions(found[0].positions, self.notes)
             connection.execute(sql.update(table).filter_by(**same).values(positions=positions))
@@ -326,17 +326,33 @@ class Ledger:
         self, connection: Connection, name: str
     ) -> Iterator[tuple[str, int, TableName]]:
         """Yield each other sink that writes a table of this name, its window, and that table."""
+        for row, found in self._others(connection):
+            if fold(found.name) == fold(name):
+                yield f"sink {row.sink} of pipeline {row.pipeline}", row.window_id, found
+
+    def tables_beside(self, connection: Connection) -> list[tuple[TableName, str]]:
+        """Return the tables of this pipeline's sinks that have another target, with the sink."""
+        own = self._one(connection, self._select, self._key) if self.exists(connection) else None
+        return [
+            (table, f"sink {row.sink}")
+            for row, table in self._others(connection)
+            if own and row.log_id == own[0].log_id and row.target != own[0].identity.target
+        ]
+
+    def _others(self, connection: Connection) -> Iterator[tuple[sql.Row[Any], TableName]]:
+        """Yield the row of every other sink with each of its tables."""
         table = self.table
         query = sql.select(table).where(self._no_run).order_by(table.c.pipeline, table.c.sink)
         for row in connection.execute(query).all() if self.exists(connection) else ():
             if (row.pipeline, row.sink) == (self._key["of_pipeline"], self._sink):
                 continue
+            notes = notes_in(row.positions) or Notes()
             for each in row.target.partition(" ")[2].split(", "):
                 schema, _, bare = each.rpartition(".")
-                if fold(bare) == fold(name):
-                    notes = split_positions(row.positions)[1] or Notes()
-                    found = TableName(bare, schema or notes.schemas.get(each, self.name.schema))
-                    yield f"sink {row.sink} of pipeline {row.pipeline}", row.window_id, found
+                schema = schema or notes.schemas.get(each, self.name.schema)
+                yield from (
+                    (row, TableName(one, schema)) for one in notes.tables.values() or [bare]
+                )
 
     def insert(self, connection: Connection, held: Held) -> int:
         """Insert this sink's row and return 1. If it exists, return 0; the caller rolls back."""
@@ -355,15 +371,19 @@ class Ledger:
         return 1
 
     def _inherited(self, connection: Connection, held: Held) -> Notes:
-        """Keep the zone of a sink that has written the same target under another name."""
-        own_types = False
+        """Keep the notes of a sink that has written the same target under another name."""
+        own = Notes(self._schemas)
         for sink in self.others_at(connection, held.identity.target, held.log_id):
             found = self._one(connection, self._select, {**self._key, "of_sink": sink})
             notes = (found and found[1]) or self._first_notes()
-            own_types |= notes.own_types
+            own = replace(
+                own,
+                own_types=own.own_types or notes.own_types,
+                tables={**notes.tables, **own.tables},
+            )
             if notes.zone is not None and self._time_zone in (None, notes.zone):
-                return Notes(self._schemas, notes.zone, notes.old_session, own_types)
-        return Notes(self._schemas, own_types=own_types)
+                return replace(own, zone=notes.zone, old_session=notes.old_session)
+        return own
 
     def move(
         self,
@@ -373,10 +393,12 @@ class Ledger:
         *,
         rows_are_gone: bool,
         forgets: bool = False,
+        tables: Mapping[str, str] | None = None,
     ) -> int:
         """Replace `before` with `after` for `adopt`. Return the number of rows changed.
 
-        `forgets` drops the notes on how earlier rows were written, since none is left.
+        `forgets` drops the notes on how earlier rows were written, since none is left. `tables`
+        replaces the note of that name.
         """
         self.read(connection)
         target = self._targets.get(before.identity.target, before.identity.target)
@@ -385,6 +407,7 @@ class Ledger:
         notes = replace(notes, reached=0) if rows_are_gone else notes
         if forgets and not self._is_run:
             notes = Notes(self._schemas, own_types=notes.own_types and not rows_are_gone)
+        notes = replace(notes, tables=tables or {})
         moved = self._update(connection, self._move, stored, _row(after, notes))
         if moved and not self._is_run:
             self._use(notes)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field, fields
 from typing import Any
 
 # No input has this name. A column of its own would need the right to alter existing ledgers.
@@ -21,6 +21,7 @@ class Notes:
         old_session: See `Database.old_session`.
         own_types: See `ValuePolicy.own_types`.
         reached: The newest window that the sink held before `adopt` moved it back.
+        tables: In a sink with a template, the table of each frame that it has had.
         written: In the row of a committed run, the fingerprint of each `replace_window` table.
     """
 
@@ -29,13 +30,17 @@ class Notes:
     old_session: bool = False
     own_types: bool = False
     reached: int = 0
+    tables: Mapping[str, str] = field(default_factory=dict)
     written: Mapping[str, Any] | None = None
+
+
+_NAMES = [each.name for each in fields(Notes)]
 
 
 def joined_positions(positions: Mapping[str, Any], notes: Notes) -> str:
     """Return the text of the column `positions`."""
-    defaults = asdict(Notes())
-    given = {name: value for name, value in asdict(notes).items() if value != defaults[name]}
+    values, defaults = {name: getattr(notes, name) for name in _NAMES}, Notes()
+    given = {name: value for name, value in values.items() if value != getattr(defaults, name)}
     return json.dumps({**positions, _KEY: given}, sort_keys=True)
 
 
@@ -46,5 +51,13 @@ def split_positions(text: str) -> tuple[dict[str, Any], Notes | None]:
         raise ValueError("positions must be a JSON object")
     if _KEY not in positions:
         return positions, None
-    stored, known = positions.pop(_KEY), [each.name for each in fields(Notes)]
-    return positions, Notes(**{name: stored[name] for name in known if name in stored})
+    stored = positions.pop(_KEY)
+    return positions, Notes(**{name: stored[name] for name in _NAMES if name in stored})
+
+
+def notes_in(text: str) -> Notes | None:
+    """Return the notes of a row that may be invalid. Its own sink reports that."""
+    try:
+        return split_positions(text)[1]
+    except ValueError:
+        return None

@@ -10,7 +10,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerInDoubt
-from jdbc_sink.ledger_notes import Notes, split_positions
+from jdbc_sink.ledger_notes import Notes, notes_in
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ class Search:
         query = sql.select(sink, target, positions).select_from(quoted)
         rows = self.connection.execute(query.where(pipeline == self.pipeline, mine)).all()
         own = [row for row in rows if row.sink == self.sink]
-        return [(row.target, _notes(row.positions)) for row in own or rows]
+        return [(row.target, notes_in(row.positions)) for row in own or rows]
 
     def _is_ours(
         self,
@@ -155,10 +155,3 @@ class Search:
 
 def _bare(table: str) -> str:
     return table.rpartition(".")[2]
-
-
-def _notes(positions: str) -> Notes | None:
-    try:
-        return split_positions(positions)[1]
-    except ValueError:
-        return None  # Reading the row reports this, if it is ours.

@@ -41,7 +41,7 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
     for name in needs:
         for finding in database.schema_findings(connection, name):
             findings.add("error", f"Table {name} cannot be created: {finding}.")
-    needs |= {name: _rights(mode) for name, mode in run.tables.modes if mode.makes_table}
+    needs |= {name: _rights(mode) for name, mode in run.tables.known if mode.makes_table}
     missing = [name for name in needs if not database.has_schema(connection, name)]
     for schema in {
         name.schema for name in missing if not database.schema_findings(connection, name)

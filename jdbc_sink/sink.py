@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -18,6 +18,7 @@ from jdbc_sink.arguments import (
     check_options,
     checked_table_modes,
     checked_table_name,
+    checked_template,
     dead_letter_table,
     schemas_of,
     spool_place,
@@ -37,6 +38,7 @@ from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
+from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.starting_over import proposal
 from jdbc_sink.tables import Ready, Tables
@@ -121,7 +123,9 @@ class JdbcSink(
         password: A server's password, or a function that returns it for each new connection.
         user: A server's user, if the URL names none.
         properties: The connection's properties, as for `df.write.jdbc`.
-        table: The target, as `name` or `schema.name`. A missing table or schema is created.
+        table: The target, as `name` or `schema.name`. A missing table or schema is created. With
+            `{topic}` or `{table}` in the name, each frame gets its own table, and all are written
+            in one transaction. Dots and hyphens in a frame's name become underscores.
         mode: How rows change the table: `append()` (the default), `overwrite`, `upsert`,
             `accumulate`, `apply_changes`, `history`, `replace_window`, `sql` or `call`. The first
             six may also be given by name, with their options as arguments of the sink.
@@ -167,6 +171,7 @@ class JdbcSink(
         exact: True refuses a value that its column would round, and False rounds it as an INSERT
             does. Default: round, but with `dead_letters` set such rows aside. An overwrite of a
             whole table warns when it rounds.
+        table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
 
     Raises:
         BadArgument: An argument is invalid, or the database is not supported.
@@ -218,6 +223,7 @@ class JdbcSink(
         on_conflict: str | None = None,
         by: Columns = (),
         allow_empty: bool | None = None,
+        table_names: Mapping[str, str] | None = None,
     ) -> None:
         self._arguments = {name: value for name, value in locals().items() if name != "self"}
         self._ledger_name = checked_table_name("ledger_table", ledger_table)
@@ -235,6 +241,7 @@ class JdbcSink(
         database = self._database
         letters = dead_letter_table(given["dead_letters"], self._ledger_name, modes)
         schemas = schemas_of(self._ledger_name, modes, letters)
+        reserved = [self._ledger_name, *filter(None, [letters])]
         waits = {name: given[name] for name in ("release_s", "lock_wait_s")}
         self._connections = Connections(engine, database, schemas, keep=keep, **waits)
         self._tables = Tables(
@@ -243,8 +250,9 @@ class JdbcSink(
             evolve=given["evolve"],
             rows_per_statement=given["rows_per_statement"],
             policy=ValuePolicy(exact=given["exact"], dead_letters=letters is not None),
+            template=checked_template(modes, given["table_names"], reserved),
         )
-        self.tables = self._tables.names
+        self.tables, self.routes = self._tables.names, self._tables.template is not None
         self._letters = (
             None if letters is None else DeadLetters(letters, given["max_rejects"], database)
         )
@@ -309,6 +317,9 @@ class JdbcSink(
 
     def open(self, context: SinkContext) -> None:
         """Begin a run. The sink connects when it first needs to."""
+        if self.routes and context.batch_run is not None:
+            allowed = "A batch job needs to know its tables. Name them in tables="
+            raise BadArgument(argument="table", value=self._arguments["table"], allowed=allowed)
         self._database.refuse_open_transaction(self._arguments["database"], context.sink)
         self._connections.drop()
         self._unstage()
@@ -367,12 +378,15 @@ class JdbcSink(
 
         def read(connection: Connection) -> tuple[TargetState, bool]:
             others = self._ledger.others_at(connection, self.identity().target, context.log_id)
+            self._opened().recall_tables(connection)
             found = self._tables.existing(connection)
             absent = tuple(f"table {name}" for name, exists in found.items() if not exists)
-            is_new = context.batch_run is None and self._ledger.read(connection) is None
+            held = self._ledger.read(connection) if context.batch_run is None else None
             missing = absent if any(found.values()) else ()
-            state = TargetState(not absent, tuple(others), tuple(others.values()), None, missing)
-            return state, is_new
+            # A template has no table yet if its windows had no frames, and has lost none.
+            exists = not absent and bool(found or (held and held.positions))
+            state = TargetState(exists, tuple(others), tuple(others.values()), None, missing)
+            return state, context.batch_run is None and held is None
 
         state, is_new = self._connections.run(read, reads=True)
         if is_new:
@@ -411,6 +425,7 @@ class JdbcSink(
         context, trial = committer.context, partial(self._connections.transaction, reads=True)
         row = self._ledger.table, context.pipeline, context.sink
         self._connections.retry_on_outage(lambda: self._database.check_ledger(trial, *row))
+        has_new_tables = self._route(schema if isinstance(schema, Mapping) else ())
 
         def create(connection: Connection) -> tuple[Ready, Held | None, str]:
             if self._letters is not None:
@@ -419,22 +434,45 @@ class JdbcSink(
             if not (
                 self._ledger.notes.own_types or all(self._tables.existing(connection).values())
             ):
-                self._ledger.note_own_types(connection)
+                self._ledger.note(connection, own_types=True)
             ready, wanted = self._prepare_in_zone(connection, schema, context)
+            # Last, so that a noted table exists even where DDL commits at once.
+            if has_new_tables:
+                self._ledger.note(connection, tables=self._tables.routed())
             return ready, held, wanted
 
         with self._turn():
-            self._tables.ready, held, wanted = self._connections.create(create)
-        for writer in self._tables.ready.writers.values():
+            ready, held, wanted = self._connections.create(create)
+        self._tables.accept(ready)
+        for writer in ready.writers.values():
             writer.target.report_changes()
         if self._ledger.name != self._ledger_name:
             self._open_loads(context, self._ledger.name)  # Staging tables go beside the ledger.
-        self._compare_with_spark(context)
-        if self._tables.ready.uses_zone:
+        self._compare_with_spark(context, ready)
+        if ready.uses_zone:
             self._keep_zone(wanted, context)
         if held is not None and context.batch_run is None and not context.redo:
             self._loads.sweep(held.log_id, held.window_id)
         self._sweeps = True
+
+    def _route(self, frames: Iterable[str]) -> bool:
+        """With a template, name and vet the frames' tables. Return whether any is new."""
+        run, template = self._opened(), self._tables.template
+        if template is None:
+            return False
+        read = partial(self._connections.run, reads=True)
+        read(run.recall_tables)
+        if not (new := self._tables.admit(frames)):
+            return False
+        read(lambda at: template.refuse_shared(at, run.ledger, self._tables.targets, list(new)))
+        read(partial(refuse_unfit_names, targets=new))
+        filled = []
+        with suppress(KitError):  # An append needs no right to read.
+            filled = read(
+                lambda at: [(n, t) for n, t in new.items() if t.takes_rows(at) and t.has_rows(at)]
+            )
+        warn_of_rows(filled)
+        return True
 
     def _prepare_in_zone(
         self, connection: Connection, schema: Schema, context: SinkContext
@@ -455,10 +493,9 @@ class JdbcSink(
             raise refusal
         return ready, wanted
 
-    def _compare_with_spark(self, context: SinkContext) -> None:
+    def _compare_with_spark(self, context: SinkContext, ready: Ready) -> None:
         """Warn of older rows in another zone, before the ledger has noted the sink's."""
         spark = None if self._time_zone or self._url_zone else context.spark
-        ready = self._tables.ready
         for key, writer in ready.writers.items():
             if spark is not None and self._ledger.notes.zone is None:
                 warn_if_zone_differs(self._connections, writer, ready.schemas[key], spark)
@@ -493,11 +530,12 @@ class JdbcSink(
             return
         if self._arguments["load"] == "executors":
             findings.add("unchecked", "Loading through the executors needs a write to try.")
+        self._route(rows if isinstance(rows, Mapping) else ())
         with findings.trying():
             self._connections.run(partial(check_rights, findings, run), reads=True)
         if rows is not None:
             self._connections.run(partial(self._plan_tables, rows), reads=True)
-            self._compare_with_spark(replace(run.context, batch_run=None))
+            self._compare_with_spark(replace(run.context, batch_run=None), self._tables.ready)
             check_rows(findings, run, window, rows)
 
     def _plan_tables(self, rows: Output, connection: Connection) -> None:

@@ -12,7 +12,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import Origin, TableName, execute
-from jdbc_sink.errors import ClearingRefused, DatabaseUnusable
+from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
 from jdbc_sink.writing.clearing import Clearing
 from windowlog.access.urls import redacted
 
@@ -84,6 +84,8 @@ def _apply(step: _Step, connection: Connection, *, keeps_rows: bool) -> None:
 
 def _steps(run: Committer, connection: Connection, *, keeps_rows: bool) -> Iterator[_Step]:
     """Yield the tables that change, each before those that it refers to."""
+    with suppress(LedgerUnsuitable):
+        run.recall_tables(connection)
     database, targets = run.database, list(run.tables.parents_first(connection).values())
     place = partial(database.place_of, connection)
     ours = {place(each.name) for each in targets}

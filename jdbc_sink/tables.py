@@ -11,7 +11,7 @@ import pyarrow
 import pyarrow.compute as compute
 import sqlalchemy as sql
 
-from jdbc_sink.changes import DERIVED, Transact, check_side_effects
+from jdbc_sink.changes import DERIVED, Changes, Transact, check_side_effects
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.loads.early_append import EarlyAppend
     from jdbc_sink.policy import ValuePolicy
+    from jdbc_sink.routing import Template
     from jdbc_sink.rows import Rows
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import Output, Schema, SinkContext
@@ -112,8 +113,12 @@ class Ready:
 class Tables:
     """The tables of one sink, by the name of their frame.
 
+    With a template, the tables are those of `recall` and `admit`. A window's work then depends only
+    on its own frames, so that idle tables cost nothing.
+
     Attributes:
         ignored: How many rows of the window that was last written the tables have left out.
+        template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
     ignored = 0
@@ -126,8 +131,10 @@ class Tables:
         evolve: str | None,
         rows_per_statement: int,
         policy: ValuePolicy,
+        template: Template | None = None,
     ) -> None:
         self._modes = modes
+        self.template = template
         self._database = database
         self._evolve = evolve
         self._policy = policy
@@ -142,20 +149,54 @@ class Tables:
 
     def reset(self, context: SinkContext | None) -> None:
         """Begin a new run, in which all tables are checked again."""
-        sink, is_copy = (context.sink, context.is_copy) if context else ("", False)
-        self._targets = {
-            key: TargetTable(name, mode, sink, self._database, self._evolve, self._policy, is_copy)
-            for key, (name, mode) in self._modes.items()
-        }
+        self._sink, self._is_copy = (context.sink, context.is_copy) if context else ("", False)
         self._is_batch = context is not None and context.batch_run is not None
-        self._rounded: dict[str, set[str]] = {key: set() for key in self._modes}
-        self._derived = {
-            key: DERIVED[target.mode.name](target)
-            for key, target in self._targets.items()
-            if target.mode.name in DERIVED
-        }
+        self._rounded: dict[str, set[str]] = defaultdict(set)
+        self._targets, self._derived = {}, dict[str, Changes]()
+        self._noted: Mapping[str, str] = {}
         self.ready = Ready({}, {}, {})
-        self._seen: Connection | None = None
+        # The connection on which each table was last checked.
+        self._seen: dict[str, Connection] = {}
+        for key in () if self.template else self._modes:
+            self._add(key)
+
+    def _new_target(self, key: str) -> TargetTable:
+        settings = self._sink, self._database, self._evolve, self._policy, self._is_copy
+        return TargetTable(*self.mode_of(key), *settings)
+
+    def _add(self, key: str) -> None:
+        self._targets[key] = target = self._new_target(key)
+        if target.mode.name in DERIVED:
+            self._derived[key] = DERIVED[target.mode.name](target)
+
+    def recall(self, noted: Mapping[str, str]) -> None:
+        """Take the tables of a template from the ledger. Those that are prepared stay."""
+        self._noted = dict(noted)
+        for key in self._targets.keys() - self.ready.writers.keys():
+            del self._targets[key]
+            self._derived.pop(key, None)
+        self.admit(noted)
+
+    def admit(self, frames: Iterable[str]) -> dict[str, TargetTable]:
+        """Give each frame its table by the template. Return the tables that are not noted yet."""
+        for key in frames:
+            if key not in self._targets:
+                self._add(key)
+        found = sorted(self._targets.items())
+        return {key: each for key, each in found if self._noted.get(key) != each.name.name}
+
+    def routed(self, connection: Connection | None = None) -> dict[str, str]:
+        """Return the ledger's note of a template's tables: with a connection, those that exist."""
+        return {
+            key: target.name.name
+            for key, target in self._targets.items()
+            if self.template and (connection is None or target.exists(connection))
+        }
+
+    @property
+    def targets(self) -> Mapping[str, TargetTable]:
+        """The tables by the name of their frame."""
+        return self._targets
 
     def only_plan(self) -> None:
         """Have `prepare` create and alter nothing until the next `reset`, for a check."""
@@ -173,13 +214,18 @@ class Tables:
 
     @property
     def modes(self) -> list[tuple[TableName, Mode]]:
-        """Each table with its mode."""
+        """Each table, or the template, with its mode."""
         return list(self._modes.values())
+
+    @property
+    def known(self) -> list[tuple[TableName, Mode]]:
+        """Each table with its mode, also those that a template has named."""
+        return list(map(self.mode_of, self._targets))
 
     @property
     def mirrors(self) -> list[str]:
         """The names of the frames that `apply_changes` writes."""
-        return [key for key, (_, mode) in self._modes.items() if mode.name == "apply_changes"]
+        return [key for key in self._derived if self.mode_of(key)[1].name == "apply_changes"]
 
     @property
     def appends_early(self) -> bool:
@@ -196,7 +242,7 @@ class Tables:
         )
 
     def _early_writers(self) -> list[Writer]:
-        writers = list(self.ready.writers.values())
+        writers = [] if self.template else list(self.ready.writers.values())
         is_possible = len(writers) == 1 and self._database.task_loader() is not None
         return [each for each in writers if is_possible and (each.direct or each.parses)]
 
@@ -234,32 +280,39 @@ class Tables:
     def schemas(self, schema: Schema) -> dict[str, pyarrow.Schema]:
         """Return the Arrow schemas of the rows that are written, by frame name."""
         given = _by_frame(schema)
-        return given | {key: each.upsert(given[key])[1] for key, each in self._derived.items()}
+        return given | {key: each.upsert(given[key])[1] for key, each in self._derived_of(given)}
+
+    def _derived_of(self, frames: Iterable[str]) -> list[tuple[str, Changes]]:
+        return [(key, self._derived[key]) for key in frames if key in self._derived]
 
     def is_prepared(self, schema: Schema) -> bool:
         """Return whether the tables were already prepared for this schema."""
         # The source's key may change while its columns stay the same.
         known, given = self.ready.schemas, self.schemas(schema)
-        if known != given or any(_declared(known[key]) != _declared(given[key]) for key in known):
+        if not known or any(
+            key not in known or known[key] != own or _declared(known[key]) != _declared(own)
+            for key, own in given.items()
+        ):
             return False
         return all(
             each.upsert(_by_frame(schema)[key])[0] == self.ready.writers[key].target.mode
-            for key, each in self._derived.items()
+            for key, each in self._derived_of(given)
         )
 
     def prepare(self, connection: Connection, schema: Schema) -> Ready:
-        """Create or check all tables, and report all findings in one TargetUnsuitable.
+        """Create or check the frames' tables, and report all findings in one TargetUnsuitable.
 
-        The caller assigns the result to `ready` once its transaction is committed.
+        The caller passes the result to `accept` once its transaction is committed.
         """
-        for key, derived in self._derived.items():
-            upsert, _ = derived.upsert(_by_frame(schema)[key])
+        given = _by_frame(schema)
+        for key, derived in self._derived_of(given):
+            upsert, _ = derived.upsert(given[key])
             self._targets[key] = replace(self._targets[key], mode=upsert)
         self._check_distinct(connection)
         self._check_dependents(connection)
-        for key in self.mirrors:
+        for key in filter(given.__contains__, self.mirrors):
             check_side_effects(connection, self._targets[key])
-        replaced = [name for name, mode in self._modes.values() if isinstance(mode, Overwrite)]
+        replaced = [name for name, mode in self.known if isinstance(mode, Overwrite)]
         referred = (self._database.referrers(connection, name) for name in replaced)
         order = list(self.parents_first(connection)) if len(replaced) > 1 and any(referred) else ()
         ready = Ready(self.schemas(schema), {}, {}, order)
@@ -279,16 +332,26 @@ class Tables:
                 findings="; ".join(f"{each['table']}: {each['findings']}" for each in values),
                 remedy=" ".join(dict.fromkeys(str(each["remedy"]) for each in values)),
             ).fixed_by(*(fix for fix in refused[0].fixes if all(fix in e.fixes for e in refused)))
-        self._seen = connection
         for key in ready.schemas:
+            self._seen[key] = connection
             if (target := self._targets[key]).planned is None:
                 ready.definitions[key] = self._database.definition(connection, target.name)
         return ready
 
+    def accept(self, fresh: Ready) -> None:
+        """Add the result of `prepare` to `ready`."""
+        old = self.ready
+        self.ready = Ready(
+            {**old.schemas, **fresh.schemas},
+            old.writers | fresh.writers,
+            old.definitions | fresh.definitions,
+            fresh.order,
+        )
+
     def parents_first(self, connection: Connection) -> dict[str, TargetTable]:
         """Return the tables, each after those that its foreign keys refer to, apart from cycles."""
         database, rest, found = self._database, dict(self._targets), {}
-        if len(rest) == 1:
+        if len(rest) <= 1:
             return rest
         keys = {database.place_of(connection, each.name): key for key, each in rest.items()}
         parents: dict[str | None, set[str]] = defaultdict(set)
@@ -316,29 +379,32 @@ class Tables:
             writer.check(rows, window)
         self.ignored += writer.write(connection, rows, window)
 
-    def recheck(self, connection: Connection) -> None:
-        """Check tables that were altered since `prepare`. A dropped table fails on writing."""
+    def recheck(self, connection: Connection, frames: Iterable[str] = ()) -> None:
+        """Check tables that were altered since `prepare`: with a template, those of the frames."""
+        for key in frames if self.template else self.ready.definitions:
+            if self._database.concurrent_ddl or connection is not self._seen[key]:
+                self._recheck(connection, key)
+                self._seen[key] = connection
+
+    def _recheck(self, connection: Connection, key: str) -> None:
+        """A dropped table fails on writing."""
         database, ready = self._database, self.ready
-        if connection is self._seen and not database.concurrent_ddl:
+        target = replace(self._targets[key], in_window=True, stored={})
+        if not target.mode.makes_table:
             return
-        for key, before in ready.definitions.items():
-            target = replace(self._targets[key], in_window=True, stored={})
-            if not target.mode.makes_table:
-                continue
-            if database.definition(connection, target.name) in ("", before):
-                continue
-            writer = self._writer(connection, target, ready.schemas[key])
-            if not writer.accepts_rows_of(ready.writers[key]):
-                types = [each.finding for each in writer.conversions.values()]
-                target.refuse([*types, "it was altered while the rows were computed: start again"])
-            ready.writers[key] = writer
-            ready.definitions[key] = database.definition(connection, target.name)
-        self._seen = connection
+        if database.definition(connection, target.name) in ("", ready.definitions[key]):
+            return
+        writer = self._writer(connection, target, ready.schemas[key])
+        if not writer.accepts_rows_of(ready.writers[key]):
+            types = [each.finding for each in writer.conversions.values()]
+            target.refuse([*types, "it was altered while the rows were computed: start again"])
+        ready.writers[key] = writer
+        ready.definitions[key] = database.definition(connection, target.name)
 
     def _check_distinct(self, connection: Connection) -> None:
         """Refuse a table that is named twice, once with its schema and once without."""
         seen: dict[tuple[str, str], TargetTable] = {}
-        for target in self._targets.values() if len(self._targets) > 1 else ():
+        for target in self._targets.values() if len(self._modes) > 1 else ():
             schema = target.name.schema or self._database.default_schema(connection)
             other = seen.setdefault((fold(schema), fold(target.name.name)), target)
             if other is not target:
@@ -395,11 +461,14 @@ class Tables:
         return Writer(target, kinds, size, never_null, conversions, checks, checked, direct, parses)
 
     def target_of(self, table: str | None) -> TargetTable:
-        """Return one of `names`, or for None the only table."""
-        return self._targets[ONLY if table is None else table]
+        """Return the table of a frame, or for None the only table."""
+        key = ONLY if table is None else table
+        return self._targets.get(key) or self._new_target(key)
 
     def mode_of(self, table: str | None) -> tuple[TableName, Mode]:
-        """Return one of `names`, or for None the only table, with its mode."""
+        """Return the table of a frame, or for None the only table, with its mode."""
+        if table and self.template:
+            return self.template.table_of(table, self._noted), self._modes[ONLY][1]
         return self._modes[ONLY if table is None else table]
 
     def name(self, key: str) -> str:
@@ -409,7 +478,7 @@ class Tables:
     def net_rows(self, output: Output, transact: Transact) -> Output:
         """Replace the frames of `apply_changes` and `history` by the rows that they stage."""
         frames = dict(output) if isinstance(output, Mapping) else {ONLY: output}
-        for key, derived in self._derived.items():
+        for key, derived in self._derived_of(frames):
             frames[key] = derived.stage(collected(frames[key]), self.ready.writers[key], transact)
         return frames
 
@@ -521,7 +590,7 @@ class Tables:
         """
         order = [key for key in self.ready.order or staged if key in staged]
         writers = {key: self.ready.writers[key] for key in order}
-        derived = {key: each for key, each in self._derived.items() if key in staged}
+        derived = dict(self._derived_of(staged))
         for key in sorted(derived):
             derived[key].lock(connection, writers[key].target)
         emptied = {

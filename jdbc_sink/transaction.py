@@ -80,6 +80,14 @@ class Committer:
             self._seen = max(self._seen, found.window_id)
         return found
 
+    def recall_tables(self, connection: Connection) -> None:
+        """Let a sink with a template know the tables that its ledger row has noted."""
+        if self.tables.template is not None:
+            held, target = self.ledger.read(connection), self.tables.identity().target
+            # The ledger may show a changed zone or schema after the target.
+            is_same = held is not None and f"{held.identity.target} ".startswith(f"{target} ")
+            self.tables.recall(self.ledger.notes.tables if is_same else {})
+
     def adopt(self, before: Held | None, after: Held) -> None:
         """Create the ledger table if needed, and insert or move the sink's row."""
         evidence = f"the ledger of sink {self.context.sink} is not at {before}"
@@ -96,9 +104,12 @@ class Committer:
                 moved = self.ledger.insert(connection, after)
             else:
                 goes_back = forgets or after.window_id < before.window_id
+                self.recall_tables(connection)
                 is_gone = goes_back and not any(self.tables.existing(connection).values())
+                # A dropped table stays noted until now, so that a start misses it.
+                kept = self.tables.routed(connection)
                 moved = self.ledger.move(
-                    connection, before, after, rows_are_gone=is_gone, forgets=forgets
+                    connection, before, after, rows_are_gone=is_gone, forgets=forgets, tables=kept
                 )
             if moved != 1:
                 raise self.fenced(evidence)
@@ -115,6 +126,7 @@ class Committer:
         if before is None or (before.log_id == after.log_id and not self.has_cleared):
             return False
         with suppress(DatabaseUnusable):  # An append needs no right to read.
+            self.connections.run(self.recall_tables, reads=True)
             return self.connections.run(self.tables.count_rows, reads=True) == 0
         return False
 
@@ -221,7 +233,7 @@ class Committer:
     ) -> None:
         if staged.appended and not has_rows:
             raise RuntimeError("the transaction that had its rows was rolled back")
-        self.tables.recheck(connection)
+        self.tables.recheck(connection, staged.rows)
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
         self.tables.refuse_empty(connection, staged, window)
         self._check_order(connection, window)
@@ -239,7 +251,7 @@ class Committer:
         with ExitStack() as stack:
             if not self.tables.runs_custom_code and (size_bytes := large_bytes(rows.values())):
                 row_bytes = size_bytes // max(1, sum(each.num_rows for each in rows.values()))
-                targets = (writer.target for writer in self.tables.ready.writers.values())
+                targets = (self.tables.ready.writers[key].target for key in rows)
                 keyed = [target.name for target in targets if target.mode.key]
                 stack.enter_context(self.database.large_window(connection, row_bytes, keyed))
             self.tables.write(connection, rows, window, self._own_rows(window))
@@ -427,7 +439,7 @@ class Committer:
         if self.tables.mirrors or self.tables.runs_custom_code:
             return
         writers = list(self.tables.ready.writers.values())
-        if _DUPLICATE.search(reason) and not self.tables.names:
+        if _DUPLICATE.search(reason) and not (self.tables.names or self.tables.template):
             [writer] = writers
             if writer.target.mode.name == "append":
                 keys = []

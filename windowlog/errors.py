@@ -367,6 +367,10 @@ class HistoryInDoubt(KitWarning):
     """`history` has replaced a version, or cannot know exactly when one began."""
 
 
+class TargetNotEmpty(KitWarning):
+    """A pipeline's first run writes to a target that already has rows."""
+
+
 class MirrorAway(KitWarning):
     """The log's mirror is unavailable, and the run continues without it."""
 

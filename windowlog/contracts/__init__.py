@@ -18,7 +18,7 @@ from windowlog.contracts.abilities import (
     StartsOver,
 )
 from windowlog.contracts.base import Batches, Frame, Output, RollUp, Schema, required
-from windowlog.contracts.input import Input, InputContext, Memory, Original, Recorder
+from windowlog.contracts.input import REJECTS, Input, InputContext, Memory, Original, Recorder
 from windowlog.contracts.sink import (
     Sink,
     SinkContext,
@@ -61,6 +61,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Original",
     "Output",
     "Plan",
+    "REJECTS",
     "ReadsBatches",
     "Recorder",
     "RedoesRuns",

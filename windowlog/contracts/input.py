@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import SparkSession
 
+# The name under which `read_frames` returns the rejected records. No frame can have it.
+REJECTS = ""
+
 
 class Input(InputDefaults, Interface):
     """A source that returns the same rows whenever it is given the same plan.
@@ -37,7 +40,8 @@ class Input(InputDefaults, Interface):
     Attributes:
         remembers: True if the position is more than a plan's `end`. The input then keeps the rest
             in `InputContext.memory`.
-        sets_aside: True if `read_aside` is to be called in place of `read`. It must never change.
+        sets_aside: True if `read_aside` is to be called in place of `read`, or `read_frames`
+            returns rejects. It must never change.
         is_recorded: True if the source cannot return the same rows twice. `plan` then fetches them
             and passes them to `InputContext.recorder`, from which `read` gets them back.
         is_consumed: True if reading removes the records, as from a queue. No other job can then
@@ -51,6 +55,8 @@ class Input(InputDefaults, Interface):
             would begin no later. Until a row is committed, a corrected job may then drop its plans.
         named_frames: The names of its frames, if it has several or its own names for them.
             `read_frames` is then called in place of `read`.
+        frames_vary: True, in place of `named_frames`, if each window names its own frames. A
+            transform gets what `read_frames` returns as one dict, under the input's name.
     """
 
     remembers: bool = False
@@ -61,6 +67,7 @@ class Input(InputDefaults, Interface):
     is_full: bool = False
     plans_afresh: bool = False
     named_frames: Sequence[str] = ()
+    frames_vary: bool = False
 
     @required
     def identity(self) -> InputIdentity:
@@ -154,6 +161,20 @@ class Input(InputDefaults, Interface):
         """Say what to change if input `other` cannot share the pipeline. Called before `open`."""
         return None
 
+    def mixes(self, name: str) -> bool:
+        """Tell whether its one frame has a topic of this name among others. May precede `open`.
+
+        A copy warns if a table of that name would get them all.
+        """
+        return False
+
+    def extends(self, earlier: InputIdentity) -> bool:
+        """Tell whether it only adds frames to what it read before. Called before `open`.
+
+        It then keeps its position without `adopt`, and must read the added ones in full.
+        """
+        return False
+
     def recognised(self) -> tuple[int, int] | None:
         """Return how many remembered items, such as files, are present, and how many there are.
 
@@ -203,7 +224,11 @@ class Input(InputDefaults, Interface):
         raise NotImplementedError(f"{self!r} has sets_aside=True, so it must define read_aside().")
 
     def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
-        """Return a frame for each of `named_frames`, under the rules of `read`."""
+        """Return a frame for each of `named_frames`, under the rules of `read`.
+
+        Frames without rows may be left out if `frames_vary`, or without the context's
+        `needs_idle_frames`. If it `sets_aside`, the key REJECTS always has the rejected records.
+        """
         raise NotImplementedError(f"{self!r} has named_frames, so it must define read_frames().")
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
@@ -376,6 +401,9 @@ class InputContext:
         is_copy: True in a run without a transform.
         target: `target()` describes where a copy writes this input's rows, and may ask a database.
             With a transform, it knows nothing.
+        target_of: `target_of(frame)` is the same for one of several frames.
+        needs_idle_frames: False in a copy that names its tables after the frames. Frames without
+            rows then cost time and are not needed, and neither are their columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
             neither state nor `keep`. A replay may then give other rows than the first read.
     """
@@ -392,6 +420,10 @@ class InputContext:
     log_id: str = field(default="", kw_only=True)
     is_copy: bool = field(default=False, kw_only=True)
     target: Callable[[], TargetColumns] = field(default=TargetColumns, kw_only=True)
+    target_of: Callable[[str], TargetColumns] = field(
+        default=lambda _: TargetColumns(), kw_only=True
+    )
+    needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
 
 

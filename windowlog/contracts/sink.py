@@ -39,6 +39,9 @@ class Sink(SinkDefaults, Interface):
     Attributes:
         tables: The names of the tables, if the sink fills several. `prepare` and `stage` then get a
             dict with a schema or frame for each.
+        routes: True, in place of `tables`, if it names a table after each frame. `stage` then gets
+            a dict of any frames, and leaves the other tables alone. `prepare` gets the schemas that
+            are new or have changed. Where other methods take a table, they get a frame's name.
         keeps_runs: True if the sink has a separate ledger entry, and separate staged rows, for each
             `SinkContext.batch_run`. Each run holds one window with an id of its own, in any order.
             Otherwise `write_once` lists all runs in the positions of the sink's one entry.
@@ -47,6 +50,7 @@ class Sink(SinkDefaults, Interface):
     """
 
     tables: Sequence[str] = ()
+    routes: bool = False
     keeps_runs: bool = False
     takes_arrow: bool = False
 
