@@ -20,6 +20,7 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.refusals import InputChanged
+from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import TABLE, Decision, decide, refusal_error
 from windowed.spark.frames import (
     arrow_schema,
@@ -272,7 +273,7 @@ class PipelineCheck:
             with self._using_sinks():
                 parts, facts = starting_over.as_it_would_start(parts, facts, self._loop.spark)
             self._loop.parts = parts
-        if facts is not self._found:
+        if facts is not self._found and not late_entries(parts, self._found):
             self._findings.add(
                 "ok", "A run begins anew, since no committed row depends on the log."
             )
@@ -368,7 +369,7 @@ class PipelineCheck:
         with naming_line(self._transform), explaining_input_errors(parts.inputs):
             made = make(window, frames, loop.state)
             if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):
-                plans = plans_of(frames_of(made.frames())), plans_of(list(frames.values()))
+                plans = plans_of(frames_of(made.frames())), plans_of(frames_of(frames))
                 warn_if_not_deterministic(parts.pipeline, *plans)
             DroppedChanges(parts.sinks).check(frames, made.outputs, {})
             outputs = in_driver(findings, made.outputs)

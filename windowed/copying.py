@@ -6,15 +6,17 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from windowed.run_errors import RepeatsRows
-from windowed.spark.frames import frame_names, rejects_of
-from windowlog.errors import BadArgument
+from windowed.run_errors import RepeatsRows, TopicsMixed
+from windowed.spark.frames import frame_names, own_frames, rejects_of
+from windowlog.errors import BadArgument, warn
+from windowlog.templates import plain_name
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from windowed.components import Parts
     from windowlog.contracts import Frame, Output, Sink
+    from windowlog.wiring import SinkIdentity
 
 # The modes in a sink's identity, which ledgers store and which are therefore never reworded.
 _KEEPS_ROWS = re.compile(r"\b(upsert|accumulate|history|apply_changes|overwrite) by\b")
@@ -23,6 +25,8 @@ _REPLACES = re.compile(r"(?:^|[:,] )(overwrite|upsert|history|apply_changes|own 
 
 class Copy:
     """Stands in for the transform. With one input, any other sink or table gets its rows too.
+
+    A sink that `routes` gets all frames that the inputs have named.
 
     Raises:
         BadArgument: A sink or table would get no frame, or a frame would be written nowhere.
@@ -33,40 +37,73 @@ class Copy:
         if parts.store is not None:
             allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
             raise BadArgument(argument="transform", value=None, allowed=allowed)
-        self._inputs, self._sinks = list(parts.inputs), parts.sinks
+        self._inputs, self._sinks = parts.inputs, parts.sinks
         self._frames = frame_names(parts.inputs)
         self._row_frames = [
             frame for name, each in parts.inputs.items() for frame in each.named_frames or [name]
         ]
-        names = [one for name, sink in self._sinks.items() for one in sink.tables or [name]]
+        self._routed = {
+            name: each
+            for name, each in parts.inputs.items()
+            if (each.named_frames or each.frames_vary) and _any_routes(parts)
+        }
+        self._refuse_unrouted()
+        names = [one for name, sink in self._sinks.items() for one in _takers(name, sink)]
         self._routes = {name: self._frame_for(name) for name in names}
+        taken = {*self._routes.values(), *self._routed}
+        taken |= {frame for each in self._routed.values() for frame in each.named_frames}
         for frame in self._frames:
-            if frame not in self._routes.values():
+            if frame not in taken:
                 allowed = (
                     f"Without a transform, nothing would take the rows of {frame}. Add a sink, or"
                     f" a table in tables=, with the name {frame!r}, or pass transform="
                 )
                 raise BadArgument(argument="sinks", value=names, allowed=allowed)
-        self._refuse_repeats(parts)
+        self._refuse_repeats()
+        self._mixed = [
+            (frame, name)
+            for name, frame in self._routes.items()
+            if frame in self._inputs and self._inputs[frame].mixes(_bare(name))
+        ]
 
-    def _refuse_repeats(self, parts: Parts) -> None:
+    def _refuse_unrouted(self) -> None:
+        for name, sink in self._sinks.items():
+            if sink.routes and not self._routed:
+                allowed = (
+                    "It names a table after each topic or table, but no input keeps those apart."
+                    " Pass by_topic=True to a KafkaInput, or name one table"
+                )
+                raise BadArgument(argument="sinks", value=name, allowed=allowed)
+        for name, source in self._inputs.items():
+            if source.frames_vary and name not in self._routed:
+                raise _needs_template(name, list(self._sinks))
+
+    def _refuse_repeats(self) -> None:
         full = {
             frame
-            for name, each in parts.inputs.items()
+            for name, each in self._inputs.items()
             for frame in each.named_frames or [name]
             if each.is_full
         }
         for name, sink in self._sinks.items():
-            for table in (one for one in sink.tables or [name] if self._routes[one] in full):
+            tables = [one for one in _takers(name, sink) if self._routes[one] in full]
+            if sink.routes and any(each.is_full for each in self._routed.values()):
+                tables = [name]
+            for table in tables:
                 if not _REPLACES.search(mode := _mode_of(sink, table)):
                     raise RepeatsRows(target=sink.identity().target, mode=mode).fixed_by(
                         Fix("replace the target's rows", target={"mode": "overwrite"})
                     )
 
     def _frame_for(self, name: str) -> str:
-        if (bare := _bare(name)) in self._frames:
-            return bare
-        if bare in map(rejects_of, self._inputs):
+        if (frame := _frame_named(name, self._frames)) is None:
+            frame = self._sole_frame(name)
+        if frame in self._inputs and self._inputs[frame].frames_vary:
+            raise _needs_template(frame, name)
+        return frame
+
+    def _sole_frame(self, name: str) -> str:
+        if _bare(name) in map(rejects_of, self._inputs):
             allowed = (
                 "Its input sets no records aside. Pass on_bad_record='set_aside' to the input, or"
                 " remove or rename this sink or table"
@@ -82,26 +119,113 @@ class Copy:
 
     def outputs(self, frames: Mapping[str, Frame]) -> dict[str, Output]:
         """Return each sink's output."""
-        return {
-            name: {table: frames[self._routes[table]] for table in sink.tables}
-            if sink.tables
-            else frames[self._routes[name]]
-            for name, sink in self._sinks.items()
-        }
+        self._warn_if_mixed()
+        routed = self._routed_frames(frames)
+
+        def output(name: str, sink: Sink) -> Output:
+            if sink.tables:
+                return {table: frames[self._routes[table]] for table in sink.tables}
+            return routed if sink.routes else frames[self._routes[name]]
+
+        return {name: output(name, sink) for name, sink in self._sinks.items()}
+
+    def _routed_frames(self, frames: Mapping[str, Frame]) -> dict[str, Frame]:
+        found: dict[str, Frame] = {}
+        for name, source in self._routed.items():
+            own = own_frames(name, source, frames)
+            for frame in sorted(own.keys() & found.keys()):
+                allowed = (
+                    f"It and another input both read {frame}, and their rows would share a table."
+                    " Copy them in separate pipelines, or pass transform="
+                )
+                raise BadArgument(argument="inputs", value=name, allowed=allowed)
+            found |= own
+        return found
+
+    def _warn_if_mixed(self) -> None:
+        """Only warn, since one table for several topics may be what the user wants."""
+        for name in {name for name, _ in self._mixed} if len(self._mixed) > 1 else ():
+            tables = " and ".join(table for own, table in self._mixed if own == name)
+            text = (
+                f"Input {name} has one frame for all of its topics, so {tables} each get the"
+                " records of every topic. For a table for each topic, pass by_topic=True."
+            )
+            warn(TopicsMixed(text))
+        self._mixed = []
 
 
-def target_columns(parts: Parts, name: str) -> TargetColumns:
-    """Return what the open sinks that get the rows of input `name` agree on."""
-    own = parts.inputs[name].named_frames or [name]
-    if not parts.is_copy or len(own) > 1:
+def _needs_template(name: str, sinks: object) -> BadArgument:
+    allowed = (
+        f"The frames of input {name} are not known in advance, so a sink must name its tables after"
+        " them. Pass table='{topic}' to a JdbcSink, or pass transform="
+    )
+    return BadArgument(argument="sinks", value=sinks, allowed=allowed)
+
+
+def _takers(name: str, sink: Sink) -> Sequence[str]:
+    """Return the names by which a sink or its tables each choose one frame."""
+    return () if sink.routes else sink.tables or [name]
+
+
+def _frame_named(name: str, frames: Sequence[str]) -> str | None:
+    """Return the frame of a sink or table. An underscore may stand for a topic's punctuation."""
+    exact = [frame for frame in (name, _bare(name)) if frame in frames]
+    alike = [frame for frame in frames if plain_name(frame) == _bare(name)]
+    return next(iter(exact or alike * (len(alike) == 1)), None)
+
+
+def _any_routes(parts: Parts) -> bool:
+    return any(sink.routes for sink in parts.sinks.values())
+
+
+def takes_only_rejects(parts: Parts, name: str) -> bool:
+    """Tell whether sink `name`, or each of its tables, is named after an input's rejects."""
+    takers = _takers(name, parts.sinks[name])
+    return bool(takers) and all(_bare(one) in _rejects(parts) for one in takers)
+
+
+def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -> bool:
+    """Tell whether a sink has all of its earlier tables and modes, and new ones for rejects."""
+    old, new = _modes_by_table(before), _modes_by_table(after)
+    added = {_bare(table) for table in new.keys() - old.keys()}
+    return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
+
+
+def _modes_by_table(identity: SinkIdentity) -> dict[str, str]:
+    word, _, names = identity.target.partition(" ")
+    if word != "tables":
+        return {names: identity.mode}
+    # The target may end with a remark, such as a changed time zone.
+    modes = dict(part.partition(": ")[::2] for part in identity.mode.split("; "))
+    return {table: modes.get(table, "") for table in names.split(", ")}
+
+
+def _rejects(parts: Parts) -> set[str]:
+    return {rejects_of(name) for name, source in parts.inputs.items() if source.sets_aside}
+
+
+def needs_idle_frames(parts: Parts) -> bool:
+    """Tell whether a transform or a sink needs a frame in every window."""
+    others = (sink for name, sink in parts.sinks.items() if not takes_only_rejects(parts, name))
+    return not (parts.is_copy and all(sink.routes for sink in others))
+
+
+def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:
+    """Return what the open sinks that get input `name`, or one of its frames, agree on."""
+    source = parts.inputs[name]
+    own = source.named_frames or [name]
+    if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
         return TargetColumns()
-    is_sole, rejects = len(parts.inputs) == 1, rejects_of(name)
+    frame, frames = frame or own[0], [*frame_names(parts.inputs), rejects_of(name)]
+    sole = own[0] if len(parts.inputs) == len(own) == 1 else None
     found = [
         sink.target_columns(table)
         for sink_name, sink in parts.sinks.items()
         for table in _tables(sink)
-        if (bare := _bare(table or sink_name)) in own or (is_sole and bare != rejects)
+        if not sink.routes and (_frame_named(table or sink_name, frames) or sole) == frame
     ]
+    if source.named_frames or source.frames_vary:
+        found += [sink.target_columns(frame) for sink in parts.sinks.values() if sink.routes]
     if not found:
         return TargetColumns()
     types = {

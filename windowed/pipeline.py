@@ -25,6 +25,7 @@ from windowed.recovery.table import decide
 from windowed.spark.frames import (
     explaining_input_errors,
     frame_names,
+    frames_of,
     naming_window,
     outputs_by_sink,
     read_all,
@@ -527,5 +528,5 @@ class Pipeline:
             result, next_state = split_result(result, self.name)
             state.check_own(next_state, "The transform of", "returned")
         sinks = {name: Sink.adapt(sink) for name, sink in self.sinks.items()}
-        arrow = all(isinstance(frame, pyarrow.Table) for frame in frames.values())
+        arrow = all(isinstance(frame, pyarrow.Table) for frame in frames_of(frames))
         return Made(outputs_by_sink(result, sinks, self.name, arrow=arrow), next_state)

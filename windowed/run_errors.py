@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from windowlog.errors import KitError, KitWarning
+from windowlog.errors import TargetNotEmpty as TargetNotEmpty
 
 
 class WrongOutputs(KitError):
@@ -144,5 +145,5 @@ class ReadDifferently(KitWarning):
     """A sink holds a window whose replay may give other rows to the other sinks or the state."""
 
 
-class TargetNotEmpty(KitWarning):
-    """A pipeline's first run writes to a target that already has rows."""
+class TopicsMixed(KitWarning):
+    """A copy writes the records of several topics to a table that is named after one of them."""

@@ -6,17 +6,11 @@ import os
 import shlex
 from pathlib import Path
 from typing import Annotated, Any
-from uuid import uuid4
 
 import typer
 
-from windowed.commands._common import Opened, exclusive_parts
-from windowed.commands.adopt import adopt_sink
 from windowed.commands.run import report
-from windowed.engine import lifecycle
 from windowed.engine.run import forever
-from windowed.errors import NewSink
-from windowed.pipeline import Pipeline
 from windowed_copy.job import job_for
 from windowed_copy.job_file import JobFile
 from windowed_copy.line import Line
@@ -180,28 +174,10 @@ def _copy(line: Line, advisor: Advisor) -> None:
     # A stop is read best without them, but a run that follows has no end.
     if line.follow and notice:
         tell("\n".join(notice))
-    until = forever() if line.follow else None
-    try:
-        summary = pipeline.run(until=until)
-    except NewSink:
-        _begin_rejects(pipeline, path)
-        summary = pipeline.run(until=until)
+    summary = pipeline.run(until=forever() if line.follow else None)
     if notice and not line.follow:
         tell("\n".join(notice))
     report(summary, follows=line.follow)
-
-
-def _begin_rejects(pipeline: Pipeline, path: Path) -> None:
-    """Start a new table of rejects with the target's next window. No earlier one had any."""
-    with exclusive_parts(str(path), pipeline) as parts:
-        run_id = str(uuid4())
-        opened = Opened(parts, lifecycle.open_and_read(parts, run_id), run_id)
-        held = {sink.name: sink.held for sink in opened.facts.sinks}
-        if target := held.pop("target"):
-            for name in (name for name in held if held[name] is None):
-                proposal = adopt_sink(opened, name, str(target.window_id + 1), ["copy"])
-                if proposal.apply is not None:
-                    proposal.apply()
 
 
 def _save(job: JobFile, path: Path, advisor: Advisor) -> list[str]:

@@ -31,7 +31,13 @@ from windowed.commands._common import (
     windows_text,
 )
 from windowed.recovery.facts import retired_digest
-from windowed.recovery.refusals import LogMismatch, continue_command, sink_location
+from windowed.recovery.refusals import (
+    LogMismatch,
+    NewSink,
+    continue_command,
+    sink_location,
+    unfinished_for_rejects,
+)
 from windowlog.contracts import SinkContext
 from windowlog.errors import RecordNotFound
 from windowlog.wiring import Held
@@ -58,6 +64,7 @@ def adopt_sink(opened: Opened, name: str, where: str, words: list[str]) -> Propo
         return Proposal([f"sink {name} already continues with window {first}"], None)
     _check_needs_recovery(opened, name, words)
     _check_unpublished(opened, name, first, words)
+    _check_rejects(opened, name, first, words)
     for window_id in range(first, opened.facts.log.newest + 1):
         _check_inputs(opened, opened.window(window_id), words)
     lines = [f"sink {name} moves from {_ledger_text(sink.held)} to {_ledger_text(after)}"]
@@ -85,6 +92,15 @@ def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) 
         command = continue_command(opened.parts, opened.facts, name, free)
         remedy = f"Continue after them (`{command}`), or move away those that you want to replay."
     raise refuse(words, f"windows up to {free - 1} are in {target} already", remedy)
+
+
+def _check_rejects(opened: Opened, name: str, first: int, words: list[str]) -> None:
+    """Refuse a start after which records would be reported as set aside, but not stored."""
+    needed = unfinished_for_rejects(opened.parts, opened.facts, name)
+    if needed is not None and first > needed and opened.refusals().keys() == {NewSink}:
+        command = continue_command(opened.parts, opened.facts, name, needed)
+        reason = f"window {needed} is unfinished, and what it sets aside would be stored nowhere"
+        raise refuse(words, reason, f"Begin with that window: `{command}`.")
 
 
 def _first_window(opened: Opened, where: str, words: list[str]) -> int:

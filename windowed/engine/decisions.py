@@ -233,7 +233,8 @@ class TwoPhases:
         for name, sink in sinks.items():
             get = (lambda number: rows(number).table) if name in as_arrow else frame
             at = _place_of(self._stands_for.get(name, name), sink, layout["sinks"])
-            outputs[name] = {t: get(n) for t, n in at.items()} if sink.tables else get(at)
+            is_many = isinstance(at, Mapping)
+            outputs[name] = {t: get(n) for t, n in at.items()} if is_many else get(at)
         return Made(outputs, None if state is None else _update(state, layout["state"], frame))
 
     def _read(self, number: int) -> _Rows:
@@ -320,9 +321,13 @@ def _place_of(name: str, sink: Sink, recorded: Mapping[str, Any]) -> Any:
         names = sorted(recorded)
         raise _OtherSink(f"They were recorded for the sinks {names}, and not for {name}.")
     tables = sorted(at) if isinstance(at, Mapping) else []
-    if tables != sorted(sink.tables):
+    if not (isinstance(at, Mapping) if sink.routes else _has_tables(at, sink)):
         raise _Unfit(f"They were recorded for the tables {tables} of sink {name}.")
     return at
+
+
+def _has_tables(at: Any, sink: Sink) -> bool:
+    return bool(at) and set(at) == set(sink.tables) if isinstance(at, Mapping) else not sink.tables
 
 
 def _update(

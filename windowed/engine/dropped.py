@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -34,23 +34,30 @@ class DroppedChanges:
             for table in sink.tables or (None,)
             if sink.applies_changes(table)
         ]
+        self._routing = {name for name, sink in sinks.items() if sink.routes}
         self._warned: set[str] = set()
 
     def check(
         self,
-        frames: Mapping[str, Frame],
+        frames: Mapping[str, Output],
         outputs: Mapping[str, Output],
         known: dict[int, pyarrow.Table],
     ) -> None:
         """`known` has rows by their frame's `id`. Outputs are added, to compute them only once."""
-        given = {name: frame for name, frame in frames.items() if self._targets and _fits(frame)}
+        given = {
+            name: frame
+            for key, own in frames.items()
+            for name, frame in (own.items() if isinstance(own, Mapping) else [(key, own)])
+            if self._targets and _fits(frame)
+        }
+        names = {id(frame): name for name, frame in reversed(given.items())}
         unpaired, renamed = dict(given), {}
-        for sink, table in self._targets if given else ():
+        for sink, table in self._tables_in(outputs) if given else ():
             made: Any = outputs[sink]
             if _fits(output := made if table is None else made[table]):
                 target = f"table {table} of sink {sink}" if table else f"sink {sink}"
                 name = (table or sink).rpartition(".")[2] if len(given) > 1 else next(iter(given))
-                name = next((key for key in given if given[key] is output), name)
+                name = names.get(id(output), table if table and table in given else name)
                 if name in given:
                     unpaired.pop(name, None)
                     self._compare(name, given[name], {target: output}, known)
@@ -58,6 +65,11 @@ class DroppedChanges:
                     renamed[target] = output
         for name, frame in unpaired.items() if renamed else ():
             self._compare(name, frame, renamed, known)
+
+    def _tables_in(self, outputs: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
+        for sink, own in self._targets:
+            for table in outputs[sink] if sink in self._routing else [own]:
+                yield sink, table
 
     def _compare(
         self, name: str, frame: Frame, outputs: Mapping[str, Frame], known: dict[int, pyarrow.Table]

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from windowed.components import Parts
-from windowed.copying import overwrites_all, target_columns
+from windowed.copying import needs_idle_frames, overwrites_all, target_columns
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
@@ -203,9 +203,9 @@ def open_inputs(
 ) -> None:
     """Open every input, or `only` one, with its memory and the plans it may not have folded."""
 
-    def target(name: str) -> TargetColumns:
+    def target(name: str, frame: str | None = None) -> TargetColumns:
         """Ask the sinks."""
-        found = target_columns(parts, name)
+        found = target_columns(parts, name, frame)
         for sink in parts.sinks.values() if read_only else ():
             sink.idle()  # A running job needs its database file back.
         return found
@@ -226,6 +226,8 @@ def open_inputs(
                 log_id=parts.log.header.log_id,
                 is_copy=parts.is_copy,
                 target=partial(target, name),
+                target_of=partial(target, name),
+                needs_idle_frames=needs_idle_frames(parts),
                 replays_exactly=len(parts.sinks) > 1 or parts.store is not None or parts.keep > 0,
             )
         )

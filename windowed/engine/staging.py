@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
-from windowed.spark.frames import Stager, computed_once, frames_of
+from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowlog.errors import RecordingLost
 from windowlog.window import Window
@@ -89,7 +89,7 @@ class Staging:
         if not (self._parts.is_copy and self._spark is None and is_simple):
             return False
         [(input_name, source)], [(name, sink)] = inputs.items(), sinks.items()
-        if source.sets_aside or source.named_frames or sink.tables:
+        if source.sets_aside or source.named_frames or sink.tables or sink.routes:
             return False
         with self._timing.step("stage"):
             batches = source.read_batches(window.plans[input_name], window.skips)
@@ -100,7 +100,7 @@ class Staging:
         made = self._take_unchanged(frames, made)
         if self._checks_plans:
             self._checks_plans = False
-            inputs = plans_of(list(frames.values()))
+            inputs = plans_of(frames_of(frames))
             outputs = plans_of(frames_of(made.frames()))
             warn_if_not_deterministic(self._parts.pipeline, outputs, inputs)
         return made
@@ -109,10 +109,9 @@ class Staging:
         """Note the rows of the frames that the transform has passed on, and free the others."""
         passed_on = set(map(id, frames_of(made.outputs)))
         taken = {
-            id(frames[name]): source.take_rows(frames[name])
-            for input_name, source in self._parts.inputs.items()
-            for name in source.named_frames or [input_name]
-            if name in frames
+            id(frame): source.take_rows(frame)
+            for name, source in self._parts.inputs.items()
+            for frame in own_frames(name, source, frames).values()
         }
         known = {key: rows for key, rows in taken.items() if rows is not None}
         self._dropped.check(frames, made.outputs, known)

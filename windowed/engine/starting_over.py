@@ -36,6 +36,7 @@ from windowed.recovery.facts import (
     read_facts,
 )
 from windowed.recovery.refusals import sink_location
+from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import Decision, decide
 from windowed.run_errors import CannotStartOver
 from windowlog.caller import calling
@@ -180,6 +181,7 @@ _TOLD = {
     Way.SAME_LOG: "no row was committed yet, so the target is set up as it is configured now",
     Way.NEW_LOG: "no row was committed yet, so it begins afresh as it is configured now",
     Way.FULL_LOAD: "a full load does not depend on earlier runs, so it begins a new log",
+    Way.REJECTS: "bad records are set aside from now on",
 }
 
 
@@ -239,6 +241,10 @@ def as_it_would_start(
     way = _way_at_start(parts, facts, decide(facts), spark)
     if way is None:
         return parts, facts
+    if way is Way.REJECTS:
+        late = late_entries(parts, facts)
+        joined = (replace(sink, held=late.get(sink.name, sink.held)) for sink in facts.sinks)
+        return parts, replace(facts, sinks=tuple(joined))
     entries: Ledgers = _kept_entries(facts, "") if way is Way.SAME_LOG else {}
     sinks = tuple(
         replace(sink, held=entries.get(sink.name), target=replace(sink.target, rows=None))
@@ -286,10 +292,13 @@ def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSess
 def _take(
     parts: Parts, run_id: str, spark: SparkSession | None, facts: Facts, way: Way
 ) -> tuple[Facts, Decision]:
+    held = {sink.name: sink.held for sink in facts.sinks}
     if way is Way.SAME_LOG:
         _keep_log(parts, run_id, facts)
+    elif way is Way.REJECTS:
+        for name, entry in late_entries(parts, facts, run_id).items():
+            parts.sinks[name].adopt(held[name], entry)
     else:
-        held = {sink.name: sink.held for sink in facts.sinks}
         _begin_log(parts, run_id, held, HOLDS_NOTHING if way is Way.NEW_LOG else LOADS_IN_FULL)
     return _restart(parts, run_id, spark, way)
 

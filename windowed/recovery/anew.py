@@ -4,6 +4,7 @@
     SAME_LOG    no row is committed, and the plans must stay   the ledgers take the present sinks
     NEW_LOG     no row is committed                            a new log begins
     FULL_LOAD   each window replaces all rows                  a new log begins
+    REJECTS     a copy has begun to set records aside          their sink joins; see rejects.py
 
 Nothing here changes anything. `windowed/engine/starting_over.py` takes these ways.
 """
@@ -19,7 +20,14 @@ from uuid import uuid4
 
 from windowed.copying import is_full_load
 from windowed.recovery.facts import HOLDS_NOTHING, Facts, fence_purpose
-from windowed.recovery.refusals import InputChanged, LogMismatch, TargetChanged, TargetLost
+from windowed.recovery.refusals import (
+    InputChanged,
+    LogMismatch,
+    NewSink,
+    TargetChanged,
+    TargetLost,
+)
+from windowed.recovery.rejects import is_late, late_entries
 from windowed.recovery.table import TABLE
 from windowlog import records
 from windowlog.errors import KitError
@@ -37,6 +45,7 @@ class Way(Enum):
     SAME_LOG = "same log"
     NEW_LOG = "new log"
     FULL_LOAD = "full load"
+    REJECTS = "rejects"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +61,14 @@ class Unbound:
 
 def after_refusal(parts: Parts, facts: Facts) -> Way | None:
     """Return the way for a start that the table refuses, or None if the refusal stands."""
-    kinds = {row.refusal for row in TABLE if row.refusal and row.condition(facts)}
+    if late_entries(parts, facts):
+        return Way.REJECTS
+    kinds = {
+        row.refusal
+        for row in TABLE
+        for name in (row.condition(facts) if row.refusal else ())
+        if not (row.refusal is NewSink and is_late(parts, facts, NewSink, name))
+    }
     mendable = {TargetChanged, TargetLost, InputChanged}
     if kinds <= {*mendable, LogMismatch} and (found := unbound(parts, facts)):
         if found.may_drop_plans and (facts.has_windows or not facts.header.exists):

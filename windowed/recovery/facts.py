@@ -374,16 +374,17 @@ def read_facts(
         resets={adoption.input: adoption.window_id for adoption in noted if adoption.identity},
         state=_state(store, all_noted),
     )
-    return _with_plans(log, _as_logged(facts))
+    return _with_plans(log, _as_logged(facts, inputs))
 
 
-def _as_logged(facts: Facts) -> Facts:
-    """Give an input its logged identity if it only spells the same path in another way."""
+def _as_logged(facts: Facts, inputs: Mapping[str, Input]) -> Facts:
+    """Give an input its logged identity if it only adds frames, or spells a path in another way."""
 
     def spelled(source: InputFacts) -> InputFacts:
         was = facts.recorded_inputs().get(source.name, source.identity)
         is_same = was == source.identity or resolved(was) == resolved(source.identity)
-        return replace(source, identity=was) if is_same else source
+        goes_on = is_same or inputs[source.name].extends(was)
+        return replace(source, identity=was) if goes_on else source
 
     return replace(facts, inputs=tuple(map(spelled, facts.inputs)))
 

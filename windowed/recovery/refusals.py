@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 
+from windowed.copying import takes_only_rejects
 from windowed.recovery.facts import (
     STARTS_OVER,
     Facts,
@@ -205,8 +206,8 @@ class LogMismatch(Refused):
 
 
 class TargetLost(Refused):
-    """Pipeline {pipeline!r} cannot start: {positions}, but the target no longer exists: {targets}.
-    No data was changed."""
+    """Pipeline {pipeline!r} cannot start: {positions}, but the target no longer exists:
+    {targets}{changes}. No data was changed."""
 
     code = "WD4"
 
@@ -222,6 +223,13 @@ class TargetLost(Refused):
             return bool(held.positions) and not sink.target.exists
 
         return _sinks(facts, lost)
+
+    @staticmethod
+    def details(problem: Problem) -> dict[str, str]:
+        """Name the tables of a template that are gone."""
+        routing = (sink for sink in problem.sinks if problem.parts.sinks[sink.name].routes)
+        missing = ", ".join(table for sink in routing for table in sink.target.missing)
+        return {"changes": missing and f" ({missing})"}
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
@@ -583,8 +591,19 @@ def _sink_starts(problem: Problem) -> Iterator[Choice]:
         if oldest > problem.facts.header.first:
             replay += " (earlier windows can no longer be replayed)"
         yield replay, problem.adopt(name, "--from", "oldest")
+        if (first := unfinished_for_rejects(problem.parts, problem.facts, name)) is not None:
+            why = f"Begin sink {name} with the unfinished window {first}"
+            yield why, continue_command(problem.parts, problem.facts, name, first)
+            continue
         future = f"Write only the windows after window {newest} to sink {name}"
         yield future, problem.adopt(name, "--from", "now")
+
+
+def unfinished_for_rejects(parts: Parts, facts: Facts, name: str) -> int | None:
+    """Return the window that a new sink for rejects must not miss, as a run will still read it."""
+    is_new = all(sink.held is None for sink in facts.sinks if sink.name == name)
+    is_due = is_new and facts.oldest_begin <= facts.held_min + 1 <= facts.log.newest
+    return facts.held_min + 1 if is_due and takes_only_rejects(parts, name) else None
 
 
 def _after_published(problem: Problem, name: str) -> Choice | None:

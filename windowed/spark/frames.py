@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +12,7 @@ import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowlog.caller import words
-from windowlog.contracts import takes_input_rows
+from windowlog.contracts import REJECTS, takes_input_rows
 from windowlog.errors import KitError
 from windowlog.rows.declared import with_declarations
 from windowlog.spark.sessions import can_persist, is_connect
@@ -48,22 +48,34 @@ def frame_names(inputs: Mapping[str, Input]) -> list[str]:
     return [
         frame
         for name, source in inputs.items()
-        for frame in source.named_frames or [name, rejects_of(name)][: 1 + source.sets_aside]
+        for frame in [*(source.named_frames or [name]), *[rejects_of(name)] * source.sets_aside]
     ]
 
 
-def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Frame]:
-    """Read a window's frames. An input that was added later gives an empty frame."""
-    frames: dict[str, Frame] = {}
+def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Any]:
+    """Read a window's frames. An input that was added later gives an empty frame.
+
+    The frames of an input whose `frames_vary` are one dict.
+    """
+    frames: dict[str, Output] = {}
     for name, source in inputs.items():
         plan = window.plans.get(name, Plan((), None))
-        if source.named_frames:
-            frames |= source.read_frames(plan, window.skips)
+        if source.named_frames or source.frames_vary:
+            own = dict(source.read_frames(plan, window.skips))
+            rejects = {rejects_of(name): own.pop(REJECTS)} if source.sets_aside else {}
+            frames |= ({name: own} if source.frames_vary else own) | rejects
         elif source.sets_aside:
             frames[name], frames[rejects_of(name)] = source.read_aside(plan, window.skips)
         else:
             frames[name] = source.read(plan, window.skips)
     return frames
+
+
+def own_frames(name: str, source: Input, frames: Mapping[str, Any]) -> dict[str, Frame]:
+    """Return those of a window's frames that have the rows of input `name`."""
+    if source.frames_vary:
+        return dict(frames.get(name, {}))
+    return {frame: frames[frame] for frame in source.named_frames or [name] if frame in frames}
 
 
 def count_records(inputs: Mapping[str, Input], window: Window) -> int:
@@ -148,24 +160,27 @@ def outputs_by_sink(
         outputs = dict.fromkeys(sinks, result)
     for name, output in outputs.items():
         tables = sinks[name].tables
-        problem = _output_problem(output, tables)
+        problem = _output_problem(output, sinks[name])
         if problem:
             kind = frame_kind(arrow=arrow)
             allowed = f"provide a {kind}, or a dict that maps each sink name to a {kind}"
             if tables:
                 allowed = f"provide a dict with a {kind} for each of {sorted(tables)}"
+            elif sinks[name].routes:
+                allowed = f"provide {{{name!r}: frames}}, with a dict of each table's {kind}"
             found = f"{problem} for sink {name}"
             raise WrongOutputs(found=found, allowed=allowed, **context)
     return outputs
 
 
-def _output_problem(output: Any, tables: Sequence[str]) -> str:
+def _output_problem(output: Any, sink: Sink) -> str:
     """Describe what is wrong with one sink's output, or return "" if it fits."""
-    if not tables:
+    if not (sink.tables or sink.routes):
         return "" if is_frame(output) else type_name(output)
     if not isinstance(output, Mapping):
         return type(output).__name__
-    if set(output) != set(tables):
+    is_named = all(name and isinstance(name, str) for name in output)
+    if not (is_named if sink.routes else set(output) == set(sink.tables)):
         return f"frames of tables {sorted(map(str, output))}"
     return next((type_name(each) for each in output.values() if not is_frame(each)), "")
 
@@ -197,13 +212,6 @@ def refuse_streaming(value: object, what: str) -> None:
     """Raise StreamingFrame if this is a DataFrame from `readStream`."""
     if getattr(value, "isStreaming", False) is True:
         raise StreamingFrame(what=what)
-
-
-def schema_of(output: Output) -> object:
-    """Return a value that compares equal for outputs with the same columns."""
-    if isinstance(output, Mapping):
-        return {name: frame.schema for name, frame in output.items()}
-    return output.schema
 
 
 def arrow_schema(output: Output, pipeline: str) -> Schema:
@@ -260,8 +268,8 @@ class Stager:
 
     def __init__(self, pipeline: str) -> None:
         self._pipeline = pipeline
-        # The columns that each sink is prepared for: as `schema_of` gives them, and in Arrow.
-        self._schemas: dict[str, tuple[object, Schema]] = {}
+        # The columns that each sink's tables are prepared for: as they came, and in Arrow.
+        self._schemas: dict[str, dict[str, tuple[object, pyarrow.Schema]]] = {}
 
     def stage(
         self,
@@ -308,28 +316,23 @@ class Stager:
         output: Output,
         known_rows: Mapping[int, pyarrow.Table] | None = None,
     ) -> Schema:
-        # Only rows that are in the driver as their input gave them keep their source's types.
         frames = output if isinstance(output, Mapping) else {"": output}
-        given = {key: (known_rows or {}).get(id(frame), frame) for key, frame in frames.items()}
-        sources = {k: rows.schema for k, rows in given.items() if isinstance(rows, pyarrow.Table)}
-        # Schemas that differ only in metadata count as equal.
-        marks = [[field.metadata for field in source] for source in sources.values()]
-        columns = schema_of(output), marks
-        if name not in self._schemas or self._schemas[name][0] != columns:
-            schema = _with_sources(arrow_schema(output, self._pipeline), sources)
-            sink.prepare(schema)
-            self._schemas[name] = columns, schema
-        return self._schemas[name][1]
-
-
-def _with_sources(schema: Schema, sources: Mapping[str, pyarrow.Schema]) -> Schema:
-    """Add what the sources declare, by table or else under ""."""
-    if isinstance(schema, Mapping):
-        return {
-            key: with_declarations(one, sources[key]) if key in sources else one
-            for key, one in schema.items()
-        }
-    return with_declarations(schema, sources[""]) if sources else schema
+        known, fresh = self._schemas.get(name, {}), {}
+        for key, frame in frames.items():
+            # Only rows that are in the driver as their input gave them keep their source's types.
+            rows = (known_rows or {}).get(id(frame), frame)
+            source = rows.schema if isinstance(rows, pyarrow.Table) else None
+            # Schemas that differ only in metadata count as equal.
+            columns = frame.schema, None if source is None else [one.metadata for one in source]
+            if key not in known or known[key][0] != columns:
+                own = _arrow_schema(frame, self._pipeline)
+                fresh[key] = columns, own if source is None else with_declarations(own, source)
+        schemas = {key: (fresh.get(key) or known[key])[1] for key in frames}
+        schema: Schema = schemas if isinstance(output, Mapping) else schemas[""]
+        if fresh or name not in self._schemas:
+            sink.prepare({key: schemas[key] for key in fresh} if sink.routes else schema)
+            self._schemas[name] = known | fresh
+        return schema
 
 
 def computed_once(outputs: Mapping[str, Output]) -> AbstractContextManager[None]:

@@ -1,0 +1,53 @@
+"""Starts the sink or table for rejects that a copy has got after its first window.
+
+No window that the other sinks hold has set anything aside for it, so it begins with their next one.
+That may be the unfinished window whose bad record has stopped the copy.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from windowed.copying import adds_only_rejects, takes_only_rejects
+from windowed.recovery.refusals import NewSink, PlansPurged, TargetChanged
+from windowed.recovery.table import TABLE
+from windowlog.wiring import Held
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowed.recovery.facts import Facts, SinkFacts
+    from windowed.recovery.refusals import Refused
+
+
+def late_entries(parts: Parts, facts: Facts, run_id: str = "") -> dict[str, Held]:
+    """Return their new ledger entries, if nothing else keeps the copy from starting."""
+    refused = [(row.refusal, name) for row in TABLE if row.refusal for name in row.condition(facts)]
+    if not all(is_late(parts, facts, *each) for each in refused):
+        return {}
+    late = [sink for sink in facts.sinks if any(sink.name == name for _, name in refused)]
+    others = [sink.held.window_id for sink in facts.sinks if sink.held and sink not in late]
+    entries = {}
+    for sink in late:
+        # The entries have no positions, since those would demand a table.
+        if sink.held is not None and sink.held.identity != sink.identity:
+            entry = replace(sink.held, identity=sink.identity, run_id=run_id, positions={})
+        elif others:
+            at = min(others)
+            entry = Held(facts.header.log_id, at, facts.digests[at], run_id, sink.identity)
+        else:
+            return {}
+        entries[sink.name] = entry
+    return entries
+
+
+def is_late(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bool:
+    """Tell whether this refusal of a sink only means that the copy now sets records aside."""
+    sink: SinkFacts | None = next((each for each in facts.sinks if each.name == name), None)
+    if not parts.is_copy or sink is None or facts.log.window is None:
+        return False
+    if refusal is TargetChanged and sink.held is not None:
+        return adds_only_rejects(parts, sink.held.identity, sink.identity)
+    # One that is behind although it took part was restored from a backup, and lacks records.
+    was_absent = refusal in (NewSink, PlansPurged) and name not in facts.log.window.sinks
+    return was_absent and takes_only_rejects(parts, name)
