@@ -38,10 +38,10 @@ SEE_EXISTING = "See docs/change_input.md#existing-tables"
 _UNCHANGED_AT_ONCE = 64
 
 
-def check_side_effects(connection: Connection, target: TargetTable) -> None:
+def check_side_effects(connection: Connection, target: TargetTable, frame: pyarrow.Schema) -> None:
     """A mirror gets only the net effect of changes, in which cascades and triggers have run."""
     database = target.database
-    if not target.exists(connection):
+    if changes.are_records(frame.empty_table()) or not target.exists(connection):
         return
     findings = [
         f"a foreign key of table {other} has an ON DELETE action, which would also delete or change"
@@ -66,6 +66,8 @@ class Changes:
     """
 
     empties = False
+    # A topic's records are written as an upsert would be, beside any other writers.
+    _are_records = False
     # In a history, the NULL that current versions have in valid_to.
     _open_end: pyarrow.Scalar | None = None
 
@@ -85,7 +87,7 @@ class Changes:
 
     def _upsert(self, schema: pyarrow.Schema) -> tuple[Mode, pyarrow.Schema]:
         key = changes.checked_key(schema, self._mode.key)
-        return Upsert("upsert", key, delete=DELETED), changes.net_schema(schema)
+        return Upsert("upsert", key, self._mode.order_by, DELETED), changes.net_schema(schema)
 
     def stage(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """Return the rows that the writer converts and checks before `write` gets them."""
@@ -98,12 +100,14 @@ class Changes:
             return self._derive(rows, writer, partial(self._unchanged, writer, transact))
 
     def _derive(self, rows: pyarrow.Table, writer: Writer, stored: changes.Stored) -> pyarrow.Table:
-        rows, self.empties = changes.net_effect(rows, writer.target.mode.key, stored)
+        mode, self._are_records = writer.target.mode, changes.are_records(rows)
+        rows, self.empties = changes.net_effect(rows, mode.key, stored, mode.order_by)
         return rows
 
     def lock(self, connection: Connection, target: TargetTable) -> None:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
-        target.database.lock_for_overwrite(connection, target.name)
+        if self._reads or self.empties or not self._are_records:
+            target.database.lock_for_overwrite(connection, target.name)
         with self._refusing():
             for read, seen in zip(self._reads, self._seen.tables(), strict=True):
                 if history.digests(read(seen.remove_column(0), connection)) != seen[0]:
@@ -113,7 +117,16 @@ class Changes:
         self, connection: Connection, writer: Writer, rows: pyarrow.Table, window: Window
     ) -> int:
         """Apply the staged rows, and return how many the table ignored."""
-        return writer.write(connection, rows, window)
+        mode = writer.target.mode
+        if not (len(rows) and (self._are_records or mode.order_by)):
+            return writer.write(connection, rows, window)
+        # Deletes have no version. Without any, the user needs no right to delete.
+        deletes = filtered(rows, lambda some: some[DELETED])
+        _in_mode(writer, order_by=None).write(connection, deletes, window)
+        if len(deletes):
+            rows = filtered(rows, lambda some: compute.invert(some[DELETED]))
+        rows = rows.drop_columns(DELETED)
+        return _in_mode(writer.only(rows.column_names), delete=None).write(connection, rows, window)
 
     def _unchanged(
         self, writer: Writer, transact: Transact, keys: pyarrow.Table, field: pyarrow.Field
@@ -177,8 +190,9 @@ class History(Changes):
             finding = f"columns {', '.join(TIMES)} are {', '.join(types)}"
             raise BadChanges(finding, f"Give all three one type that holds {empty[VALID_TO].type}.")
         self._open_end = pyarrow.scalar(None, kind)
-        mode, rows, truncations = history.events(rows, self._mode, stored)
-        self._events = history.Events(mode, empty, _converted(writer, truncations))
+        events = history.events(rows, self._mode, stored)
+        rows, truncations = events.rows, _converted(writer, events.truncations)
+        self._events = events._replace(rows=empty, truncations=truncations)
         unknown = _padded(rows.select([VALID_FROM]), pyarrow.schema({DIGEST: pyarrow.string()}))
         return rows.append_column(DIGEST, unknown[DIGEST])
 
@@ -201,8 +215,12 @@ class History(Changes):
             both = pyarrow.concat_tables([rows, stored], promote_options="default")
             _retime(table, both.select([*key, VALID_FROM]), filtered(edits, lambda _: is_kept))
         rest = history.edited(both.select(list(writer.kinds)), filtered(edits, lambda _: ~is_kept))
-        unordered = replace(target, mode=replace(target.mode, order_by=None))
-        return replace(writer, target=unordered).write(connection, rest, window)
+        return _in_mode(writer, order_by=None).write(connection, rest, window)
+
+
+def _in_mode(writer: Writer, **options: Any) -> Writer:
+    target = writer.target
+    return replace(writer, target=replace(target, mode=replace(target.mode, **options)))
 
 
 def _padded(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:

@@ -149,7 +149,7 @@ class Ledger:
             # After `adopt` has changed the target, a driver that still writes the old one is
             # fenced.
             table.c.target == value("old", "target"),
-            table.c.mode == value("old", "mode"),
+            (table.c.mode == value("old", "mode")) | (table.c.mode == value("same", "mode")),
         )
         new = {name: value("new", name) for name in _row_columns()}
         self._move = at_old.values(new)
@@ -513,7 +513,8 @@ class Ledger:
             "old_window_id": before.window_id,
             "old_digest": before.digest,
             "old_target": before.identity.target,
-            "old_mode": before.identity.mode,
+            "old_mode": before.identity.spellings[0],
+            "same_mode": before.identity.spellings[1],
         }
         values |= {f"new_{column}": value for column, value in new.items()}
         return connection.execute(statement, {**self._key, **values}).rowcount

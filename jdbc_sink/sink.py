@@ -131,7 +131,7 @@ class JdbcSink(
             six may also be given by name, with their options as arguments of the sink.
         key: For the modes with a key, its column or a list of them. For "apply_changes" and
             "history", it replaces the source's key.
-        order_by: For "upsert", "accumulate" and "history", the column that orders a key's rows.
+        order_by: For the modes with a key, the column that orders a key's rows.
         delete: For "upsert", the boolean column that marks rows which delete their key.
         add: For "accumulate", the columns to sum.
         min: For "accumulate", the columns that keep their smallest value.

@@ -311,7 +311,7 @@ class Tables:
         self._check_distinct(connection)
         self._check_dependents(connection)
         for key in filter(given.__contains__, self.mirrors):
-            check_side_effects(connection, self._targets[key])
+            check_side_effects(connection, self._targets[key], given[key])
         replaced = [name for name, mode in self.known if isinstance(mode, Overwrite)]
         referred = (self._database.referrers(connection, name) for name in replaced)
         order = list(self.parents_first(connection)) if len(replaced) > 1 and any(referred) else ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import cache, cached_property, partial
 from typing import Any
 
@@ -19,6 +20,7 @@ from lake_sink.rows.merge import with_keys
 from lake_sink.rows.modes import Mode, matches, without
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, Table
+from windowlog.caller import words
 from windowlog.rows import changes, history
 from windowlog.rows.changes import DELETED
 from windowlog.rows.history import VALID_FROM, VALID_TO
@@ -35,7 +37,10 @@ def derived_for(mode: Mode, frame: pyarrow.Schema, where: str) -> Derived | None
         for names in (mode.key, mode.order_by)
     )
     if mode.name == "apply_changes":
-        return _Mirror(changes.checked_key(frame, key), changes.net_schema(frame), where)
+        key, schema = changes.checked_key(frame, key), changes.net_schema(frame)
+        if findings := list(Mode(mode.name, order_by=order_by).findings(schema, None)):
+            raise changes.BadChanges("; ".join(findings), f"Correct {words().order_by}.")
+        return _Mirror(key, schema, where, order_by)
     if mode.name == "history":
         given = WriteMode("history", key, next(iter(order_by), None))
         return _History(history.checked(given, frame), frame, where)
@@ -67,6 +72,12 @@ class Derived(ABC):
 
 
 class _Mirror(Derived):
+    def __init__(
+        self, key: tuple[str, ...], schema: pyarrow.Schema, where: str, order_by: tuple[str, ...]
+    ) -> None:
+        super().__init__(key, schema, where)
+        self._order_by = order_by
+
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
         @cache
         def stored(name: str) -> _Stored:
@@ -82,11 +93,32 @@ class _Mirror(Derived):
             found = taken(found, pairs["stored"].take(places))
             return conformed(found, pyarrow.schema([field]))[0]
 
-        net = changes.net_effect(rows, self._key, values)
-        last = self.upsert.collected(net.rows, table.columns)
+        net = changes.net_effect(rows, self._key, values, *self._order_by)
+        if self._order_by:
+            last = Spill(self._by_version(net, table)).table()
+        else:
+            last = self.upsert.collected(net.rows, table.columns)
         if net.empties:
             last = map_slices(self.upsert.inserted, last)
         return Change(rows=last if len(last) else None, replaces_all=net.empties)
+
+    def _by_version(self, net: changes.Net, table: Table) -> Iterator[pyarrow.Table]:
+        """Yield each key's newest row or else its delete, unless the table keeps a newer row."""
+        ordered = replace(self.upsert, order_by=self._order_by)
+        deletes = filtered(net.rows, lambda some: some[DELETED])
+        others = filtered(net.rows, lambda some: compute.invert(some[DELETED]))
+        deletes = self.upsert.collected(deletes, table.columns)
+        others = ordered.collected(others, table.columns)
+        spelled = ordered.spelled_as_in(table.columns)
+        key, [version] = list(spelled.key), spelled.order_by
+        stored = _Stored(table, [*key, version], others, key)
+        for gone, new in by_key(key, deletes, others, row_bytes=ROW_BYTES):
+            old = stored.of(new.select(key)[: 0 if net.empties else None])
+            old = without(old, matches(key, old, gone)["stored"])
+            pairs = matches(key, old, new)
+            versions = new[version].take(pairs["new"]), old[version].take(pairs["stored"])
+            kept = without(new, pairs["new"].filter(compute.less(*versions)))
+            yield pyarrow.concat_tables([without(gone, matches(key, gone, kept)["stored"]), kept])
 
 
 class _History(Derived):

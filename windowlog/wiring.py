@@ -27,13 +27,33 @@ class InputIdentity:
 
 
 @known_arguments
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class SinkIdentity:
     """Where a sink writes (`target`, without secrets) and how (`mode`, with its key and
     columns)."""
 
     target: str
     mode: str
+
+    @property
+    def spellings(self) -> tuple[str, str]:
+        """The texts that count as this mode.
+
+        `upsert` and `apply_changes` keep the same table for the same key. A copy of a topic may
+        have begun with the first, and goes on with the second.
+        """
+        name, by, rest = self.mode.partition(" by ")
+        if by and name in ("upsert", "apply_changes"):
+            return f"upsert by {rest}", f"apply_changes by {rest}"
+        return self.mode, self.mode
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, SinkIdentity):
+            return NotImplemented
+        return (self.target, self.spellings) == (other.target, other.spellings)
+
+    def __hash__(self) -> int:
+        return hash((self.target, self.spellings))
 
 
 @known_arguments

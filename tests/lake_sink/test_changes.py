@@ -5,8 +5,9 @@ from decimal import Decimal
 import pyarrow
 import pytest
 
-from lake_sink import overwrite, upsert
+from lake_sink import apply_changes, overwrite, upsert
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
+from tests.jdbc_sink.test_records import records, versioned_windows
 from windowed import write_once
 from windowed.jobs.runs import RedoUnsupported
 from windowlog.errors import RedoOfOlderRun
@@ -146,3 +147,11 @@ def test_compaction_joins_small_files_and_keeps_rows_and_runs(lake):
     assert lake.file_count() == 2
     assert write_once(days(), "job", run=3, sinks={"out": lake.sink()}).skipped == ("out",)
     assert lake.rows() == [("mon", 1, n) for n in range(7)]
+
+
+def test_of_a_topics_records_the_greatest_version_since_the_last_delete_wins(lake):
+    with pytest.raises(TableUnsuitable, match="lacks the column 'versoin'"):
+        lake.write(records((1,)), mode=apply_changes(order_by="versoin"))
+    for frame, expected in versioned_windows(4):
+        lake.write(frame, mode=apply_changes(order_by="VERSION"))
+        assert sorted(lake.rows()) == expected

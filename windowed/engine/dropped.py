@@ -19,7 +19,7 @@ from windowlog.spark.batches import collected
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
 
-_OF_STORED_ROWS = ("update", "delete", "truncate")
+_OF_STORED_ROWS = ("update", "upsert", "delete", "truncate")
 # What a position takes in one of Arrow's hash tables.
 _HASHED_BYTES = 32
 

@@ -10,6 +10,7 @@ import pyarrow.compute as compute
 
 from windowlog.caller import words
 from windowlog.errors import KeyInDoubt, warn
+from windowlog.rows.declared import Declared, declared_type, with_declared
 from windowlog.rows.pieces import by_key, slices
 from windowlog.rows.row_numbers import filtered, integers, numbered, taken, zeros
 from windowlog.rows.spill import Spill
@@ -19,14 +20,16 @@ UNCHANGED, KEY = "_unchanged", "_key"
 # The column by which the net rows delete their keys.
 DELETED = "_deleted"
 RESERVED = (OPERATION, POSITION, COMMITTED_AT, UNCHANGED, KEY, DELETED)
-OPERATIONS = ("copy", "insert", "update", "delete", "truncate")
+# A record of a keyed topic does not say whether its key is new, so it is an "upsert".
+OPERATIONS = ("copy", "insert", "update", "upsert", "delete", "truncate")
+_RECORDS = Declared("kafka", "record")
 _TYPES = {
     OPERATION: pyarrow.string(),
     POSITION: pyarrow.int64(),
     COMMITTED_AT: pyarrow.timestamp("us", "UTC"),
     UNCHANGED: pyarrow.list_(pyarrow.string()),
 }
-_AT, _MARK = "_windowed_at", "_windowed_mark"
+_AT, _MARK, _VERSION = "_windowed_at", "_windowed_mark", "_windowed_version"
 # What a key costs as Python objects.
 KEY_BYTES = 200
 KEEP_COLUMNS = "Pass on the frames of a ChangeInput with their columns that begin with _."
@@ -51,7 +54,7 @@ class BadChanges(ValueError):
 
 
 class Net(NamedTuple):
-    """The last state of each key, and whether the table is emptied before they are applied."""
+    """The rows of an upsert with deletes, and whether the table is emptied before it."""
 
     rows: pyarrow.Table
     empties: bool
@@ -64,6 +67,20 @@ def with_change_columns(rows: pyarrow.Table, key: Sequence[str], *values: Any) -
         rows = rows.append_column(name, column)
     keys = pyarrow.StructArray.from_arrays([rows[name].combine_chunks() for name in key], key)
     return rows.append_column(KEY, keys)
+
+
+def as_records(changes: pyarrow.Table) -> pyarrow.Table:
+    """Mark changes as the records of a keyed topic, as opposed to those of a database's table."""
+    at = changes.column_names.index(OPERATION)
+    return changes.set_column(at, with_declared(changes.field(at), _RECORDS), changes[at])
+
+
+def are_records(changes: pyarrow.Table) -> bool:
+    """Tell whether these are of a keyed topic. A transform loses the mark, but not the values."""
+    if OPERATION not in changes.column_names:
+        return False
+    is_marked = declared_type(changes.field(OPERATION)) == _RECORDS
+    return is_marked or "upsert" in compute.unique(changes[OPERATION]).to_pylist()
 
 
 def key_of(schema: pyarrow.Schema) -> tuple[str, ...]:
@@ -109,20 +126,28 @@ def net_schema(schema: pyarrow.Schema) -> pyarrow.Schema:
     return pyarrow.schema([*own, pyarrow.field(DELETED, pyarrow.bool_())])
 
 
-def net_effect(changes: pyarrow.Table, key: Sequence[str], stored: Stored) -> Net:
+def net_effect(
+    changes: pyarrow.Table, key: Sequence[str], stored: Stored, order_by: str | None = None
+) -> Net:
     """Reduce changes in any order to an upsert with deletes. Raises BadChanges.
 
     The rows keep their order. Those that tie for the last of a key, or have NULL in it, are kept
-    for the sink to refuse.
+    for the sink to refuse. With `order_by`, a key keeps its last delete and the last row of each
+    version after it. The sink deletes first, and compares the versions in the table's type.
     """
     order = _order(changes, key)
+    if order_by is not None:
+        order = order.append_column(_VERSION, changes[order_by])
     truncations = filtered(order, lambda some: compute.equal(some[OPERATION], "truncate"))
     is_last, marks = zeros(len(changes))
     rows = changes.append_column(_AT, order[_AT])
     if empties := len(truncations) > 0:
         last = compute.max(truncations[POSITION])
         order = filtered(order, lambda some: compute.greater(some[POSITION], last))
-    kept = Spill(_last_of_each_key(order.select([*key, POSITION, _AT]), key))
+    if order_by is None:
+        kept = Spill(_last_of_each_key(order.select([*key, POSITION, _AT]), key))
+    else:
+        kept = Spill(_last_of_each_version(order.drop_columns(UNCHANGED), key))
     if kept.row_count < len(rows):
         for some in kept:
             for at in integers(some[_AT]):
@@ -177,6 +202,24 @@ def _last_of_each_key(order: pyarrow.Table, key: Sequence[str]) -> Iterator[pyar
             joined = some.join(newest, list(key), join_type="left outer")
             is_last = compute.equal(joined[POSITION], joined[f"{POSITION}_max"]).fill_null(True)
             yield joined.select([_AT]).filter(is_last)
+
+
+def _last_of_each_version(order: pyarrow.Table, key: Sequence[str]) -> Iterator[pyarrow.Table]:
+    """Yield the numbers of each key's last delete, and of the last row of each version after it."""
+    is_delete = compute.field(OPERATION) == "delete"
+    is_later = ~is_delete & ~compute.coalesce(
+        compute.field(POSITION) < compute.field(_MARK), compute.scalar(False)
+    )
+    for (piece,) in by_key(key, order, row_bytes=KEY_BYTES // 4):
+        deletes = piece.filter(is_delete).select([*key, POSITION, _AT])
+        yield from _last_of_each_key(deletes, key)
+        last = deletes.group_by(list(key), use_threads=False).aggregate([(POSITION, "max")])
+        last = last.select([*key, f"{POSITION}_max"]).rename_columns([*key, _MARK])
+        later = Spill(
+            some.join(last, list(key), join_type="left outer").filter(is_later)
+            for some in slices(piece)
+        )
+        yield from _last_of_each_key(later.table(), [*key, _VERSION])
 
 
 def _rises(values: pyarrow.ChunkedArray) -> bool:

@@ -118,11 +118,13 @@ class Events(NamedTuple):
         mode: The result of `checked`.
         rows: They have the columns of `versions_schema`. Changes also have their position.
         truncations: Those of the changes, with the same columns.
+        has_transactions: Changes with the same commit time took effect together.
     """
 
     mode: WriteMode
     rows: pyarrow.Table
     truncations: pyarrow.Table
+    has_transactions: bool = True
 
     @property
     def since(self) -> pyarrow.Scalar:
@@ -174,7 +176,7 @@ def events(rows: pyarrow.Table, mode: WriteMode, current: changes.Stored) -> Eve
         timed, empties = _timed(some, mode, schema)
         others.add(timed.filter(compute.invert(empties)))
         truncations.add(timed.filter(empties))
-    return Events(mode, others.table(), truncations.table())
+    return Events(mode, others.table(), truncations.table(), not changes.are_records(rows))
 
 
 def _timed(
@@ -243,12 +245,13 @@ def _edits(
     result: list[tuple[_Version, bool]] = []
     has_changes = POSITION in rows.column_names
     by_commit = has_changes and found.mode.order_by == COMMITTED_AT
+    together = by_commit and found.has_transactions
     for each in new | old if truncations else new:
         before = sorted(old.get(each, ()), key=attrgetter("start"))
         points = sorted(truncations + new.get(each, []), key=attrgetter("order"))
         _refuse_ties(points, found)
         if has_changes:
-            after = _continued(before, points, tick, doubts, by_commit=by_commit)
+            after = _continued(before, points, tick, doubts, by_commit=together)
         else:
             after = _rearranged(before, points, doubts)
         known = {version.start: version for version in before}

@@ -188,7 +188,7 @@ def accumulate(
 
 
 @known_arguments
-def apply_changes(key: Columns = ()) -> WriteMode:
+def apply_changes(key: Columns = (), *, order_by: str | None = None) -> WriteMode:
     """Keep the table equal to the source of a frame of changes, such as one of `ChangeInput`.
 
     It applies inserts, updates, deletes and truncations in the source's order. A large value that
@@ -197,15 +197,18 @@ def apply_changes(key: Columns = ()) -> WriteMode:
     Args:
         key: The key column, or a list of them, if the transform has renamed or extended the
             source's key. Default: that key.
+        order_by: A column with the row's version. A row never replaces one with a greater version,
+            but a delete removes any. Default: only the source's order counts.
 
     Raises:
-        BadArgument: `key` names a column twice.
+        BadArgument: The arguments name a column twice.
 
     Example:
         >>> apply_changes().describe()
         'apply_changes'
     """
-    return WriteMode("apply_changes", column_names("key", key))
+    keys = column_names("key", key)
+    return WriteMode("apply_changes", keys, _order(order_by, keys))
 
 
 @known_arguments
@@ -237,7 +240,7 @@ _MODES: dict[str, tuple[Callable[..., WriteMode], tuple[str, ...]]] = {
     "upsert": (upsert, ("key", "order_by", "delete", "insert_only")),
     "accumulate": (accumulate, ("key", "order_by", *_AGGREGATES)),
     "overwrite": (overwrite, ("by", "allow_empty")),
-    "apply_changes": (apply_changes, ("key",)),
+    "apply_changes": (apply_changes, ("key", "order_by")),
     "history": (history, ("key", "order_by")),
 }
 MODE_NAMES = tuple(_MODES)
