@@ -1,4 +1,4 @@
-"""What Kafka Connect and Debezium mean by the values that they send, in JSON and in Avro.
+"""Decodes the JSON of messages, with what Kafka Connect and Debezium put into it.
 
 This also runs in Spark's tasks.
 """
@@ -6,7 +6,9 @@ This also runs in Spark's tasks.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from functools import reduce
 from hashlib import md5
 from typing import Any
@@ -15,48 +17,20 @@ from uuid import UUID
 import pyarrow
 import pyarrow.compute as arrow
 
+from connectors.decoding.connect_types import is_envelope, resolver, struct_of
+from connectors.decoding.envelopes import Envelopes
 from connectors.decoding.json_batches import BatchDecoder, without
 from connectors.decoding.json_values import (
-    INTEGER_LENGTH_MAX,
     PLACEHOLDER,
+    REGISTRY_HEADER_BYTES,
     JsonDecoder,
     JsonOptions,
     Note,
-    OtherNumber,
-    Since1970,
     Unfit,
-    Unreadable,
-    WholeNumber,
     parts_of,
     path_of,
 )
-
-DECIMAL = "org.apache.kafka.connect.data.Decimal"
-VARIABLE_SCALE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
-# The unit of each type that counts from 1970, and whether it is a time without a zone.
-TIMES = {
-    "org.apache.kafka.connect.data.Date": ("days", True),
-    "org.apache.kafka.connect.data.Timestamp": ("ms", False),
-    "io.debezium.time.Date": ("days", True),
-    "io.debezium.time.Timestamp": ("ms", True),
-    "io.debezium.time.MicroTimestamp": ("us", True),
-    "io.debezium.time.NanoTimestamp": ("ns", True),
-}
-TIME_KINDS = ("date", "timestamp", "timestamp_ntz")
-_NUMBER_KINDS = ("byte", "short", "integer", "long", "float", "double")
-# Far more than a column's 38 digits, and far less than Python's limit for the text of an integer.
-_DECIMAL_BYTES_MAX = 1000
-
-
-def scaled(data: bytes, scale: object) -> OtherNumber:
-    """Return the number that a decimal's bytes stand for."""
-    if len(data) > _DECIMAL_BYTES_MAX:
-        raise Unfit("has more digits than a decimal")
-    try:
-        return OtherNumber(f"{int.from_bytes(data, signed=True)}e{-int(str(scale))}")
-    except ValueError:
-        raise Unfit("is a decimal without a scale") from None
-
+from connectors.decoding.survey import Survey
 
 # ----------------------------------------------------------------------------
 # The placeholder for a large value that an update has left unchanged
@@ -144,37 +118,113 @@ def _is_placeholder(value: Any) -> bool:
 # ----------------------------------------------------------------------------
 # JSON that carries its schema
 
-# Takes a value other than null and its schema. Returns what the converters for JSON should get.
-_Resolve = Callable[[Any, dict[str, Any]], Any]
+_ENVELOPE_KEYS = {"schema", "payload"}
+# So many records of a batch show whether it has a registry's header, and its usual other keys.
+_SAMPLE_RECORDS = 16
+_SCHEMAS_KEPT = 64
+NO_MATCH = "has none of the expected fields"
+
+
+@dataclass(frozen=True, slots=True)
+class Watch:
+    """Has a decoder add the notes of `Survey`.
+
+    Attributes:
+        only: As in `Survey`.
+        refuses_unmatched: Whether an object that has only other keys is bad.
+    """
+
+    only: frozenset[str] | None = None
+    refuses_unmatched: bool = False
 
 
 class MessageDecoder(JsonDecoder):
     """Decodes any JSON, and heeds the schema in a record like {"schema": …, "payload": …}.
 
-    With `is_key`, that envelope is removed unless `schema` has a field `payload`, and an object
-    without any of the fields is bad.
+    That envelope is removed, unless `schema` or `unwrap` asks only for its own two keys.
+
+    Args:
+        is_key: An object without any of the fields is then bad.
+        is_inferred: Whether `schema` comes from the records, so that it describes their payloads.
+
+    Attributes:
+        schemas: If `is_inferred`, the latest distinct schemas that the records have carried.
     """
 
     def __init__(
-        self, schema: Any, *, pairs: bool, options: JsonOptions, is_key: bool = False
+        self,
+        schema: Any,
+        *,
+        pairs: bool,
+        options: JsonOptions,
+        is_key: bool = False,
+        is_inferred: bool = False,
+        watch: Watch | None = None,
     ) -> None:
         super().__init__(schema, pairs=pairs, options=options)
-        self._is_key, self._placeholders = is_key, Placeholders(schema, self.notes)
-        self._drops_envelope = is_key and "payload" not in self._names
-        self._batches = BatchDecoder(schema, options, drops_envelope=self._drops_envelope)
-        for key in reversed(("payload",) if self._drops_envelope else options.unwrap):
-            schema = {"type": "struct", "fields": [{"name": key, "type": schema}]}
-        self._resolve = _resolver(schema)
+        self.schemas: deque[Any] = deque(maxlen=_SCHEMAS_KEPT)
+        self._is_key, self._is_inferred, self._watch = is_key, is_inferred, watch
+        self._placeholders = Placeholders(schema, self.notes)
+        self._survey = watch and Survey(schema, self.notes, watch.only)
+        self._is_sampled = False
+        unwrap, asked = options.unwrap, set(options.unwrap[:1]) or self._names
+        self._drops_any = is_key and "payload" not in self._names
+        self._drops = self._drops_any or not asked <= _ENVELOPE_KEYS or (is_inferred and not unwrap)
+        writes_text = is_inferred or (self._drops and not is_key)
+        outer = reduce(lambda kind, key: struct_of({key: kind}), reversed(unwrap), schema)
+        self._resolve = resolver(outer, writes_text=is_inferred)
+        self._resolve_payload = resolver(outer, writes_text=writes_text)
+        self._batches = BatchDecoder(
+            schema,
+            options,
+            drops_envelope=self._drops_any,
+            may_be_envelope=self._drops,
+            survey=self._survey,
+        )
+        self._envelopes = None
+        if self._drops or unwrap[:1] == ("payload",):
+            inner = options if self._drops else replace(options, unwrap=unwrap[1:])
+            self._envelopes = Envelopes(
+                schema, inner, self._survey, self._met, writes_text=writes_text
+            )
 
     def __reduce__(self) -> tuple[object, ...]:
-        return _rebuild, (*self._given, self._is_key)
+        return _rebuild, (*self._given, self._is_key, self._is_inferred, self._watch)
 
     def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
         """Decode a batch, with null for each record that needs `__call__`. See `Parse`."""
-        values = self._batches(column)
+        if self._survey is not None and not self._is_sampled:
+            # Otherwise one other key in all records would leave the whole batch to Python.
+            self._is_sampled = True
+            for at in range(0, len(column), -(-len(column) // _SAMPLE_RECORDS) or 1):
+                self(column[at].as_py())
+        values = self._natively(self._without_headers(column))
         if values is None or values.null_count == len(values):
             return values
+        if self._survey is not None:
+            self._survey.batch(values)
         return without(values, list(self._placeholders.suspects(column, values)))
+
+    def _without_headers(self, column: pyarrow.Array) -> pyarrow.Array:
+        if not (self._names and arrow.starts_with(column[:_SAMPLE_RECORDS], "\0").true_count):
+            return column
+        bare = arrow.binary_replace_slice(column, 0, REGISTRY_HEADER_BYTES, "")
+        return arrow.if_else(arrow.starts_with(column, "\0"), bare, column)
+
+    def _natively(self, column: pyarrow.Array) -> pyarrow.Array | None:
+        plain, found = column.is_valid(), []
+        for own, values in self._envelopes(column) if self._envelopes else ():
+            plain = arrow.and_not(plain, own)
+            found.append(values)
+        if not found or plain.true_count:
+            found.append(self._batches(arrow.if_else(plain, column, None) if found else column))
+        if any(values is None for values in found):
+            return None
+        return found[0] if len(found) == 1 else arrow.coalesce(*found)
+
+    def _met(self, schema: Any) -> None:
+        if self._is_inferred and schema is not None and schema not in self.schemas:
+            self.schemas.append(schema)
 
     def _decode(self, data: bytes) -> Any:
         row = super()._decode(data)
@@ -183,81 +233,31 @@ class MessageDecoder(JsonDecoder):
 
     def _row(self, document: Any) -> Any:
         if type(document) is dict and "payload" in document and "schema" in document:
-            if self._resolve is not None and type(document["schema"]) is dict:
-                self._resolve(document, {"fields": [{**document["schema"], "field": "payload"}]})
-            if self._drops_envelope:
-                document = document["payload"]
+            schema, is_exact = document["schema"], is_envelope(document)
+            self._met(schema if is_exact else None)
+            if self._drops_any or (self._drops and is_exact):
+                if (document := document["payload"]) is None:
+                    return None
+                if self._resolve_payload is not None and type(schema) is dict:
+                    document = self._resolve_payload(document, schema)
+            elif self._resolve is not None and type(schema) is dict:
+                self._resolve(document, {"fields": [{**schema, "field": "payload"}]})
         if self._is_key and self._has_only_other_keys(document):
             raise Unfit("has none of the fields in key_schema=")
         return None if self._is_key and document is None else super()._row(document)
 
-
-def _rebuild(schema: Any, pairs: bool, options: JsonOptions, is_key: bool) -> MessageDecoder:
-    return MessageDecoder(schema, pairs=pairs, options=options, is_key=is_key)
-
-
-def _resolver(kind: Any) -> _Resolve | None:
-    """Return None if the record's schema makes no difference to this type."""
-    if isinstance(kind, str):
-        if kind.startswith("decimal"):
-            return _decimal
-        return _time if kind in TIME_KINDS else _number if kind in _NUMBER_KINDS else None
-    if kind["type"] != "struct":
-        inner = _resolver(kind["elementType" if kind["type"] == "array" else "valueType"])
-        return inner and _elements(inner)
-    found = {one["name"]: _resolver(one["type"]) for one in kind["fields"]}
-    fields = {name: inner for name, inner in found.items() if inner}
-
-    def struct(given: Any, schema: dict[str, Any]) -> Any:
-        described = schema.get("fields")
-        for one in described if type(given) is dict and type(described) is list else ():
-            name = one.get("field") if type(one) is dict else None
-            if type(name) is str and name in fields and given.get(name) is not None:
-                given[name] = fields[name](given[name], one)
-        return given
-
-    return struct if fields else None
+    def _converted(self, document: Any) -> Any:
+        if self._watch and self._watch.refuses_unmatched and self._has_only_other_keys(document):
+            raise Unfit(NO_MATCH)
+        row = super()._converted(document)
+        if self._survey is not None:
+            self._survey.record(document)
+        return row
 
 
-def _elements(inner: _Resolve) -> _Resolve:
-    def resolve(given: Any, schema: dict[str, Any]) -> Any:
-        if type(given) is list and type(items := schema.get("items")) is dict:
-            return [inner(one, items) for one in given]
-        if type(given) is dict and type(values := schema.get("values")) is dict:
-            return {key: inner(one, values) for key, one in given.items()}
-        return given
-
-    return resolve
-
-
-def _time(given: Any, schema: dict[str, Any]) -> Any:
-    meaning = TIMES.get(str(schema.get("name")))
-    if meaning is None or type(given) is not WholeNumber:
-        return given
-    if len(given) > INTEGER_LENGTH_MAX:
-        return Unreadable("is outside of the years 1 to 9999")
-    return Since1970(int(given), *meaning)
-
-
-def _decimal(given: Any, schema: dict[str, Any]) -> Any:
-    """With decimal.format=NUMERIC, the value is a number and stays one."""
-    if schema.get("name") == DECIMAL and type(given) is str:
-        parameters = schema.get("parameters")
-        text, scale = given, parameters.get("scale") if type(parameters) is dict else None
-    elif schema.get("name") == VARIABLE_SCALE_DECIMAL and type(given) is dict:
-        text, scale = str(given.get("value")), given.get("scale")
-    else:
-        return given
-    try:
-        return scaled(base64.b64decode(text, validate=True), scale)
-    except ValueError:
-        return Unreadable("is not base64")
-    except Unfit as why:
-        return Unreadable(why.args[0])
-
-
-def _number(given: Any, schema: dict[str, Any]) -> Any:
-    """Base64 such as "1234" would otherwise pass for that number."""
-    if type(given) is str and schema.get("name") == DECIMAL:
-        return Unreadable("is a decimal in base64")
-    return given
+def _rebuild(
+    schema: Any, pairs: bool, options: JsonOptions, is_key: bool, is_inferred: bool, watch: Any
+) -> MessageDecoder:
+    return MessageDecoder(
+        schema, pairs=pairs, options=options, is_key=is_key, is_inferred=is_inferred, watch=watch
+    )

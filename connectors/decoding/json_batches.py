@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial, reduce
 from typing import Any, NamedTuple
@@ -21,13 +21,14 @@ import pyarrow.json
 from pyarrow import types
 
 from connectors.decoding.json_values import (
+    DELETED,
     EPOCH_UNITS,
-    REGISTRY_HEADER_BYTES,
     JsonOptions,
     Unfit,
     respellings,
     scalar_of,
 )
+from connectors.decoding.survey import Path, Survey
 from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
 
 # ----------------------------------------------------------------------------
@@ -40,18 +41,18 @@ _ESCAPE = (
     rf'\\(?:["\\/bfnrt]|u(?:[0-9a-cefA-CEF]{_HEX}|[dD][0-7]'
     rf"|[dD][89abAB]{_HEX}{{2}}\\u[dD][c-fC-F]){_HEX}{{2}})"
 )
-_STRING = rf'"(?:[^"\\\x00-\x1f]|{_ESCAPE})*"'
+STRING = rf'"(?:[^"\\\x00-\x1f]|{_ESCAPE})*"'
 # These numbers are far from the limits of a double.
 _DOUBLE = r"-?(?:0|[1-9]\d{0,19})(?:\.\d{1,24})?(?:[eE][+-]?\d\d?)?"
 _DATE = r"\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])"
 _ZONE = r"(?:Z|[+-](?:0\d|1[0-8])(?::?[0-5]\d)?)"
 # The first and last microsecond of Python's years 1 to 9999.
-_FIRST, _LAST = -62_135_596_800 * 10**6, 253_402_300_800 * 10**6 - 1
+FIRST_US, LAST_US = -62_135_596_800 * 10**6, 253_402_300_800 * 10**6 - 1
 _TEXT, _LONG = pyarrow.string(), pyarrow.int64()
 _WHOLE = pyarrow.decimal128(DECIMAL_DIGITS_MAX, 0)
 
 
-class _Form(NamedTuple):
+class Form(NamedTuple):
     """One way in which the values of a type are written.
 
     Attributes:
@@ -69,7 +70,7 @@ def _digits(most: int) -> str:
     return rf"(?:0|[1-9]\d{{0,{most - 1}}})" if most else "0"
 
 
-def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[_Form]:
+def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[Form]:
     """Yield the forms of a type, the quickest first.
 
     If the record `is_described` by a schema of its own, that decides what a string in a column of
@@ -77,33 +78,34 @@ def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[_
     """
     wanted = arrow_type(kind)
     if types.is_integer(wanted) or types.is_floating(wanted) or types.is_decimal(wanted):
-        for form in _number_forms(wanted):
+        for form in number_forms(wanted):
             if not (is_described and '"' in form.pattern):
                 yield form
     elif kind == "boolean":
-        yield _Form("true|false", wanted)
+        yield Form("true|false", wanted)
     elif kind == "string":
-        yield _Form(_STRING, wanted)
-        yield _Form(r"0|-?[1-9]\d{0,29}", _WHOLE)
+        yield Form(STRING, wanted)
+        yield Form(r"0|-?[1-9]\d{0,29}", _WHOLE)
     elif kind != "json":
         if kind == "date":
-            yield _Form(f'"{_DATE}"', _TEXT, _dates)
+            yield Form(f'"{_DATE}"', _TEXT, _dates)
         elif kind != "binary":
             yield from _iso_forms(kind, options)
             if options.epoch_unit and not is_described:
                 yield _epoch_form(options.epoch_unit, truncates=options.truncate_nanos)
-        yield _Form(_STRING, _TEXT, partial(_one_by_one, scalar_of(kind, options)))
+        yield Form(STRING, _TEXT, partial(one_by_one, scalar_of(kind, options)))
 
 
-def _number_forms(wanted: pyarrow.DataType) -> Iterator[_Form]:
+def number_forms(wanted: pyarrow.DataType) -> Iterator[Form]:
+    """Yield the forms of a type of numbers, the quickest first."""
     if types.is_integer(wanted):
         whole = "-?" + _digits(len(str(2 ** (wanted.bit_width - 1))))
-        yield _Form(whole, wanted)
-        yield _Form(rf"{whole}|-?{_digits(15)}\.0", _WHOLE)
-        yield _Form(f'{whole}|"{whole}"', _WHOLE)
+        yield Form(whole, wanted)
+        yield Form(rf"{whole}|-?{_digits(15)}\.0", _WHOLE)
+        yield Form(f'{whole}|"{whole}"', _WHOLE)
     elif types.is_floating(wanted):
-        yield _Form(_DOUBLE, pyarrow.float64(), _floats)
-        yield _Form(f'"{_DOUBLE}"', _TEXT, _floats)
+        yield Form(_DOUBLE, pyarrow.float64(), _floats)
+        yield Form(f'"{_DOUBLE}"', _TEXT, _floats)
     else:
         # Arrow wraps a number with more digits than its type has, and counts zeros at the end.
         zeros = min(DECIMAL_DIGITS_MAX - wanted.precision, 8)
@@ -111,27 +113,27 @@ def _number_forms(wanted: pyarrow.DataType) -> Iterator[_Form]:
         fraction = rf"(?:\.{places})?" if wanted.scale or zeros else ""
         number = f"-?{_digits(wanted.precision - wanted.scale)}{fraction}"
         wide = pyarrow.decimal128(DECIMAL_DIGITS_MAX, wanted.scale)
-        yield _Form(number, wide)
-        yield _Form(f'{number}|"{number}"', wide)
+        yield Form(number, wide)
+        yield Form(f'{number}|"{number}"', wide)
 
 
-def _iso_forms(kind: str, options: JsonOptions) -> Iterator[_Form]:
+def _iso_forms(kind: str, options: JsonOptions) -> Iterator[Form]:
     finer = r"\d{0,3}" if options.truncate_nanos else "0{0,3}"
     local = rf"{_DATE}[T ](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{{1,6}}{finer})?"
     if kind == "timestamp":
-        yield _Form(f'"{local}{_ZONE}"', _TEXT, partial(_moments, "UTC"))
+        yield Form(f'"{local}{_ZONE}"', _TEXT, partial(_moments, "UTC"))
     if kind == "timestamp_ntz" or options.time_zone == "UTC":
-        yield _Form(f'"{local}"', _TEXT, partial(_moments, None))
+        yield Form(f'"{local}"', _TEXT, partial(_moments, None))
 
 
-def _epoch_form(unit: str, *, truncates: bool) -> _Form:
+def _epoch_form(unit: str, *, truncates: bool) -> Form:
     """The digits are limited to the years 1653 to 5138."""
     power = EPOCH_UNITS[unit]
     if power < 0:
         pattern = _digits(19) if truncates else r"0|[1-9]\d{0,15}000"
-        return _Form(pattern, _LONG, lambda nanos, wanted: arrow.divide(nanos, 1000).cast(wanted))
+        return Form(pattern, _LONG, lambda nanos, wanted: arrow.divide(nanos, 1000).cast(wanted))
     fraction = rf"(?:\.\d{{1,{power}}})?" if power else ""
-    return _Form(
+    return Form(
         f"(?:{_digits(17 - power)}|-{_digits(16 - power)}){fraction}",
         pyarrow.decimal128(DECIMAL_DIGITS_MAX, power),
         lambda counts, wanted: counts.view(_WHOLE).cast(_LONG).cast(wanted),
@@ -159,13 +161,13 @@ def _moments(zone: str | None, texts: pyarrow.Array, wanted: pyarrow.DataType) -
     except pyarrow.ArrowInvalid:
         micros = arrow.replace_substring_regex(texts, r"(\.\d{6})\d+", r"\1").cast(written)
         micros = micros.view(_LONG)
-    inside = arrow.and_(arrow.greater_equal(micros, _FIRST), arrow.less_equal(micros, _LAST))
+    inside = arrow.and_(arrow.greater_equal(micros, FIRST_US), arrow.less_equal(micros, LAST_US))
     fits = arrow.and_not(inside, arrow.starts_with(texts, "0000"))
     return arrow.if_else(fits, micros, None).view(wanted)
 
 
-def _one_by_one(
-    convert: Callable[[str], Any], texts: pyarrow.Array, wanted: pyarrow.DataType
+def one_by_one(
+    convert: Callable[[Any], Any], texts: pyarrow.Array, wanted: pyarrow.DataType
 ) -> pyarrow.Array:
     """Leave a form that Arrow does not know to Python, which then needs no other field."""
     distinct = texts.dictionary_encode()
@@ -229,21 +231,32 @@ class _Layout(NamedTuple):
     wanted: pyarrow.DataType
     nullable: bool
     parts: tuple[_Layout, ...] = ()
-    form: _Form | None = None
+    form: Form | None = None
 
 
-# Takes a scalar type and the key above it.
-_Choose = Callable[[str, str], _Form]
+class _Choices(NamedTuple):
+    """What a layout depends on besides the schema. A path has the keys that lead to a value.
+
+    Attributes:
+        form: Takes a scalar type and its path.
+        unread: Returns the only other keys that the object at a path may have a value for, or None
+            if it may have any.
+        refused: Returns the keys that the object at a path must not have.
+    """
+
+    form: Callable[[str, Path], Form]
+    unread: Callable[[Path], Collection[str] | None]
+    refused: Callable[[Path], Collection[str]]
 
 
-def _layout(kind: Any, key: str, choose: _Choose, *, nullable: bool) -> _Layout:
+def _layout(kind: Any, path: Path, choose: _Choices, *, nullable: bool) -> _Layout:
     if isinstance(kind, str):
-        form = choose(kind, key)
+        form = choose.form(kind, path)
         found = _Layout(form.pattern, form.read_as, arrow_type(kind), nullable, form=form)
     elif kind["type"] == "struct":
-        found = _object(kind, choose)
+        found = _object(kind, path, choose)
     elif kind["type"] == "array":
-        inner = _layout(kind["elementType"], key, choose, nullable=kind["containsNull"])
+        inner = _layout(kind["elementType"], path, choose, nullable=kind["containsNull"])
         # Without its comma, a long number would pass for two short ones.
         loose = f"{_BLANK}(?:{inner.pattern}{_BLANK}(?:,{_BLANK})?)*"
         elements = loose if inner.parts else _listed(inner.pattern)
@@ -254,15 +267,21 @@ def _layout(kind: Any, key: str, choose: _Choose, *, nullable: bool) -> _Layout:
     return found._replace(pattern=f"(?:{found.pattern}{'|null' * nullable})", nullable=nullable)
 
 
-def _object(kind: Any, choose: _Choose, refused: Collection[str] = ()) -> _Layout:
+def _object(kind: Any, path: Path, choose: _Choices) -> _Layout:
     parts = {
-        one["name"]: _layout(one["type"], one["name"], choose, nullable=one["nullable"])
+        one["name"]: _layout(one["type"], (*path, one["name"]), choose, nullable=one["nullable"])
         for one in kind["fields"]
     }
     keys: dict[str, list[str]] = {}
     for name, part in parts.items():
         keys.setdefault(part.pattern, []).append(_key(name))
-    keys[_UNREAD] = [_other_key({name.lower() for name in (*parts, *refused, *respellings(kind))})]
+    taken = {name.lower() for name in (*parts, *choose.refused(path), *respellings(kind))}
+    unread = choose.unread(path)
+    keys[_UNREAD if unread is None else "null"] = [_other_key(taken)]
+    if known := sorted(
+        key for key in unread or () if key.isprintable() and key.lower() not in taken
+    ):
+        keys[_UNREAD] = list(map(_key, known))
     members = (f"(?:{'|'.join(own)}){_BLANK}:{_BLANK}{value}" for value, own in keys.items())
     return _Layout(
         rf"\{{{_BLANK}(?:(?:{'|'.join(members)}){_BLANK}(?:,{_BLANK})?)*\}}",
@@ -349,23 +368,46 @@ _UTF8 = (
 
 
 class BatchDecoder:
-    """Decodes those records of a batch that Arrow provably reads as `MessageDecoder` does."""
+    """Decodes those records of a batch that Arrow provably reads as `MessageDecoder` does.
 
-    def __init__(self, schema: Any, options: JsonOptions, *, drops_envelope: bool) -> None:
+    Args:
+        drops_envelope: Whether any object with the keys "schema" and "payload" is an envelope.
+        may_be_envelope: Whether one with only those keys may be.
+        survey: A record is left to Python if it has a key that this would note.
+        forms: By its path, the forms of each value that the records' own schema describes.
+    """
+
+    def __init__(
+        self,
+        schema: Any,
+        options: JsonOptions,
+        *,
+        drops_envelope: bool = False,
+        may_be_envelope: bool = False,
+        survey: Survey | None = None,
+        forms: Mapping[Path, Sequence[Form]] | None = None,
+    ) -> None:
         self._options, self._drops_envelope = options, drops_envelope
+        self._survey, self._forms = survey, forms or {}
+        self._ignored = {DELETED, *(("schema", "payload") if may_be_envelope else ())}
         self._wanted = arrow_type(schema)
-        for key in reversed(options.unwrap):
+        # Arrow reads only objects, so a single value is put into one.
+        self._is_single = isinstance(schema, str) and not options.unwrap
+        self._unwrap = ("value",) if self._is_single else options.unwrap
+        for key in reversed(self._unwrap):
             field = {"name": key, "type": schema, "nullable": False}
             schema = {"type": "struct", "fields": [field]}
         self._schema = schema
         self._last: _Layout | None = None
+        self._surveyed = 0
 
     def __call__(self, column: pyarrow.Array) -> pyarrow.Array | None:
         """Return null for each record in doubt, or None if it is unknown which one that is."""
         nothing = partial(pyarrow.nulls, len(column), self._wanted)
-        if arrow.starts_with(column[:_SAMPLE_RECORDS], "\0").true_count:
-            bare = arrow.binary_replace_slice(column, 0, REGISTRY_HEADER_BYTES, "")
-            column = arrow.if_else(arrow.starts_with(column, "\0"), bare, column)
+        if self._survey is not None and self._survey.count != self._surveyed:
+            self._last, self._surveyed = None, self._survey.count
+        if self._is_single:
+            column = _in_objects(column)
         try:
             layout, fits = self._fitting(column)
         except _Unsupported:
@@ -395,8 +437,8 @@ class BatchDecoder:
         return last, fits
 
     def _layout(self, sample: bytes) -> _Layout:
-        unwrap = self._options.unwrap
-        if not types.is_struct(self._wanted) or len(unwrap) > _UNWRAP_KEYS_MAX:
+        depth, survey = len(self._unwrap), self._survey
+        if not (types.is_struct(self._wanted) or self._is_single) or depth > _UNWRAP_KEYS_MAX:
             raise _Unsupported
         if _states(self._schema) > _STATES_MAX:
             raise _Unsupported
@@ -409,13 +451,22 @@ class BatchDecoder:
             is_described = "schema" in names or b'"schema"' in sample
             refused = set() if is_described else {"schema"}
 
-        def choose(kind: str, key: str) -> _Form:
-            forms = list(_forms(kind, self._options, is_described=is_described))
+        def form(kind: str, path: Path) -> Form:
+            forms = self._forms.get(path[depth:])
+            if forms is None:
+                forms = list(_forms(kind, self._options, is_described=is_described))
             if not forms:
                 raise _Unsupported
-            return _most_frequent(forms, key, sample)
+            return _most_frequent(forms, path[-1], sample)
 
-        return _object(self._schema, choose, refused)
+        def unread(path: Path) -> Collection[str] | None:
+            return survey.unread(path[depth:]) if survey and len(path) >= depth else None
+
+        def refused_at(path: Path) -> Collection[str]:
+            awaited = survey.only if survey and len(path) == depth else None
+            return {*(() if path else refused), *(awaited or ())}
+
+        return _object(self._schema, (), _Choices(form, unread, refused_at))
 
     def _decoded(self, records: pyarrow.Array, layout: _Layout) -> pyarrow.Array:
         table = read_objects(
@@ -423,13 +474,24 @@ class BatchDecoder:
         )
         parsed = table.to_struct_array().combine_chunks()
         values, doubts = _converted(parsed, layout)
-        for _ in self._options.unwrap:
+        for _ in self._unwrap:
             values = values.flatten()[0]
-        fields = values.flatten()
+        if self._is_single:
+            return values
+        named = zip(values.type, values.flatten(), strict=True)
+        fields = [column for field, column in named if field.name not in self._ignored]
         # A record without any value may have only other keys, of which the user is warned.
         if all(field.null_count for field in fields):
-            doubts.append(reduce(arrow.and_, map(arrow.is_null, fields)))
+            doubts.append(reduce(arrow.and_, map(arrow.is_null, fields), values.is_valid()))
         return without(values, doubts)
+
+
+def _in_objects(column: pyarrow.Array) -> pyarrow.Array:
+    """Give each record that is one scalar the key "value". The others become null."""
+    is_scalar = arrow.match_substring_regex(column, rf"\A{_BLANK}{_SCALAR}{_BLANK}\z")
+    start, end, between = (pyarrow.scalar(one, column.type) for one in (b'{"value":', b"}", b""))
+    scalars = arrow.if_else(is_scalar, column, None)
+    return arrow.binary_join_element_wise(start, scalars, end, between)
 
 
 def _states(kind: Any) -> int:
@@ -442,7 +504,7 @@ def _states(kind: Any) -> int:
     return _STATES_PER_OBJECT + sum(own)
 
 
-def _most_frequent(forms: list[_Form], key: str, sample: bytes) -> _Form:
+def _most_frequent(forms: Sequence[Form], key: str, sample: bytes) -> Form:
     """Only the speed depends on this choice, as a record in another form is left to Python."""
     found = re.findall(rf'(?:{_key(key)})\s*:[\s\[]*("[^"]*"|[-+.\w]+)'.encode(), sample)
     values = [value for value in found if value != b"null"]
@@ -457,7 +519,7 @@ def _most_frequent(forms: list[_Form], key: str, sample: bytes) -> _Form:
 def _matches(column: pyarrow.Array, layout: _Layout) -> pyarrow.BooleanArray:
     """Tell for each record whether it has the layout. The quickest pattern is tried first."""
     fits = pyarrow.repeat(False, len(column))
-    for unread in _SCALAR, _SHALLOW, _DEEP:
+    for unread in (_SCALAR, _SHALLOW, _DEEP) if _UNREAD in layout.pattern else (_SCALAR,):
         left = arrow.and_not(column.is_valid(), fits)
         if not left.true_count:
             break
@@ -484,11 +546,13 @@ def _is_json(data: bytes) -> bool:
     return True
 
 
-def without(values: pyarrow.StructArray, doubts: list[pyarrow.Array]) -> pyarrow.StructArray:
+def without(values: pyarrow.Array, doubts: list[pyarrow.Array]) -> pyarrow.Array:
     """Return the values with null for each that one of the masks marks."""
     if not doubts:
         return values
     mask = reduce(arrow.or_kleene, doubts, values.is_null()).fill_null(False)
+    if not types.is_struct(values.type):
+        return arrow.if_else(mask, None, values)
     return pyarrow.StructArray.from_arrays(values.flatten(), fields=list(values.type), mask=mask)
 
 

@@ -373,6 +373,8 @@ Decoded: TypeAlias = "tuple[Any, str | None]"
 # What a decoder has seen in a good record, for a warning in the driver: a kind and its details.
 Note: TypeAlias = "tuple[str, ...]"
 PLACEHOLDER, UNMATCHED, RESPELLED = "placeholder", "unmatched", "respelled"
+# Debezium's flattened events have this field. It says nothing about which table's they are.
+DELETED = "__deleted"
 
 
 class JsonParser:
@@ -425,6 +427,7 @@ class JsonDecoder:
         self._given = schema, pairs, options
         self._kind, self._unwrap = schema, options.unwrap
         self._names, self._respellings = lower_names(schema), respellings(schema)
+        self._telling = self._names - {DELETED} or self._names
         self._convert = _converter_of(schema, pairs, options)
         self._document = JsonParser(lenient=True)
 
@@ -436,7 +439,7 @@ class JsonDecoder:
         if data is None:
             return None, None
         try:
-            return self._decode(_as_utf8(bytes(data))), None
+            return self._decode(as_utf8(bytes(data))), None
         except Unfit as why:
             return None, str(why)
 
@@ -447,14 +450,10 @@ class JsonDecoder:
         return row
 
     def _row(self, document: Any) -> Any:
-        for key in self._unwrap:
-            if type(document) is not dict or key not in document:
-                raise Unfit(f"has no {'.'.join(self._unwrap)} to unwrap")
-            document = document[key]
-            if document is None:
-                return None
-            if type(document) is str:  # Many envelopes carry their JSON as text.
-                document = self._document(document.encode(errors="surrogatepass"))
+        document = unwrapped(document, self._unwrap, self._document)
+        return None if document is None and self._unwrap else self._converted(document)
+
+    def _converted(self, document: Any) -> Any:
         if not self._has_unmatched and self._has_only_other_keys(document):
             self._has_unmatched = True
             self.notes.add((UNMATCHED, json.dumps(_keys_of(document))))
@@ -465,8 +464,21 @@ class JsonDecoder:
         return row
 
     def _has_only_other_keys(self, document: Any) -> bool:
-        has_keys = type(document) is dict and bool(document and self._names)
-        return has_keys and self._names.isdisjoint(map(str.lower, document))
+        has_keys = type(document) is dict and bool(document and self._telling)
+        return has_keys and self._telling.isdisjoint(map(str.lower, document))
+
+
+def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:
+    """Return what is below these keys, or None if there is a null on the way. May raise Unfit."""
+    for key in keys:
+        if type(document) is not dict or key not in document:
+            raise Unfit(f"has no {'.'.join(keys)} to unwrap")
+        document = document[key]
+        if document is None:
+            return None
+        if type(document) is str:  # Many envelopes carry their JSON as text.
+            document = parse(document.encode(errors="surrogatepass"))
+    return document
 
 
 def _rebuild(schema: Any, pairs: bool, options: JsonOptions) -> JsonDecoder:
@@ -528,7 +540,7 @@ def _is_utf8(text: str) -> bool:
     return True
 
 
-def _as_utf8(data: bytes) -> bytes:
+def as_utf8(data: bytes) -> bytes:
     """Remove a schema registry's header or a byte order mark. JSON cannot start like either."""
     if data.startswith(b"\0") and len(data) > REGISTRY_HEADER_BYTES:
         data = data[REGISTRY_HEADER_BYTES:]
@@ -580,6 +592,8 @@ def _converter_of(kind: Any, pairs: bool, options: JsonOptions) -> Convert:
 
 
 def _struct(fields: list[tuple[str, Convert, bool]]) -> Convert:
+    names = {name for name, _, _ in fields}
+
     def convert(given: Any) -> dict[str, Any]:
         if type(given) is not dict:
             raise other_type(given, "an object")
@@ -587,7 +601,7 @@ def _struct(fields: list[tuple[str, Convert, bool]]) -> Convert:
         for name, inner, nullable in fields:
             one = given.get(name)
             if one is None:
-                _check_absent(name, given, nullable)
+                _check_absent(name, given, nullable, names)
                 found[name] = None
                 continue
             try:
@@ -600,13 +614,13 @@ def _struct(fields: list[tuple[str, Convert, bool]]) -> Convert:
     return convert
 
 
-def _check_absent(name: str, given: dict[str, Any], nullable: bool) -> None:
+def _check_absent(name: str, given: dict[str, Any], nullable: bool, names: set[str]) -> None:
     if name in given:
         if not nullable:
             raise Unfit("is null, which it may not be", f".{name}")
         return
     # Returning null would silently lose a value whose key differs only in case.
-    if any(key.lower() == name.lower() for key in given):
+    if any(key.lower() == name.lower() and key not in names for key in given):
         raise Unfit("is there in other upper and lower case", f".{name}")
     if not nullable:
         raise Unfit("is missing", f".{name}")

@@ -14,11 +14,13 @@ from connectors.decoding.connect import PLACEHOLDER_TEXT
 from connectors.decoding.flattening import NO_FIELDS
 from connectors.decoding.json_values import PLACEHOLDER, RESPELLED, UNMATCHED, JsonOptions, Note
 from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
+from connectors.decoding.survey import fields_in
 from connectors.decoding.text.notation import OPTION_PARSERS
 from windowlog.arguments import check_choice, check_count
 from windowlog.caller import words
 from windowlog.errors import BadArgument, KitWarning, warn
 from windowlog.rows.schema import schema_of
+from windowlog.words import Fix
 
 BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
 # The same reason that `json_values` gives.
@@ -56,15 +58,25 @@ def kind_of(how: str, schema: Any) -> Any:
 
 
 def checked_value_decoding(
-    value: str, schema: Any, on_bad_record: Any, max_rejects: Any, json: JsonOptions
+    value: str,
+    schema: Any,
+    on_bad_record: Any,
+    max_rejects: Any,
+    json: JsonOptions,
+    *,
+    infers: bool = False,
 ) -> ValueDecoding:
-    """Validate the arguments that go with the format `value`. An Avro schema is left out."""
+    """Validate the arguments that go with the format `value`. An Avro schema is left out.
+
+    If the input `infers`, JSON needs no schema.
+    """
     what = check_choice("on_bad_record", on_bad_record, (_FAIL, _SET_ASIDE))
     most = check_count("max_rejects", max_rejects, _MAX_REJECTS_MAX)
-    if value != AVRO and (schema is not None) != (value == JSON):
+    is_optional = value == AVRO or (infers and value == JSON)
+    if not is_optional and (schema is not None) != (value == JSON):
         allowed = "Pass schema= and value='json' together, or neither of them"
         raise BadArgument(argument="schema", value=schema, allowed=allowed)
-    kind = schema_of(schema) if value == JSON else None
+    kind = schema_of(schema) if value == JSON and schema is not None else None
     return ValueDecoding(value, kind, what == _SET_ASIDE, most, json)
 
 
@@ -168,11 +180,14 @@ class ValueWarnings:
         self._decoding = decoding
         self._told: set[Note] = set()
 
-    def issue(self, name: str, notes: Iterable[Note]) -> None:
-        """Warn of records whose keys miss the schema, and of Debezium's placeholder."""
+    def issue(self, name: str, notes: Iterable[Note], read: ValueDecoding | None = None) -> None:
+        """Warn of records whose keys miss the schema, and of Debezium's placeholder.
+
+        `read` has the schema that was read with, if it is not the declared one.
+        """
         for note in sorted(notes):
             if note[0] == UNMATCHED and note[:1] not in self._told:
-                text = _unmatched_text(json.loads(note[1]), self._decoding, name)
+                text = _unmatched_text(json.loads(note[1]), read or self._decoding, name)
                 logged = f"Input {name}: a record has none of the keys in {words().schema}."
                 warn(NoKeyMatches(text), logged=logged)
             elif note[0] == RESPELLED and note not in self._told:
@@ -197,19 +212,27 @@ class ValueWarnings:
 
 
 def _unmatched_text(document: Mapping[str, Any], decoding: ValueDecoding, name: str) -> str:
-    assert decoding.schema is not None, "only JSON has keys"
-    wanted = [field["name"] for field in decoding.schema["fields"]]
-    # A change event has the same keys in "before" and "after". The later one is usually meant.
-    paths = list(_paths(document, set(wanted), decoding.json.unwrap))
-    shared, path = max(reversed(paths), key=lambda one: one[0])
     remedy = f"Correct {words().schema}, or set unwrap= to the key that holds the fields"
-    if shared:
-        remedy = f"Pass unwrap={'.'.join(path)!r} to read the object inside"
+    if (path := inner_path(document, decoding)) is not None:
+        remedy = f"Pass {words().passing(Fix('', {'unwrap': path}))} to read the object inside"
     return (
-        f"Input {name}: a record has the keys {_keys_text(list(document))}, but none of those in"
-        f" {words().schema} ({_keys_text(wanted)}), so all its fields are null. {remedy}."
-        " A field that is declared NOT NULL makes such records bad records."
+        f"Input {name}: a record has {unmatched_keys(document, decoding)}, so all its fields are"
+        f" null. {remedy}. A field that is declared NOT NULL makes such records bad records."
     )
+
+
+def unmatched_keys(document: Mapping[str, Any], decoding: ValueDecoding) -> str:
+    """Set the keys of a record beside the fields of the schema."""
+    found, wanted = _keys_text(list(document)), _keys_text(list(fields_in(decoding.schema)))
+    return f"the keys {found}, but none of those in {words().schema} ({wanted})"
+
+
+def inner_path(document: Mapping[str, Any], decoding: ValueDecoding) -> str | None:
+    """Return the `unwrap` that leads to the most fields of the schema, if one leads to any."""
+    # A change event has the same keys in "before" and "after". The later one is usually meant.
+    paths = list(_paths(document, set(fields_in(decoding.schema)), decoding.json.unwrap))
+    shared, path = max(reversed(paths), key=lambda one: one[0])
+    return ".".join(path) if shared else None
 
 
 def _paths(

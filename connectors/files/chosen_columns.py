@@ -7,7 +7,9 @@ from typing import Any
 
 import pyarrow
 
-from connectors.files.formats._columns import ALLOWS_MISSING, name_key, nearest_name
+from connectors.decoding.inference import name_key
+from connectors.decoding.shaping import checked_columns
+from connectors.files.formats._columns import ALLOWS_MISSING, nearest_name
 from connectors.files.formats._flat import FlatNames, whole_columns
 from connectors.files.formats._typed import TypedFormat, WrongColumns
 from connectors.files.read_errors import ColumnsMismatch
@@ -24,7 +26,7 @@ def shaped(
     """Return the format and the declared schema with these arguments, or raise BadArgument."""
     if not isinstance(flatten, bool):
         raise BadArgument(argument="flatten", value=flatten, allowed="Pass True or False")
-    file_format = file_format.replace(columns=_checked_names(columns), flatten=flatten)
+    file_format = file_format.replace(columns=checked_columns(columns), flatten=flatten)
     if flatten:
         declared = schema or (types if isinstance(types, pyarrow.Schema) else ())
         fields = _flat(declared)
@@ -39,20 +41,6 @@ def shaped(
             raise BadArgument(argument="columns", value=columns, allowed=allowed)
     fields = [by_key[name_key(name)] for name in file_format.columns]
     return file_format.replace(all_names=tuple(schema.names)), pyarrow.schema(fields)
-
-
-def _checked_names(columns: Any) -> tuple[str, ...]:
-    if columns is None:
-        return ()
-    names = [columns] if isinstance(columns, str) else columns
-    is_list = isinstance(names, list | tuple) and len(names) > 0
-    if not (is_list and all(isinstance(name, str) and name.strip() for name in names)):
-        allowed = "Pass a list of names, such as ['id', 'amount']"
-    elif len(set(map(name_key, names))) < len(names):
-        allowed = "Name each column once"
-    else:
-        return tuple(names)
-    raise BadArgument(argument="columns", value=columns, allowed=allowed)
 
 
 def _flat(fields: Iterable[pyarrow.Field]) -> list[pyarrow.Field]:

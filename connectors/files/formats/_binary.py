@@ -11,11 +11,12 @@ from typing import ClassVar
 import pyarrow.compute
 
 from connectors.decoding.arrow_types import map_leaves, spark_type
+from connectors.decoding.inference import name_key
 from connectors.decoding.text.converter import OPTION_PARSERS, Converter, Notation
 from connectors.decoding.text.notation import OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._casts import Caster, as_json, plain
-from connectors.files.formats._columns import match_columns, name_key
+from connectors.files.formats._columns import match_columns
 from connectors.files.formats._flat import FlatNames, leaf
 from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import (

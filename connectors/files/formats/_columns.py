@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import unicodedata
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from difflib import get_close_matches
 
 import pyarrow
-from pyarrow import types
 
+from connectors.decoding.inference import name_key
 from connectors.files.formats._typed import WrongColumns
 from windowlog.words import Fix
 
@@ -27,18 +26,6 @@ JSON = {b"type": b"json"}
 # A file in another format can seem to have thousands of long names.
 _NAMES_SHOWN = 12
 _NAME_CHARACTERS_SHOWN = 60
-
-_Merge = Callable[[pyarrow.DataType, pyarrow.DataType], pyarrow.DataType]
-
-
-def clean_name(name: str) -> str:
-    """Remove the blanks around a name, and turn each run of them inside it into one space."""
-    return " ".join(unicodedata.normalize("NFC", name).replace("\ufeff", "").split())
-
-
-def name_key(name: str) -> str:
-    """Return the form in which names are compared."""
-    return clean_name(name).lower().replace(" ", "_")
 
 
 def nearest_name(name: str, names: Iterable[str]) -> str | None:
@@ -140,34 +127,6 @@ def check_difference(
             both = {"evolve": "widen"}
             fixes.insert(0, Fix("add new columns, and read missing ones as NULL", both, both))
         raise WrongColumns(", and ".join(reasons), remedy, fixes=fixes)
-
-
-def merged_fields(fields: Iterable[pyarrow.Field], merge: _Merge) -> list[pyarrow.Field]:
-    """Merge the fields that have the same name. The first gives the spelling and the place."""
-    merged: dict[str, pyarrow.Field] = {}
-    for field in fields:
-        key = name_key(field.name)
-        known = merged.get(key)
-        if known is None or types.is_null(known.type):
-            merged[key] = field if known is None else field.with_name(known.name)
-        else:
-            merged[key] = known.with_type(merged_type(known.type, field.type, merge))
-    return list(merged.values())
-
-
-def merged_type(one: pyarrow.DataType, other: pyarrow.DataType, merge: _Merge) -> pyarrow.DataType:
-    """Merge two types at every level. `merge` decides where they conflict."""
-    if one == other or types.is_null(other):
-        return one
-    if types.is_null(one):
-        return other
-    if types.is_struct(one) and types.is_struct(other):
-        return pyarrow.struct(merged_fields([*one, *other], merge))
-    if types.is_list(one) and types.is_list(other):
-        return pyarrow.list_(merged_type(one.value_type, other.value_type, merge))
-    if types.is_map(one) and types.is_map(other):
-        return pyarrow.map_(one.key_type, merged_type(one.item_type, other.item_type, merge))
-    return merge(one, other)
 
 
 def _listed(names: Sequence[str], within: str = "") -> str:

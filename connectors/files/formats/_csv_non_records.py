@@ -9,9 +9,9 @@ from decimal import Decimal
 
 import pyarrow.compute
 
+from connectors.decoding.inference import name_key
 from connectors.decoding.text.numbers import without_currency
 from connectors.decoding.text.parser import rows_of
-from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_cells import Cells
 from connectors.files.formats._csv_layout import Layout, is_empty
 from connectors.files.formats._typed import Ambiguous, WrongColumns

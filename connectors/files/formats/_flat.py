@@ -11,7 +11,8 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from connectors.files.formats._columns import is_json, name_key
+from connectors.decoding.inference import name_key
+from connectors.files.formats._columns import is_json
 from connectors.files.formats._typed import WrongColumns
 from windowlog.words import Fix
 

@@ -7,19 +7,24 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from functools import partial, reduce
 from itertools import accumulate, chain
 from typing import Any, NamedTuple
 
 import pyarrow.compute
 from pyarrow import types
 
+from connectors.decoding.inference import (
+    FIELDS_MAX,
+    NUMBERS,
+    Inference,
+    keys_in,
+    members,
+    name_key,
+    spellings,
+)
 from connectors.decoding.json_values import (
     JsonOptions,
-    NotFinite,
-    OtherNumber,
     Unfit,
-    WholeNumber,
     json_text,
     other_type,
     scalar_of,
@@ -29,7 +34,6 @@ from connectors.decoding.text.converter import (
     AmbiguousValue,
     Converter,
     Notation,
-    merge_types,
 )
 from connectors.decoding.text.numbers import rounded_rows
 from connectors.decoding.text.parser import rows_of
@@ -37,21 +41,14 @@ from connectors.files.formats._columns import (
     IGNORES_EXTRA,
     check_difference,
     is_json,
-    merged_type,
-    name_key,
 )
 from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
 
-# An object with more keys has data as its keys, and is inferred as JSON text.
-_FIELDS_MAX = 1000
-# Deeper values are inferred as JSON text, because Arrow cannot exchange more than 64 levels.
-_LEVELS_MAX = 32
 # A block with more cells is almost all NULL, and would fill the memory.
 _CELLS_MAX = 5 * 10**7
 # Column names ignore case, so the key E beside e has the column E__2.
 _NUMBERED = re.compile(r"__\d+\Z")
 _CHARACTERS_SHOWN = 60
-_NUMBERS = (WholeNumber, OtherNumber, NotFinite)
 _NULL = type(None)
 _TEXT = pyarrow.string()
 
@@ -92,7 +89,7 @@ class Columns:
         schema = self._format.schema
         arrays = self._fields(records, schema)
         wanted = set(map(name_key, schema.names))
-        known = {key for key in _keys(records.values) if name_key(key) in wanted}
+        known = {key for key in keys_in(records.values) if name_key(key) in wanted}
         for record, offset in zip(records.values, records.offsets, strict=True):
             if record and known.isdisjoint(record) and not self._format.columns:
                 self._bad[offset] = "The record has none of the schema's columns"
@@ -145,7 +142,7 @@ class Columns:
         self._check_extra(objects, extra, within, evolve)
         arrays, ignores = [], evolve in IGNORES_EXTRA
         for field, keys in wanted:
-            values = _members(objects.values, keys)
+            values = members(objects.values, keys)
             inferred = objects.inferred if within else field.name in self._format.guesses
             column = Column(within + field.name, values, objects.offsets, inferred)
             for row, one in enumerate(objects.values if len(keys) > 1 else ()):
@@ -191,7 +188,7 @@ class Columns:
     def _uniform(self, column: Column, shape: type, kind: pyarrow.DataType) -> pyarrow.Array:
         if types.is_binary(kind) or (types.is_string(kind) and shape is not str):
             return self._one_by_one(column, scalar_of(str(kind), JsonOptions()), kind)
-        if shape in _NUMBERS and types.is_temporal(kind):
+        if shape in NUMBERS and types.is_temporal(kind):
             return self._times(column, kind)
         if shape is bool and types.is_boolean(kind):
             return pyarrow.array(column.values, kind)
@@ -245,47 +242,14 @@ class Columns:
         return pyarrow.array(found, kind)
 
     def infer_fields(
-        self, objects: Sequence[dict[str, Any]], known: Collection[str] = (), level: int = 0
+        self, objects: Sequence[dict[str, Any]], known: Collection[str] = ()
     ) -> pyarrow.StructType:
         """Return a field for each key, in the order of their first appearance."""
-        spellings, found = _spellings(objects), {}
-        if len(spellings) > _FIELDS_MAX and len(spellings) * len(objects) > _CELLS_MAX:
-            reason = f"its records have {len(spellings):,} different keys, which seem to be data"
+        count = len(spellings(objects))
+        if count > FIELDS_MAX and count * len(objects) > _CELLS_MAX:
+            reason = f"its records have {count:,} different keys, which seem to be data"
             raise WrongColumns(reason, "read it with format='lines', and parse it in the transform")
-        for keys in spellings.values():
-            columns = {keys[0]: keys}
-            if len(keys) > 1 and any(len(one.keys() & keys) > 1 for one in objects):
-                first, *others = sorted(keys, key=lambda key: (key in known, key), reverse=True)
-                columns = {first: [first]} | {f"{k}__{n}": [k] for n, k in enumerate(others, 2)}
-            for name, own in columns.items():
-                found[name] = self._infer(_members(objects, own), level + 1, name)
-        return pyarrow.struct(found)
-
-    def _infer(self, values: Sequence[Any], level: int, name: str = "") -> pyarrow.DataType:
-        shapes: dict[type, list[Any]] = {}
-        for value in values:
-            if value is not None:
-                shape = type(value)
-                shapes.setdefault(OtherNumber if shape in _NUMBERS else shape, []).append(value)
-        found = (self._infer_uniform(own, shape, level, name) for shape, own in shapes.items())
-        return reduce(partial(merged_type, merge=merge_types), found, pyarrow.null())
-
-    def _infer_uniform(
-        self, values: Sequence[Any], shape: type, level: int, name: str
-    ) -> pyarrow.DataType:
-        if shape is bool:
-            return pyarrow.bool_()
-        if shape is str:
-            return self.strings.infer_quoted(_texts(values), name if level == 1 else None)
-        if shape in _NUMBERS:
-            # Few targets can widen a type inside another.
-            keeps_scale = self._format.keeps_scale and level == 1
-            return self.numbers.infer_number(_texts(values), keeps_scale=keeps_scale)
-        if level > _LEVELS_MAX or (shape is dict and len(_keys(values)) > _FIELDS_MAX):
-            return _TEXT
-        if shape is list:
-            return pyarrow.list_(self._infer(list(chain.from_iterable(values)), level + 1))
-        return self.infer_fields(values, (), level) if any(values) else pyarrow.null()
+        return Inference(self.strings, keeps_scale=self._format.keeps_scale).fields(objects, known)
 
 
 def _strings_in(
@@ -295,25 +259,13 @@ def _strings_in(
     if types.is_struct(kind):
         objects = _all(values, dict)
         for field, keys in _matched(objects, list(kind))[0]:
-            yield from _strings_in(_members(objects, keys), field.type)
+            yield from _strings_in(members(objects, keys), field.type)
     elif types.is_map(kind):
         yield from _strings_in(_items(_all(values, dict)), kind.item_type)
     elif types.is_list(kind):
         yield from _strings_in(list(chain.from_iterable(_all(values, list))), kind.value_type)
     else:
         yield _texts(_all(values, str)), kind
-
-
-def _keys(objects: Iterable[dict[str, Any]]) -> dict[str, None]:
-    return dict.fromkeys(chain.from_iterable(objects))
-
-
-def _spellings(objects: Iterable[dict[str, Any]]) -> dict[str, list[str]]:
-    """Group the keys that name the same column."""
-    found: dict[str, list[str]] = {}
-    for key in _keys(objects):
-        found.setdefault(name_key(key), []).append(key)
-    return found
 
 
 def _matched(
@@ -325,17 +277,9 @@ def _matched(
     exact = {key: name for key, name in exact.items() if name_key(key) in by_key}
     exact |= {field.name: field.name for field in fields}
     keys: dict[str | None, list[str]] = {}
-    for key in sorted(_keys(objects), key=exact.__contains__):
+    for key in sorted(keys_in(objects), key=exact.__contains__):
         keys.setdefault(exact.get(key) or by_key.get(name_key(key)), []).append(key)
     return [(field, keys.get(field.name, [])) for field in fields], keys.get(None, [])
-
-
-def _members(objects: Sequence[dict[str, Any]], keys: Sequence[str]) -> list[Any]:
-    """Return each object's value under the last of the keys that it has."""
-    values: list[Any] = [None] * len(objects)
-    for key in keys:
-        values = [one.get(key, value) for one, value in zip(objects, values, strict=True)]
-    return values
 
 
 def _items(objects: Iterable[dict[str, Any]]) -> list[Any]:

@@ -13,6 +13,7 @@ from urllib.parse import unquote
 
 import pyarrow
 
+from connectors.decoding.inference import name_key
 from connectors.decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
@@ -22,7 +23,7 @@ from connectors.decoding.text.converter import (
 )
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
-from connectors.files.formats._columns import is_json, name_key
+from connectors.files.formats._columns import is_json
 from connectors.files.formats._typed import (
     Bad,
     Decoded,

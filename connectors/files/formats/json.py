@@ -14,13 +14,14 @@ from typing import Any, ClassVar
 import pyarrow.compute
 from pyarrow import types
 
+from connectors.decoding.inference import merged_type, name_key
 from connectors.decoding.json_batches import read_objects
 from connectors.decoding.json_values import JsonParser, Unfit, other_type
 from connectors.decoding.options import epoch_unit
 from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
 from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._columns import is_json, merged_type, name_key
+from connectors.files.formats._columns import is_json
 from connectors.files.formats._csv_syntax import Encoding
 from connectors.files.formats._encodings import encoding_advice
 from connectors.files.formats._flat import FlatNames

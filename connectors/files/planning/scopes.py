@@ -19,12 +19,12 @@ from typing import Any
 
 import pyarrow
 
+from connectors.decoding.inference import name_key
 from connectors.files.errors import GroupsUnknown, TooManyFiles, logger
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen, Tree
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.removers import has_local_writer
-from connectors.files.formats._columns import name_key
 from connectors.files.planning import planner
 from connectors.files.planning.edits import as_checked, checksum_of
 from connectors.files.planning.index import NO_FILES, Entry, FileRange, Index, printable, to_part

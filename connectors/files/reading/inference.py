@@ -14,13 +14,14 @@ from typing import NamedTuple
 import pyarrow
 from pyarrow import types
 
+from connectors.decoding.inference import clean_name, merged_fields, name_key, wider_declared
 from connectors.decoding.text.converter import merge_types
 from connectors.files.chosen_columns import chosen, some_names
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.locator import Locator
-from connectors.files.formats._columns import ALLOWS_MISSING, clean_name, merged_fields, name_key
+from connectors.files.formats._columns import ALLOWS_MISSING
 from connectors.files.formats._rows import BAD_RECORD, Problem, with_folder_columns
 from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
 from connectors.files.formats.csv import WITH_HEADER, WITHOUT_HEADER
@@ -363,16 +364,6 @@ def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, s
 
 def _keys(fields: Fields) -> frozenset[str]:
     return frozenset(name_key(field.name) for field in fields)
-
-
-def wider_declared(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
-    """Merge two declared types. If they conflict, the first stays and the other file is refused."""
-    schemas = [pyarrow.schema([("", kind)]) for kind in (one, other)]
-    try:
-        wider = pyarrow.unify_schemas(schemas, promote_options="permissive").types[0]
-    except (pyarrow.ArrowTypeError, pyarrow.ArrowInvalid):
-        return one
-    return one if types.is_decimal256(wider) else wider
 
 
 def _settled(fields: Fields) -> list[pyarrow.Field]:

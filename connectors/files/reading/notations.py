@@ -12,12 +12,12 @@ from contextlib import suppress
 import pyarrow
 from pyarrow import types
 
+from connectors.decoding.inference import name_key
 from connectors.decoding.text.numbers import decimal_marks
 from connectors.decoding.text.times import date_orders
 from connectors.files.filesystems.base import Gone
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.locator import Locator
-from connectors.files.formats._columns import name_key
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.sampled_texts import Texts, read_texts

@@ -10,12 +10,12 @@ from typing import NamedTuple
 import pyarrow
 import pyarrow.compute
 
+from connectors.decoding.inference import name_key
 from connectors.decoding.text.converter import Converter, Notation
 from connectors.decoding.text.numbers import CURRENCY_SIGN
 from connectors.decoding.text.parser import any_matches, matches, trimmed
 from connectors.decoding.text.times import date_orders
 from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._columns import name_key
 from connectors.files.formats._csv_non_records import SUM_LABEL
 from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.planning.index import printable

@@ -26,13 +26,13 @@ from typing import Any
 
 import pyarrow
 
+from connectors.decoding.inference import name_key
 from connectors.decoding.options import did_you_mean
 from connectors.decoding.text.converter import merge_types
 from connectors.decoding.text.notation import Guesses
 from connectors.files.chosen_columns import some_names
 from connectors.files.errors import NothingMatches
 from connectors.files.filesystems.base import FileId, Seen
-from connectors.files.formats._columns import name_key
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.advice import Adviser

@@ -10,6 +10,7 @@ from contextlib import suppress
 import pyarrow
 from pyarrow import types
 
+from connectors.decoding.inference import has_objects, with_texts
 from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converter, Notation
 from connectors.decoding.text.numbers import CURRENCY_SIGN, IDENTIFIER, rounded_rows
 from connectors.decoding.text.parser import any_matches, matches
@@ -17,7 +18,7 @@ from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
 from connectors.files.formats._columns import JSON
 from connectors.files.formats._typed import TypedFormat
 from windowlog.caller import words
-from windowlog.rows.conversion import inner_types, is_number, is_text, shape_of
+from windowlog.rows.conversion import is_number, is_text, shape_of
 from windowlog.wiring import TargetColumns
 
 # A database reads these itself, and has no doubt about 1.250.
@@ -49,12 +50,12 @@ class TargetTypes:
         if not self._format.is_text:
             return field  # The file declares its types, and the sink converts them.
         if wanted is None:
-            is_json = self._target.nests_as_json and _has_objects(found)
+            is_json = self._target.nests_as_json and has_objects(found)
             return self._take(field, pyarrow.string(), JSON) if is_json else field
         if is_text(wanted):
             return self._take(field, pyarrow.string())
         if shape_of(wanted) or shape_of(found):
-            return field.with_type(_with_texts(found, wanted))
+            return field.with_type(with_texts(found, wanted))
         if texts is None or not len(texts):
             return field
         if is_number(found) and types.is_floating(wanted) and not rounded_rows(texts):
@@ -108,22 +109,3 @@ def _family(kind: pyarrow.DataType) -> str:
     if types.is_date(kind) or types.is_timestamp(kind):
         return "time"
     return "number" if is_number(kind) else str(kind)
-
-
-def _has_objects(kind: pyarrow.DataType) -> bool:
-    return types.is_struct(kind) or (types.is_list(kind) and _has_objects(kind.value_type))
-
-
-def _with_texts(found: pyarrow.DataType, wanted: pyarrow.DataType) -> pyarrow.DataType:
-    """Use string wherever the target has it inside a struct or a list."""
-    if is_text(wanted):
-        return pyarrow.string()
-    if types.is_list(found) and shape_of(wanted) == "list":
-        return pyarrow.list_(_with_texts(found.value_type, wanted.value_type))
-    if types.is_struct(found) and types.is_struct(wanted):
-        inner = {name.lower(): kind for name, kind in inner_types(wanted).items()}
-        return pyarrow.struct(
-            one.with_type(_with_texts(one.type, inner.get(one.name.lower(), one.type)))
-            for one in found
-        )
-    return found

@@ -12,18 +12,17 @@ from itertools import islice
 import pyarrow
 from pyarrow import types
 
+from connectors.decoding.inference import may_widen, name_key, wider_declared
 from connectors.decoding.text.converter import DECIMAL, merge_types
 from connectors.decoding.text.numbers import with_scale
 from connectors.files.filesystems.base import Gone
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.locator import Locator
-from connectors.files.formats._columns import name_key
 from connectors.files.formats._rows import with_folder_columns
 from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.planning.index import FileRange
-from connectors.files.reading.inference import range_with_header, settled_type, wider_declared
-from windowlog.rows.conversion import is_number
+from connectors.files.reading.inference import range_with_header, settled_type
 
 # A bad record's reason quotes its value. Only a fraction, a long number or a time can widen a type.
 _MAY_WIDEN = re.compile(r"\d[.,:eE][-+]?\d|\d{19}|NaN|Inf")
@@ -150,17 +149,10 @@ class Widening:
         if types.is_map(known) and types.is_map(found):
             item = self._wider(known.item_type, found.item_type, any_type)
             return pyarrow.map_(known.key_type, item)
-        if types.is_null(found) or not (any_type or _is_same_kind(known, found)):
+        if types.is_null(found) or not (any_type or may_widen(known, found)):
             return known
         wider = merge_types(known, found) if self.format.is_text else wider_declared(known, found)
-        return wider if any_type or _is_same_kind(known, wider) else known
-
-
-def _is_same_kind(known: pyarrow.DataType, found: pyarrow.DataType) -> bool:
-    """A word among numbers stays a bad record, and a local time never becomes an instant."""
-    if types.is_date(known):
-        return bool(types.is_timestamp(found) and found.tz is None)
-    return is_number(known) and is_number(found)
+        return wider if any_type or may_widen(known, wider) else known
 
 
 def _reader_of(data: bytes) -> Read:

@@ -2,34 +2,27 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
 from functools import partial
 from typing import Any
 
-from connectors.decoding.connect import DECIMAL, TIMES, VARIABLE_SCALE_DECIMAL, scaled
+from connectors.decoding.connect_types import (
+    BITS,
+    CLOCKS,
+    DECIMAL,
+    TIMES,
+    VARIABLE_SCALE_DECIMAL,
+    bits_text,
+    clock_text,
+    digits_text,
+    scalar_kind,
+    scaled,
+)
 from connectors.decoding.json_values import Convert, JsonOptions, Since1970, Unfit, scalar_of
 from connectors.kafka.reading.avro_logical import Logical
 from connectors.kafka.reading.avro_values import plain_scalar_of
 from connectors.kafka.registry.avro_schemas import AvroSchema
 
-BITS, DURATION = "io.debezium.data.Bits", "io.debezium.time.MicroDuration"
-NANOS = "io.debezium.time.NanoTimestamp"
-_KINDS = {
-    "int8": "byte", "int16": "short", "int32": "integer", "int64": "long",
-    "float": "float", "double": "double", "boolean": "boolean", "string": "string",
-}  # fmt: skip
 _AVRO_TYPES = {"int": "int32", "long": "int64", "record": "struct", "enum": "string"}
-# The decimal places of a second in each type that Spark lacks, and that becomes text.
-_CLOCKS = {
-    "org.apache.kafka.connect.data.Time": 3,
-    "io.debezium.time.Time": 3,
-    "io.debezium.time.MicroTime": 6,
-    "io.debezium.time.NanoTime": 9,
-    DURATION: 6,
-}
-_DECIMAL_DIGITS_MAX = 38
-# The length of a `bit varying` without a limit.
-_ANY_LENGTH = 2**31 - 1
 _from_base64 = scalar_of("binary", JsonOptions())
 
 
@@ -88,7 +81,7 @@ def _column(schema: Any, options: JsonOptions) -> tuple[Any, Convert]:
         kind = {"type": "map", "keyType": "string", "valueType": inner, "valueContainsNull": True}
         return kind, lambda given: [(key, _or_null(convert, one)) for key, one in given.items()]
     if schema.get("name") == VARIABLE_SCALE_DECIMAL:
-        return "string", lambda given: _digits(_number(given["value"], given["scale"]))
+        return "string", lambda given: digits_text(_number(given["value"], given["scale"]))
     if schema["type"] == "struct":
         struct = Struct(schema, options)
         fields = [{"name": n, "type": one, "nullable": True} for n, one in struct.kinds.items()]
@@ -97,30 +90,21 @@ def _column(schema: Any, options: JsonOptions) -> tuple[Any, Convert]:
 
 
 def _scalar(schema: Any, options: JsonOptions) -> tuple[str, Convert]:
-    name, parameters = schema.get("name"), schema.get("parameters", {})
+    name, kind = schema.get("name"), scalar_kind(schema)
     if name == DECIMAL:
-        return _decimal(parameters, options)
+        scale = int(schema["parameters"]["scale"])
+        convert: Convert = digits_text if kind == "string" else plain_scalar_of(kind, options)
+        return kind, lambda given: convert(_number(given, scale))
     if name in TIMES:
-        kind = "date" if TIMES[name][0] == "days" else "timestamp_ntz"
+        # Debezium also sends times without a zone as Connect's own Timestamp.
+        kind = "date" if kind == "date" else "timestamp_ntz"
         convert = scalar_of(kind, options)
         return kind, lambda given: convert(Since1970(given, *TIMES[name]))
-    if name in _CLOCKS:
-        return "string", partial(_clock, _CLOCKS[name])
+    if name in CLOCKS:
+        return kind, partial(clock_text, CLOCKS[name])
     if name == BITS:
-        length = int(parameters["length"]) % _ANY_LENGTH
-        return "string", lambda given: f"{int.from_bytes(_bytes(given), 'little'):b}".zfill(length)
-    if schema["type"] == "bytes":
-        return "binary", _bytes
-    kind = "timestamp" if name == "io.debezium.time.ZonedTimestamp" else _KINDS[schema["type"]]
-    return kind, plain_scalar_of(kind, options)
-
-
-def _decimal(parameters: Any, options: JsonOptions) -> tuple[str, Convert]:
-    digits = int(parameters.get("connect.decimal.precision", _DECIMAL_DIGITS_MAX))
-    scale = int(parameters["scale"])
-    kind = f"decimal({digits},{scale})" if 0 <= scale <= digits <= _DECIMAL_DIGITS_MAX else "string"
-    convert: Convert = _digits if kind == "string" else plain_scalar_of(kind, options)
-    return kind, lambda given: convert(_number(given, scale))
+        return kind, lambda given: bits_text(_bytes(given), schema["parameters"]["length"])
+    return kind, _bytes if kind == "binary" else plain_scalar_of(kind, options)
 
 
 def _number(given: Any, scale: int) -> Any:
@@ -128,15 +112,5 @@ def _number(given: Any, scale: int) -> Any:
     return scaled(_bytes(given), scale) if type(given) in (str, bytes) else given
 
 
-def _digits(number: Any) -> str:
-    return f"{Decimal(number):f}"
-
-
 def _bytes(given: Any) -> Any:
     return given if type(given) is bytes else _from_base64(given)
-
-
-def _clock(places: int, count: int) -> str:
-    seconds, fraction = divmod(abs(count), 10**places)
-    whole = f"{'-' * (count < 0)}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
-    return f"{whole}.{fraction:0{places}}".rstrip("0") if fraction else whole

@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.connect import VARIABLE_SCALE_DECIMAL, is_unavailable
+from connectors.decoding.connect import is_unavailable
+from connectors.decoding.connect_types import VARIABLE_SCALE_DECIMAL
 from connectors.decoding.json_values import JsonOptions, JsonParser, OtherNumber, Unfit
 from connectors.kafka.debezium.columns import Struct, from_avro, stored
 from connectors.kafka.debezium.sources import POSTGRESQL, LogPosition, position_of, transaction_of

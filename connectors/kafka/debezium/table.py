@@ -7,7 +7,8 @@ from typing import Any
 
 import pyarrow
 
-from connectors.kafka.debezium.columns import BITS, DURATION, NANOS, Struct
+from connectors.decoding.connect_types import BITS, DURATION, NANOS
+from connectors.kafka.debezium.columns import Struct
 from connectors.kafka.debezium.events import TOMBSTONE, Event
 from connectors.kafka.debezium.order import Progress, Seen, digest, is_move
 from connectors.kafka.debezium.sources import ORACLE

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, time, timedelta
 from typing import Any
 
 from connectors.decoding.avro_types import as_text, name_branches, types_in
-from connectors.decoding.connect import DECIMAL, TIME_KINDS, TIMES, scaled
+from connectors.decoding.connect_types import DECIMAL, TIME_KINDS, TIMES, scaled
 from connectors.decoding.json_values import Since1970, Unfit
 from connectors.kafka.registry.avro_schemas import AvroSchema
 

@@ -12,7 +12,7 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect import TIME_KINDS
+from connectors.decoding.connect_types import TIME_KINDS
 from connectors.decoding.json_values import EPOCH_UNITS, Convert, JsonOptions
 from connectors.decoding.messages import as_texts
 from connectors.kafka.reading.avro_cursors import Cursors, Vector

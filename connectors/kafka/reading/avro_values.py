@@ -24,7 +24,8 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.avro_types import BRANCH, Branch, as_text, mark_branch
-from connectors.decoding.connect import Placeholders, scaled
+from connectors.decoding.connect import Placeholders
+from connectors.decoding.connect_types import scaled
 from connectors.decoding.json_values import (
     Convert,
     JsonOptions,
@@ -172,7 +173,7 @@ class AvroDecoder:
         return writer.schema, _read(writer, data if header else data[HEADER_BYTES:], "strict")
 
     def _decode(self, data: bytes, topic: str, header: bytes | None) -> Any:
-        has_prefix = _schema_id(data[:HEADER_BYTES]) is not None
+        has_prefix = schema_id_of(data[:HEADER_BYTES]) is not None
         if header is not None:
             try:
                 return self._row(self._writer(topic, bytes(header)), data)
@@ -201,7 +202,7 @@ class AvroDecoder:
         except ImportError:
             raise ImportError(NO_FASTAVRO) from None
 
-        if (schema_id := _schema_id(mark)) is None:
+        if (schema_id := schema_id_of(mark)) is None:
             return f"has no schema id in its header {id_header(self._role)}"
         stored = self._registry.schema(schema_id, subject, self._since_s)
         if stored is None:
@@ -255,7 +256,7 @@ class AvroDecoder:
         return None if value is None else writer.convert(value)
 
 
-def _schema_id(mark: bytes) -> SchemaId | None:
+def schema_id_of(mark: bytes) -> SchemaId | None:
     """Read a zero and an id, or a one and a GUID."""
     if len(mark) == _GUID_HEADER_BYTES and mark[0] == 1:
         return str(UUID(bytes=mark[1:]))

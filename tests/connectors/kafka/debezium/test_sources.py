@@ -5,10 +5,11 @@ import json
 import pyarrow
 import pytest
 
-from connectors.decoding.connect import DECIMAL, PLACEHOLDER_TEXT
+from connectors.decoding.connect import PLACEHOLDER_TEXT
+from connectors.decoding.connect_types import DECIMAL, NANOS
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import ValueUnavailable
-from connectors.kafka.debezium.columns import NANOS, Struct, from_avro
+from connectors.kafka.debezium.columns import Struct, from_avro
 from connectors.kafka.debezium.events import EventDecoder
 from connectors.kafka.debezium.table import TableChanges, first_state
 from connectors.kafka.errors import BadRecord, ChangesInDoubt

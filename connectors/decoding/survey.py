@@ -1,0 +1,100 @@
+"""Notes which fields of a schema the records have had, and which of their keys it lacks.
+
+This also runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Any, TypeAlias
+
+import pyarrow
+
+from connectors.decoding.json_values import DELETED, Note
+
+# The keys that lead to a value. The elements of an array have the path of the array.
+Path: TypeAlias = "tuple[str, ...]"
+# Each of these notes goes on with a path.
+SEEN, OTHER = "seen", "other"
+# A batch decoder's pattern lists the other keys, and becomes slow if it is long.
+_LISTED_CHARACTERS_MAX = 600
+# Keys can be data, and then have no end.
+_NOTED_MAX = 200
+
+
+def fields_in(kind: Any) -> dict[str, Any]:
+    """Return the types of a struct's fields, also through arrays. Other types have none."""
+    while isinstance(kind, dict) and kind["type"] == "array":
+        kind = kind["elementType"]
+    fields = kind.get("fields", ()) if isinstance(kind, dict) else ()
+    return {one["name"]: one["type"] for one in fields}
+
+
+def paths_in(kind: Any, within: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield the path and the type of each field at any depth, the outer ones first."""
+    for name, inner in fields_in(kind).items():
+        yield (*within, name), inner
+        yield from paths_in(inner, (*within, name))
+
+
+class Survey:
+    """Adds notes for one type. A key that has only been null is no loss, and is not noted.
+
+    Attributes:
+        only: If not None, the outermost other keys that matter, in lower case.
+        count: The number of other keys that were noted.
+    """
+
+    def __init__(self, kind: Any, notes: set[Note], only: Collection[str] | None) -> None:
+        self._notes, self.only = notes, only
+        structs = ((path, fields_in(one)) for path, one in [((), kind), *paths_in(kind)])
+        self._names = {path: set(fields) for path, fields in structs if fields}
+        self._inner = {
+            path: [name for name in names if (*path, name) in self._names]
+            for path, names in self._names.items()
+        }
+        self._unseen = {path: set(names) for path, names in self._names.items()}
+        self._others: dict[Path, set[str]] = {path: set() for path in self._names}
+        self.count = self._characters = 0
+
+    def record(self, value: Any, path: Path = ()) -> None:
+        """Look at a parsed record that fits the type."""
+        if type(value) is list:
+            for one in value:
+                self.record(one, path)
+        elif type(value) is dict and path in self._names:
+            self._see(path, self._unseen[path] & value.keys())
+            if not value.keys() <= self._names[path]:
+                self._note_others(value, path)
+            for name in self._inner[path]:
+                self.record(value.get(name), (*path, name))
+
+    def batch(self, values: pyarrow.Array, path: Path = ()) -> None:
+        """Look at decoded records."""
+        while pyarrow.types.is_list(values.type):
+            values = values.flatten()
+        if path in self._names and any(self._unseen.values()):
+            for field, column in zip(values.type, values.flatten(), strict=True):
+                if column.null_count < len(column):
+                    self._see(path, self._unseen[path] & {field.name})
+                    self.batch(column, (*path, field.name))
+
+    def unread(self, path: Path) -> Collection[str] | None:
+        """Return the other keys at a path that need no further note, or None if none needs one."""
+        is_free = self._characters > _LISTED_CHARACTERS_MAX or self.count >= _NOTED_MAX
+        return None if is_free or (self.only is not None and not path) else self._others[path]
+
+    def _see(self, path: Path, names: set[str]) -> None:
+        for name in names:
+            self._unseen[path].remove(name)
+            self._notes.add((SEEN, *path, name))
+
+    def _note_others(self, value: dict[str, Any], path: Path) -> None:
+        for key in value.keys() - self._names[path] - self._others[path]:
+            matters = path or self.only is None or key.lower() in self.only
+            has_room = self.count < _NOTED_MAX or key == DELETED
+            if matters and has_room and value[key] is not None:
+                self._others[path].add(key)
+                self._notes.add((OTHER, *path, key))
+                self.count += 1
+                self._characters += len(key)
