@@ -21,9 +21,10 @@ KitError
 ├── RegistryRefused    KF18 it refused the login or a schema, or is not trusted
 ├── ColumnsUnknown     KF19 the registry has no schema that gives the columns
 ├── AvroMissing        KF20 fastavro is not installed
-├── TableUnknown       KF21 a topic of Debezium has no record that gives the columns
+├── TableUnknown       KF21 a topic has no record that gives the columns
 ├── DeleteFound        KF22 a record deletes its row, and deletes= is not set
-└── KeyUnknown         KF23 the records do not say what a column of the primary key is
+├── KeyUnknown         KF23 the records do not say what a column of the primary key is
+└── NoRecordMatches    KF24 no record of a window has any of the columns
 
 The other classes are warnings.
 """
@@ -216,6 +217,13 @@ class KeyUnknown(KitError):
 
 class KeyMoved(KitWarning):
     """A key has records in two partitions, so that only their timestamps order them."""
+
+
+class NoRecordMatches(KitError):
+    """Input {input}: no record of window {window_id} in {source} has any of the columns: one has
+    {keys}. All their fields would be null, so the window was not written."""
+
+    code = "KF24"
 
 
 class ChangesInDoubt(KitWarning):

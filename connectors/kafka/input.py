@@ -58,7 +58,7 @@ from connectors.kafka.errors import (
     TopicMissing,
     TransactionOpen,
 )
-from connectors.kafka.reading.avro_input import AvroInput, with_ids_of
+from connectors.kafka.reading.columns import TopicColumns, state_at
 from connectors.kafka.reading.decoded import Decoded
 from connectors.kafka.reading.failures import explain_read_error
 from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
@@ -161,19 +161,21 @@ class InputWarnings:
 # A broker may answer from stale metadata, so a loss is checked again after this pause.
 RECHECK_PAUSE_S = 0.2
 # The version of the rules by which JSON and Avro are decoded. Older plans have none.
-_RULES = 2
+_RULES = 3
 
 
 def _checked_formats(
-    formats: tuple[Any, ...], evolve: Any, flatten: Any, metadata: Any, topics: Any, pattern: Any
+    formats: tuple[Any, ...], evolve: Any, shape: tuple[Any, ...], topics: Any, pattern: Any
 ) -> tuple[Decoding, Tables | None]:
     key, value, schema, on_bad_record, max_rejects, json, registry, key_schema = formats
     if value != DEBEZIUM:
         rest = on_bad_record, max_rejects, json, registry, key_schema, evolve
-        return checked_decoding(key, value, schema, *rest).flattened(flatten, metadata), None
+        return checked_decoding(key, value, schema, *rest).flattened(*shape), None
+    flatten, metadata, rename, columns = shape
     return Decoding(DEBEZIUM), checked_tables(
         topics, schema, key_schema, json, registry, pattern=pattern, key=key,
         on_bad_record=on_bad_record, evolve=evolve, flatten=flatten, metadata=metadata,
+        rename=rename, columns=columns,
     )  # fmt: skip
 
 
@@ -214,8 +216,8 @@ class KafkaInput(Input, ReadsBatches):
         key: "bytes" (default), "utf8", "json" or "avro".
         value: "bytes" (default), "utf8", "debezium", or "json" or "avro" for a struct of `schema`.
             A value that does not fit its field is never replaced by null.
-        schema: DDL, a StructType or a pyarrow.Schema. Required with value="json". Default for
-            "avro": the latest version of subject TOPIC-value when the first window is planned.
+        schema: DDL, a StructType or a pyarrow.Schema. Default for "json": from the records.
+            For "avro": the latest version of subject TOPIC-value when the first window is planned.
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. Default: 100.
@@ -228,14 +230,16 @@ class KafkaInput(Input, ReadsBatches):
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
         schema_registry: For "avro", and "debezium" in Avro, the registry's URL, or a dict with
             "url" and optionally "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
-        key_schema: Like `schema`, or one type such as "bigint". Required with key="json". Default
-            for "avro": from subject TOPIC-key.
+        key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
+            from subject TOPIC-key.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.
         max_rows_per_window: Another name for `max_records_per_window`.
-        evolve: "add_columns" adds the fields of every version of an Avro subject, from the window
-            in which they can first appear. Default: keep the columns, and warn of other fields.
+        evolve: "add_columns" adds new fields of JSON, or of an Avro subject. Default: do that
+            without `schema` if a copy's target takes new columns, and otherwise name such fields.
         flatten: Give the fields of a JSON or Avro value as the columns. A record without a value
-            is then a bad record. Default: False.
+            is then a bad record. "all" also makes `item_price` of a nested field. Default: False.
+        rename: New names for the value's fields, as in {"qty": "quantity"}.
+        columns: The value's fields to keep, by their new names. Default: all.
         metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
 
@@ -279,13 +283,16 @@ class KafkaInput(Input, ReadsBatches):
         options: Mapping[str, Any] | None = None,
         max_rows_per_window: int | None = None,
         evolve: str | None = None,
-        flatten: bool = False,
+        flatten: bool | str = False,
         metadata: Sequence[str] | Mapping[str, str] | None = None,
+        rename: Mapping[str, str] | None = None,
+        columns: Sequence[str] | None = None,
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO, DEBEZIUM), unwrap, options, key, **times)
         formats = key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
-        decoding, tables = _checked_formats(formats, evolve, flatten, metadata, topics, pattern)
+        shape = flatten, metadata, rename, columns
+        decoding, tables = _checked_formats(formats, evolve, shape, topics, pattern)
         ranges = tables.names if tables else topics, pattern, start, fallback, stop_at
         rest = group_id, reader, stall_timeout_s, client, decoding, max_bytes_per_window
         given = *ranges, max_records_per_window, *rest, max_rows_per_window
@@ -306,9 +313,15 @@ class KafkaInput(Input, ReadsBatches):
         self._position: Position | None = None
         self._warnings = InputWarnings(self._settings, self._name)
         decoding = self._settings.decoding
-        self._avro = AvroInput(self._settings, self._name) if decoding.registry else None
-        self._decoded = Decoded(decoding, self._name, self._avro)
         self._connection = Connection(self._settings, self._name)
+        self._columns = TopicColumns(self._connection, decoding)
+        if (context := self._context) is not None:
+            self._columns = TopicColumns(
+                self._connection, decoding, target=context.target, is_copy=context.is_copy
+            )
+        self._decoded = Decoded(decoding, self._name, self._columns)
+        # Where the first window starts, while it waits for a record that gives the columns.
+        self._start: Position | None = None
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
         self._changes = ChangeWindows(self._tables, self._connection) if self._tables else None
@@ -374,19 +387,32 @@ class KafkaInput(Input, ReadsBatches):
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)
         self._warnings.partitions_added(position, end)
+        if not pieces and after is not None and self._columns.knows(after):
+            return Plan((), after, records=0)
         count = sum(piece.length for piece in pieces)
-        if not pieces:
-            return Plan((), after if after is not None else self._end(position, None), records=0)
-        return Plan(tuple(map(to_part, pieces)), self._end(end, after), bytes=size, records=count)
+        plan = Plan(tuple(map(to_part, pieces)), None, bytes=size, records=count)
+        state = self._columns.plan(
+            after, pieces, snapshot, lambda: self._reading(plan, ()).batches()
+        )
+        if state is None:
+            self._wait_at(position, after)
+            return Plan((), self._end(position, {}) if after is None else after, records=0)
+        return replace(plan, end=self._end(end if pieces else position, state))
 
-    def _end(self, position: Position, after: Json) -> Json:
+    def _wait_at(self, position: Position, after: Json) -> None:
+        """No window is logged yet, so a start such as "latest" must not move on with each poll."""
+        if after is None and self._settings.start != "earliest":
+            self._start = position
+
+    def _end(self, position: Position, state: Mapping[str, Any]) -> Json:
         end: Any = position_to_json(position)
         if self._settings.decoding.roles(JSON, AVRO):
             end |= {"rules": _RULES, "decoding": self._settings.decoding.checksum}
-        pinned: Json = self._avro.pinned(end, after) if self._avro else end
-        if self._settings.decoding.flat is not None:
-            self._decoded.decoding_at(pinned)  # Unusable columns must not be logged.
-        return pinned
+        return {**end, **state}
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False while the columns are to come from a topic that has had no value."""
+        return self._columns.knows(plan.end)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions."""
@@ -396,6 +422,8 @@ class KafkaInput(Input, ReadsBatches):
         return Lag(records=count_unread(position, snapshot))
 
     def _first_position(self, snapshot: Snapshot) -> Position:
+        if self._start is not None:
+            return self._start
         start = self._settings.start
         asked: Offsets = {}
         if isinstance(start, datetime):
@@ -502,8 +530,8 @@ class KafkaInput(Input, ReadsBatches):
         """Translate a task's error about bad records, a codec, the registry or a stalled read."""
         place = self._name, self._window_in_flight()
         found = explain_read_error(error, *place, self._settings.reads, self._ranges)
-        if found is None and self._avro is not None:
-            found = self._avro.explain(error)
+        if found is None and self._columns.avro is not None:
+            found = self._columns.avro.explain(error)
         return found or explain_stall(error, self._connection)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
@@ -514,7 +542,7 @@ class KafkaInput(Input, ReadsBatches):
         """
         self._reading(plan, skips).verify()
         self._reject_count = self._decoded.reject_count(self._window_in_flight())
-        self._decoded.report()
+        self._decoded.report(self._window_in_flight())
         if self._reject_count:
             message = "input %s: records set aside in window %s: %d"
             logger.warning(message, self._name, self._window_in_flight(), self._reject_count)
@@ -618,7 +646,8 @@ class KafkaInput(Input, ReadsBatches):
                     " A forgotten topic that still exists is read again when access returns."
                 )
         seek = seek_position(to, position, snapshot)
-        return replace(seek, end=with_columns_of(with_ids_of(seek.end, after), after))
+        end: Any = seek.end
+        return replace(seek, end=with_columns_of(end | state_at(after), after))
 
     def close(self) -> None:
         """Close the connections. The input can be opened again."""

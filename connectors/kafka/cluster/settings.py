@@ -25,6 +25,7 @@ from connectors.decoding.messages import (
     checked_value_decoding,
     kind_of,
 )
+from connectors.decoding.shaping import Shape, checked_columns, checked_rename
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.fetch import SCHEMA
 from connectors.kafka.cluster.offsets import (
@@ -199,12 +200,13 @@ REJECTS = pyarrow.schema(
 
 @dataclass(frozen=True, slots=True)
 class Decoding(ValueDecoding):
-    """How keys and values are decoded. For Avro, a schema of None is left to the registry."""
+    """How keys and values are decoded. A schema of None is left to the registry or the records."""
 
     key: str = BYTES
     key_schema: Any = None
     registry: Address | None = None
     adds_columns: bool = False
+    shape: Shape = field(default_factory=Shape)
 
     def roles(self, *formats: str) -> list[str]:
         """Return those of "key" and "value" that have one of these formats."""
@@ -214,13 +216,22 @@ class Decoding(ValueDecoding):
         """Return the type of the decoded "key" or "value", in the form of `schema_of`."""
         return kind_of(self.key, self.key_schema) if role == "key" else self.value_kind
 
+    def shape_of(self, role: str) -> Shape:
+        """Return what becomes of the fields of the "key" or the "value"."""
+        return Shape() if role == "key" else self.shape
+
+    def shaped(self, role: str) -> Any:
+        """Return the type that the "key" or the "value" has in the rows."""
+        return self.shape_of(role).kind(self.kind(role))
+
     @property
     def checksum(self) -> int:
         """A number that changes with any argument that decides what a record becomes."""
         arguments = self.key, self.value, self.key_schema, self.schema, astuple(self.json)
         # Logged plans have the checksum of these five alone.
         flat = () if self.flat is None else (list(self.flat.items()),)
-        return zlib.crc32(dumps((*arguments, *flat), sort_keys=True).encode())
+        shape = (astuple(self.shape),) if self.shape else ()
+        return zlib.crc32(dumps((*arguments, *flat, *shape), sort_keys=True).encode())
 
     @property
     def active(self) -> bool:
@@ -230,11 +241,31 @@ class Decoding(ValueDecoding):
     @property
     def fields(self) -> Fields:
         """The columns of the decoded rows."""
-        return fields_of(_COLUMNS | {role: self.kind(role) for role in ("key", "value")}, self.flat)
+        kinds = {role: self.shaped(role) for role in ("key", "value")}
+        return fields_of(_COLUMNS | kinds, self.flat)
 
-    def flattened(self, flatten: Any, metadata: Any) -> Decoding:
+    def flattened(
+        self, flatten: Any, metadata: Any, rename: Any = None, columns: Any = None
+    ) -> Decoding:
         """Add these arguments, or raise BadArgument if they do not suit the value's type."""
-        return replace(self, flat=checked_flatten(flatten, metadata, self.value_kind, _COLUMNS))
+        if not isinstance(flatten, bool) and flatten != "all":
+            allowed = "Pass True, False, or 'all' to flatten nested objects too"
+            raise BadArgument(argument="flatten", value=flatten, allowed=allowed)
+        shape = Shape(flatten == "all", checked_rename(rename), checked_columns(columns))
+        kind = shape.kind(self.value_kind) if self.value not in (BYTES, UTF8) else self.value_kind
+        flat = checked_flatten(bool(flatten), metadata, kind, _COLUMNS)
+        if shape and self.value in (BYTES, UTF8):
+            argument, given = ("rename", rename) if rename else ("columns", columns)
+            allowed = "Only records have fields. Also pass value='json' or value='avro'"
+            raise BadArgument(argument=argument, value=given, allowed=allowed)
+        return replace(self, flat=flat, shape=shape)
+
+    def with_kinds(self, kinds: Mapping[str, Any]) -> Decoding:
+        """Add the types of the "key" and the "value". Raises BadArgument as `flattened` does."""
+        key_schema, schema = kinds.get("key", self.key_schema), kinds.get("value", self.schema)
+        found = replace(self, key_schema=key_schema, schema=schema)
+        checked_flatten(self.flat is not None, self.flat, found.shaped("value"), _COLUMNS)
+        return found
 
 
 def checked_decoding(
@@ -251,9 +282,9 @@ def checked_decoding(
     """Validate the decoding arguments, or raise BadArgument."""
     key = check_choice("key", key, (BYTES, UTF8, JSON, AVRO))
     value = check_choice("value", value, (BYTES, UTF8, JSON, AVRO, DEBEZIUM))
-    plain = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
-    if key != AVRO and (key_schema is not None) != (key == JSON):
-        allowed = "Pass key_schema= with key='json', where it is required, or with key='avro'"
+    plain = checked_value_decoding(value, schema, on_bad_record, max_rejects, json, infers=True)
+    if key_schema is not None and key not in (JSON, AVRO):
+        allowed = "Pass key_schema= only with key='json' or key='avro'"
         raise BadArgument(argument="key_schema", value=key_schema, allowed=allowed)
     kind = plain.schema if value == JSON else _any_kind("schema", schema)
     found = Decoding(
@@ -261,8 +292,8 @@ def checked_decoding(
         _any_kind("key_schema", key_schema), checked_registry(registry, AVRO in (key, value)),
         evolve is not None and bool(check_choice("evolve", evolve, ("add_columns",))),
     )  # fmt: skip
-    if found.adds_columns and None not in map(found.kind, found.roles(AVRO)):
-        allowed = "Only Avro without schema= takes its columns from the registry. Remove evolve="
+    if found.adds_columns and value != JSON and None not in (found.kind("key"), found.value_kind):
+        allowed = "Only JSON, and Avro without schema=, can gain columns. Remove evolve="
         raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
     if found.sets_aside and not found.active:
         allowed = (

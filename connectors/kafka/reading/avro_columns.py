@@ -11,6 +11,7 @@ import pyarrow
 from connectors.decoding.arrow_types import map_leaves, spark_type
 from connectors.decoding.avro_types import BRANCH, column_type
 from connectors.decoding.json_values import path_of
+from connectors.decoding.message_types import wider_kind
 from connectors.kafka.reading.avro_logical import defer_logical_types, unit_of
 from connectors.kafka.reading.avro_values import Columns
 from connectors.kafka.registry.avro_schemas import AvroSchema, matched
@@ -47,15 +48,20 @@ def _leaf_type(field: pyarrow.Field) -> pyarrow.DataType:
     return pyarrow.int64() if is_nanos else spark_type(field)
 
 
-def widened(columns: Columns, other: Columns) -> tuple[Columns, list[str]]:
-    """Add the fields that only `other` has, and return their paths too. No type changes."""
+def widened(
+    columns: Columns, other: Columns, *, retypes: bool = False
+) -> tuple[Columns, list[str]]:
+    """Add the fields that only `other` has, and return their paths too.
+
+    With `retypes`, a type becomes the wider one where `other` needs that.
+    """
     renames = columns.renames | other.renames
     added: list[str] = []
 
     def merge(ours: Any, theirs: Any, path: str) -> Any:
         """Return our type with the fields that only theirs has."""
         if isinstance(ours, str) or isinstance(theirs, str) or ours["type"] != theirs["type"]:
-            return ours
+            return (wider_kind(ours, theirs) if retypes else None) or ours
         if ours["type"] != "struct":
             key = "elementType" if ours["type"] == "array" else "valueType"
             return ours | {key: merge(ours[key], theirs[key], f"{path}[]")}

@@ -2,7 +2,7 @@
 
 Columns that the user does not declare come from the subject's latest version when the first window
 is planned. Every position keeps that schema's id, so later windows and replays have the same ones.
-With `evolve="add_columns"`, it also keeps the ids of the versions that have added columns.
+If columns are added, it also keeps the ids of the versions that have added or widened them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any
 import pyarrow
 
 from connectors.decoding.avro_types import BRANCH
-from connectors.decoding.json_values import Note, path_of
+from connectors.decoding.json_values import DELETED, Note, path_of
 from connectors.decoding.messages import AVRO
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import AvroMissing, ColumnsUnknown, NewerSchema, SchemaDiffers
@@ -42,14 +42,11 @@ from windowlog.words import Fix
 
 # The keys of a position that have schema ids, as in {"value": 7} and {"value": [9, 12]}.
 _IDS, _ADDED = "schema_ids", "added_schema_ids"
+# Present if those versions also widen the columns.
+_WIDENS = "schemas_widen"
+AVRO_STATE = (_IDS, _ADDED, _WIDENS)
 _ADDING = Fix("read new fields", source={"evolve": "add_columns"})
 _ARGUMENTS = {"key": "key_schema", "value": "schema"}
-
-
-def with_ids_of(end: Json, earlier: Json) -> Json:
-    """Return position `end` with the schema ids of an earlier position."""
-    ids = {key: found for key in (_IDS, _ADDED) if (found := _ids(earlier, key))}
-    return {**end, **ids} if isinstance(end, dict) else end
 
 
 def _ids(position: Any, key: str) -> dict[str, Any]:
@@ -57,13 +54,20 @@ def _ids(position: Any, key: str) -> dict[str, Any]:
 
 
 class AvroInput:
-    """One run's use of the registry. A role is "key" or "value"."""
+    """One run's use of the registry. A role is "key" or "value".
+
+    Attributes:
+        derives: Whether the registry gives the columns of a role.
+        adds: Whether later versions add their fields.
+    """
 
     def __init__(self, settings: Settings, name: str) -> None:
         assert settings.decoding.registry is not None, "checked on construction"
         self._settings, self._name, self._address = settings, name, settings.decoding.registry
         decoding = settings.decoding
         self._given = {role: decoding.kind(role) for role in decoding.roles(AVRO)}
+        self.derives = None in self._given.values()
+        self.adds = decoding.adds_columns
         self._options = {"key": replace(decoding.json, unwrap=()), "value": decoding.json}
         self._latest: dict[str, int | None] = {}
         self._derived: dict[tuple[str, SchemaId], Columns] = {}
@@ -86,19 +90,32 @@ class AvroInput:
             return AvroMissing(where="the executors")
         return explain_registry_error(error, self._address, f"Input {self._name}")
 
-    def pinned(self, end: Json, after: Json) -> Json:
-        """Return position `end` with the ids of the schemas that give the columns."""
+    def is_pinned(self, position: Json) -> bool:
+        """Tell whether a position has the schema of each role that needs one."""
+        return all(kind or role in _ids(position, _IDS) for role, kind in self._given.items())
+
+    def has_subjects(self, position: Json) -> bool:
+        """Tell whether the position or the registry has the schema of each role that needs one."""
+        return all(
+            kind or role in _ids(position, _IDS) or self._latest_id(role) is not None
+            for role, kind in self._given.items()
+        )
+
+    def pinned(self, after: Any, *, widens: bool) -> dict[str, Any]:
+        """Return the ids of the schemas that give the columns. Once `widens`, a log stays so."""
+        widens = widens or _WIDENS in after
         ids = {role: self._id(role, after) for role, kind in self._given.items() if kind is None}
         added = _ids(after, _ADDED)
         for role, schema_id in ids.items():
-            columns = self._columns(role, schema_id, added)  # Unusable ones must not be logged.
-            versions = self._versions(role) if self._settings.decoding.adds_columns else {}
+            columns = self._columns(role, schema_id, added, widens)  # It may be unusable.
+            versions = self._versions(role) if self.adds else {}
             for other, version in versions.items():
-                is_new = not version.renames <= columns.renames or widened(columns, version)[1]
+                is_wider = widened(columns, version, retypes=widens)[0].kind != columns.kind
+                is_new = is_wider or not version.renames <= columns.renames
                 if is_new and other not in added.get(role, ()):
                     added[role] = [*added.get(role, ()), other]
-                    columns = self._columns(role, schema_id, added)
-        return with_ids_of(end, {_IDS: {**ids}, _ADDED: {**added}})
+                    columns = self._columns(role, schema_id, added, widens)
+        return {key: one for key, one in zip(AVRO_STATE, (ids, added, widens), strict=True) if one}
 
     def _versions(self, role: str) -> dict[int, Columns]:
         """The planned records were sent before now, so their schemas are among these."""
@@ -111,7 +128,7 @@ class AvroInput:
                 found[schema_id] = self._derive(role, schema_id)
         return found
 
-    def columns(self, end: Json) -> dict[str, Columns]:
+    def columns(self, end: Any) -> dict[str, Columns]:
         """Return the columns of the window that ends at this position."""
         found = {}
         for role, kind in self._given.items():
@@ -119,17 +136,17 @@ class AvroInput:
                 found[role] = Columns(kind, path_of(self._options[role].unwrap), is_declared=True)
                 continue
             schema_id = self._id(role, end)
-            found[role] = self._columns(role, schema_id, _ids(end, _ADDED))
-            if not self._settings.decoding.adds_columns:
+            found[role] = self._columns(role, schema_id, _ids(end, _ADDED), _WIDENS in end)
+            if not self.adds:
                 self._compare_with_latest(role, schema_id, found[role])
         return found
 
-    def _columns(self, role: str, schema_id: int, added: dict[str, Any]) -> Columns:
+    def _columns(self, role: str, schema_id: int, added: dict[str, Any], widens: bool) -> Columns:
         columns, *others = (self._derive(role, one) for one in (schema_id, *added.get(role, ())))
         # One version may say that a field of another is not new, but renamed.
         columns = replace(columns, renames=columns.renames.union(*(one.renames for one in others)))
         for other in others:
-            columns, _ = widened(columns, other)
+            columns, _ = widened(columns, other, retypes=widens)
         return columns
 
     def decoder(self, role: str, columns: Columns, *, in_tasks: bool) -> AvroDecoder:
@@ -163,8 +180,10 @@ class AvroInput:
 
     def _is_missed(self, role: str, columns: Columns, subject: str, path: str) -> bool:
         """A declared or added field is expected to be absent from the records of other versions."""
+        if path.endswith(f".{DELETED}"):
+            return False
         if not columns.is_declared:
-            return not self._settings.decoding.adds_columns
+            return not self.adds
         if (subject, path) not in self._compared:
             self._compared.add((subject, path))
             with suppress(RegistryError, ValueError):
@@ -191,7 +210,7 @@ class AvroInput:
         dropped = [path for path in widened(columns, writer)[1] if path not in renamed]
         if new := [path for path in dropped if (role, path) not in self._told]:
             remedy = f"Pass {words().passing(_ADDING)} to read them"
-            if self._settings.decoding.adds_columns:
+            if self.adds:
                 remedy = f"The registry did not list that schema in {subject} in time"
             reason = (
                 f"records of schema {schema_id} have {', '.join(role + path for path in new)},"
@@ -226,7 +245,7 @@ class AvroInput:
         return int(schema_id)
 
     def _latest_id(self, role: str) -> int | None:
-        if role not in self._latest:
+        if self._latest.get(role) is None:
             with self.explaining():
                 self._latest[role] = self._registry.latest_id(self._subject(role))
         return self._latest[role]

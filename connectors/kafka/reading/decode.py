@@ -3,23 +3,58 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.flattening import arrow_columns, requiring_values
+from connectors.decoding.flattening import NO_FIELDS, arrow_columns
 from connectors.decoding.messages import AVRO, UTF8, Parse, Values, as_structs, as_texts, reasons_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.registry.avro_schemas import id_header
 from windowlog.rows.schema import arrow_type
 
 
+class Parsed(NamedTuple):
+    """A decoded batch, with one row for each of its records.
+
+    Attributes:
+        records: The records. The value of a good one may have been emptied.
+        rows: Their columns, which are null where there is no value or a bad one.
+        reasons: Why each record is bad, or null.
+        is_null: Whether each value is a tombstone, or has null in place of the fields.
+    """
+
+    records: pyarrow.RecordBatch
+    rows: pyarrow.RecordBatch
+    reasons: pyarrow.Array
+    is_null: pyarrow.Array
+
+    def packed(self) -> pyarrow.Table:
+        """Return all of it as one table, without the values that are no longer needed."""
+        values = self.records["value"]
+        is_spent = arrow.and_not(self.reasons.is_null(), self.is_null)
+        rest = arrow.if_else(is_spent, pyarrow.scalar(b"", values.type), values)
+        columns = [
+            rest if one == "value" else self.records[one] for one in self.records.schema.names
+        ]
+        records = pyarrow.RecordBatch.from_arrays(columns, schema=self.records.schema)
+        parts = records.to_struct_array(), self.rows.to_struct_array(), self.reasons, self.is_null
+        return pyarrow.table(list(parts), names=list(self._fields))
+
+    @classmethod
+    def unpacked(cls, table: pyarrow.Table) -> Parsed:
+        """Undo `packed`."""
+        records, rows, reasons, is_null = (column.chunk(0) for column in table.columns)
+        batch = pyarrow.RecordBatch.from_struct_array
+        return cls(batch(records), batch(rows), reasons, is_null)
+
+
 class BatchDecoder:
     """Decodes the batches of one window.
 
     Attributes:
-        decoding: The input's arguments, with the types that the registry gave.
+        decoding: The input's arguments, with the types that the registry or the records gave.
         parsers: The parser of the "key" and of the "value", if it is JSON or Avro.
         schema: The columns of the rows.
     """
@@ -33,42 +68,48 @@ class BatchDecoder:
         self, records: pyarrow.RecordBatch
     ) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch | None]:
         """Return the rows, and the rejects if there are any."""
-        columns = dict(zip(records.schema.names, records.columns, strict=True))
-        decoded, problems = dict(columns), []
-        for role in (*self.decoding.roles(UTF8), *self.parsers):
+        return self.split(self.parse(records))
+
+    def parse(self, records: pyarrow.RecordBatch) -> Parsed:
+        """Decode each record, without leaving any out."""
+        decoded = dict(zip(records.schema.names, records.columns, strict=True))
+        reasons, is_null = pyarrow.nulls(len(records), pyarrow.string()), records["value"].is_null()
+        # The key's reason comes first.
+        for role in sorted((*self.decoding.roles(UTF8), *self.parsers)):
             decoded[role], why = self._values(role, records)
+            if role == "value":
+                is_null = arrow.and_(decoded[role].is_null(), why.is_null())
             if why.null_count < len(why):
-                problems.append((role, why))
+                reasons = arrow.coalesce(reasons, reasons_of(role, why))
         flat = self.decoding.flat
         kept = list(decoded.values())
         if flat is not None:
             kept = [*decoded["value"].flatten(), *(decoded[name] for name in flat)]
-        if not problems:
-            return pyarrow.RecordBatch.from_arrays(kept, schema=self.schema), None
-        # The key's reason comes first.
-        problems.sort(key=lambda one: one[0])
-        columns["reason"] = reasons = arrow.coalesce(*(reasons_of(*one) for one in problems))
-        good, bad = reasons.is_null(), reasons.is_valid()
-        rows = [one.filter(good) for one in kept]
-        rejects = [columns[name].filter(bad) for name in REJECTS.names]
-        return (
-            pyarrow.RecordBatch.from_arrays(rows, schema=self.schema),
-            pyarrow.RecordBatch.from_arrays(rejects, schema=REJECTS),
-        )
+        rows = pyarrow.RecordBatch.from_arrays(kept, schema=self.schema)
+        return Parsed(records, rows, reasons, is_null)
+
+    def split(self, parsed: Parsed) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch | None]:
+        """Return the good rows and the rejects. As a flat row, a null would hide a delete."""
+        records, rows, reasons, is_null = parsed
+        if self.decoding.flat is not None and is_null.true_count:
+            reasons = arrow.coalesce(reasons, arrow.if_else(is_null, f"value{NO_FIELDS}", None))
+        if reasons.null_count == len(reasons):
+            return rows, None
+        columns = [reasons if name == "reason" else records[name] for name in REJECTS.names]
+        rejects = pyarrow.RecordBatch.from_arrays(columns, schema=REJECTS)
+        return rows.filter(reasons.is_null()), rejects.filter(reasons.is_valid())
 
     def _values(self, role: str, records: pyarrow.RecordBatch) -> Values:
         if role not in self.parsers:
             return as_texts(records.column(role))
         more = []
         if role in self.decoding.roles(AVRO):
-            more = [records.column("topic"), _headers(records, id_header(role))]
+            more = [records.column("topic"), last_headers(records, id_header(role))]
         values, why = as_structs(records.column(role), self.parsers[role], self._kinds[role], *more)
-        if role == "value" and self.decoding.flat is not None:
-            why = requiring_values(values, why)
-        return values, why
+        return self.decoding.shape_of(role)(values, self.decoding.kind(role)), why
 
 
-def _headers(records: pyarrow.RecordBatch, name: str) -> pyarrow.Array:
+def last_headers(records: pyarrow.RecordBatch, name: str) -> pyarrow.Array:
     """Return each record's last header of this name, or null."""
     headers = records.column("headers")
     wanted = arrow.equal(headers.flatten().field("key"), name)

@@ -4,24 +4,22 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Generator, Iterable, Sequence
-from contextlib import closing, nullcontext, suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeAlias
+from contextlib import closing, suppress
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.messages import JSON, SHOWN, Parse, ValueWarnings
+from connectors.decoding.messages import JSON, SHOWN
 from connectors.decoding.spark_types import spark_columns
-from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks, place_of
+from connectors.kafka.cluster.ranges import Chunks, place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading import in_tasks
-from connectors.kafka.reading.decode import BatchDecoder
+from connectors.kafka.reading.decode import BatchDecoder, Parsed
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.local_copy import is_copyable
 from connectors.tasks import Handover, as_dataframe
-from windowlog.access.threads import ThreadPool
 from windowlog.rows.spill import Spill
 from windowlog.spark.sessions import can_persist, is_connect
 
@@ -30,16 +28,16 @@ if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
     from connectors.kafka.cluster.offsets import OffsetRange
-    from connectors.kafka.reading.avro_input import AvroInput
-    from connectors.kafka.reading.avro_values import Columns
+    from connectors.kafka.reading.columns import TopicColumns
     from windowlog.contracts import Batches, Frame
     from windowlog.values import Json
 
 # A topic and a partition.
 _Place: TypeAlias = tuple[str, int]
+_Parsed: TypeAlias = Generator[Parsed, None, None]
 
 
-class _InOrder:
+class InOrder:
     """Collects batches that arrive from all partitions at once, in the order of the ranges."""
 
     def __init__(self, pieces: Iterable[OffsetRange], schema: pyarrow.Schema) -> None:
@@ -66,43 +64,20 @@ class Decoded:
     Where caches are refused, the same ranges are read again.
     """
 
-    def __init__(self, decoding: Decoding, name: str, avro: AvroInput | None = None) -> None:
-        self._decoding, self._name, self._avro = decoding, name, avro
-        self._warnings = ValueWarnings(decoding)
+    def __init__(self, decoding: Decoding, name: str, columns: TopicColumns) -> None:
+        self._decoding, self._name, self._columns = decoding, name, columns
         self._tasks: in_tasks.Tasks | None = None
         self._cached: DataFrame | None = None
         self.handover = Handover()
         self._count = 0
-        # The last window's Avro columns, and its parsers until their notes are reported.
-        self._columns: dict[str, Columns] = {}
-        self._unreported: dict[str, Parse] = {}
-        self._ran_in_tasks = False
-
-    def decoding_at(self, end: Json) -> Decoding:
-        """Fix a window's columns. Raises BadArgument if the registry's cannot be flattened."""
-        if self._avro is None:
-            return self._decoding
-        self._columns = self._avro.columns(end)
-        kinds = {role: columns.kind for role, columns in self._columns.items()}
-        given = self._decoding
-        key_schema, schema = kinds.get("key", given.key_schema), kinds.get("value", given.schema)
-        found = replace(given, key_schema=key_schema, schema=schema)
-        return found.flattened(given.flat is not None, given.flat)
+        # Whether tasks decode the last read, and have not been asked for their notes yet.
+        self._runs_in_tasks = False
 
     def _begin(self, end: Json, *, for_tasks: bool = False) -> BatchDecoder:
-        self.release()
-        self._count, self._ran_in_tasks = 0, for_tasks
-        decoding = self.decoding_at(end)
-        self._unreported = {role: self._json_parser(role) for role in decoding.roles(JSON)}
-        if self._avro is not None:
-            for role, columns in self._columns.items():
-                self._unreported[role] = self._avro.decoder(role, columns, in_tasks=for_tasks)
-        return BatchDecoder(decoding, self._unreported)
-
-    def _json_parser(self, role: str) -> Parse:
-        decoding, is_key = self._decoding, role == "key"
-        options = replace(decoding.json, unwrap=()) if is_key else decoding.json
-        return MessageDecoder(decoding.kind(role), pairs=True, options=options, is_key=is_key)
+        self._release_rows()
+        decoder = self._columns.decoder(end, in_tasks=for_tasks)
+        self._count, self._runs_in_tasks = 0, for_tasks and bool(decoder.parsers)
+        return decoder
 
     def frames(
         self,
@@ -113,22 +88,30 @@ class Decoded:
         end: Json,
     ) -> tuple[Frame, Frame]:
         """Return the rows and the rejects. Only the driver's bad records raise an error here."""
+        end = self._columns.for_replay(end, pieces, reading.batches)
         bytes_max, decoder = reading.driver_bytes_max(spark), self._begin(end)
+
+        def tables(most: float = math.inf) -> tuple[pyarrow.Table, pyarrow.Table]:
+            """Read in the driver. Raises TooLarge."""
+            if (self._columns.kept_bytes(end, pieces) or 0) > most:
+                raise TooLarge
+            parsed = self._columns.read(end, pieces, partial(reading.batches, most))
+            return self._tables(decoder, parsed, pieces, window_id)
+
         if spark is None:
-            return self._tables(decoder, reading.batches(), pieces, window_id)
+            return tables()
         columns = spark_columns(decoder.decoding.fields)
         # Such a window would fill the JVM's heap, unless it can go there as a local copy.
         needs_copy = DRIVER_BYTES_MAX < bytes_max < math.inf
         if bytes_max and (not needs_copy or is_copyable(decoder.schema, columns)):
             with suppress(TooLarge):
-                tables = self._tables(decoder, reading.batches(bytes_max), pieces, window_id)
+                found = tables(bytes_max)
                 if bytes_max == math.inf:
-                    reading.warn_if_oversized(tables[0].nbytes)
-                return self._in_spark(spark, columns, *tables)
+                    reading.warn_if_oversized(found[0].nbytes)
+                return self._in_spark(spark, columns, *found)
         if decoder.parsers and not in_tasks.have_pyarrow(spark):
-            tables = self._tables(self._begin(end), reading.batches(), pieces, window_id)
-            return self._in_spark(spark, columns, *tables)
-        return self._in_tasks(reading, spark, self._begin(end, for_tasks=True))
+            return self._in_spark(spark, columns, *tables())
+        return self._in_tasks(reading, spark, end, window_id)
 
     def _in_spark(
         self, spark: SparkSession, columns: StructType, rows: pyarrow.Table, rejects: pyarrow.Table
@@ -145,24 +128,30 @@ class Decoded:
         end: Json,
     ) -> Batches:
         """Return the schema, and the rows as they arrive in the driver."""
-        decoder, rejects = self._begin(end), _InOrder(pieces, REJECTS)
+
+        def records() -> Chunks:
+            return reading().batches()
+
+        end = self._columns.for_replay(end, pieces, records)
+        decoder, rejects = self._begin(end), InOrder(pieces, REJECTS)
 
         def rows() -> Generator[pyarrow.RecordBatch, None, None]:
-            with closing(self._arriving(decoder, reading().batches(), rejects, window_id)) as found:
+            parsed = self._columns.read(end, pieces, records)
+            with closing(self._arriving(decoder, parsed, rejects, window_id)) as found:
                 yield from (batch for _, batch in found)
 
         return decoder.schema, rows()
 
     def _tables(
-        self, decoder: BatchDecoder, records: Chunks, pieces: Sequence[OffsetRange], window_id: str
+        self, decoder: BatchDecoder, parsed: _Parsed, pieces: Sequence[OffsetRange], window_id: str
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
-        rows, rejects = _InOrder(pieces, decoder.schema), _InOrder(pieces, REJECTS)
-        for place, batch in self._arriving(decoder, records, rejects, window_id):
+        rows, rejects = InOrder(pieces, decoder.schema), InOrder(pieces, REJECTS)
+        for place, batch in self._arriving(decoder, parsed, rejects, window_id):
             rows.add(place, batch)
         return rows.table(), rejects.table()
 
     def _arriving(
-        self, decoder: BatchDecoder, records: Chunks, rejects: _InOrder, window_id: str
+        self, decoder: BatchDecoder, parsed: _Parsed, rejects: InOrder, window_id: str
     ) -> Generator[tuple[_Place, pyarrow.RecordBatch], None, None]:
         """Yield the rows of each batch, and add its rejects to `rejects`.
 
@@ -170,27 +159,16 @@ class Decoded:
         whichever partition arrives first.
         """
         limit = self._decoding.max_rejects if self._decoding.sets_aside else 0
-
-        def decode(batch: pyarrow.RecordBatch) -> tuple[_Place, pyarrow.RecordBatch, Any]:
-            """Return the batch's place, rows and rejects."""
-            with self._avro.explaining() if self._avro else nullcontext():
-                return place_of(batch, 0)[:2], *decoder(batch)
-
-        # Arrow parses JSON without Python's lock, so the next batches are fetched meanwhile. Avro
-        # may wait for the registry, which Ctrl-C can interrupt only in the main thread.
-        overlaps = decoder.parsers and self._avro is None
-        with closing(records), ThreadPool(1, "windowed-decode") as pool:
-            found = (
-                pool.map_ahead(decode, records, BATCHES_HELD) if overlaps else map(decode, records)
-            )
-            for place, good, bad in found:
+        with closing(parsed):
+            for batch in parsed:
+                place, (good, bad) = place_of(batch.records, 0)[:2], decoder.split(batch)
                 if bad is not None:
                     self._count += len(bad)
                     shown = pyarrow.array(range(min(SHOWN, len(bad))))
                     rejects.add(place, bad if self._count <= limit else bad.take(shown))
                 if len(good) and self._count <= limit:
                     yield place, good
-        self.report()
+        self.report(window_id)
         if self._count > limit:
             first = rejects.table().slice(0, SHOWN)
             if not self._decoding.sets_aside:
@@ -198,17 +176,20 @@ class Decoded:
             raise too_many_rejects(self._count, first.to_pylist(), limit, self._name, window_id)
 
     def _in_tasks(
-        self, reading: Reading, spark: SparkSession, decoder: BatchDecoder
+        self, reading: Reading, spark: SparkSession, end: Json, window_id: str
     ) -> tuple[Frame, Frame]:
+        if self._decoding.value == JSON:
+            self._check_samples(reading, end, window_id)
+        decoder = self._begin(end, for_tasks=True)
         decoding, caches = decoder.decoding, decoder.decoding.sets_aside
         if not decoding.active:
             return reading.in_tasks(spark), REJECTS.empty_table()
         if decoder.parsers:
             if self._tasks is None:
                 self._tasks = in_tasks.Tasks(self._name, has_accumulators=not is_connect(spark))
-            frame = reading.in_tasks(spark, self._tasks.begin(decoder, self._columns))
+            known = self._columns.avro_columns, decoding
+            frame = reading.in_tasks(spark, self._tasks.begin(decoder, known))
             caches |= self._tasks.needs_cache
-            self._check_samples(reading)
         else:
             frame = in_tasks.decode_texts(reading.in_tasks(spark), decoding, self._name)
         if caches:
@@ -216,26 +197,19 @@ class Decoded:
         rejects = in_tasks.rejected_rows(frame) if decoding.sets_aside else REJECTS.empty_table()
         return in_tasks.good_rows(frame, decoder.schema.names), rejects
 
-    def _check_samples(self, reading: Reading) -> None:
+    def _check_samples(self, reading: Reading, end: Json, window_id: str) -> None:
         """Warn of sampled JSON. What tasks note is reported only by `verify`, not in a preview."""
-        if self._decoding.value == JSON:
-            parse = self._json_parser("value")
-            for sample in reading.samples:
-                for value in sample.values:
-                    parse(value)
-            self._warnings.issue(self._name, parse.notes)
+        parse = self._columns.decoder(end).parsers["value"]
+        for sample in reading.samples:
+            for value in sample.values:
+                parse(value)
+        self._columns.report(window_id, is_whole=False)
 
-    def report(self) -> None:
-        """Warn of what the parsers of the last read have noted, in the driver or in tasks."""
-        tasks = self._tasks if self._ran_in_tasks and self._unreported else None
-        gathered = tasks.notes(self._cached) if tasks else set()
-        for role, parse in self._unreported.items():
-            notes = parse.notes | {note[1:] for note in gathered if note[0] == role}
-            if role == "value":
-                self._warnings.issue(self._name, notes)
-            if self._avro is not None and role in self._columns:
-                self._avro.report(role, self._columns[role], notes)
-        self._unreported = {}
+    def report(self, window_id: str) -> None:
+        """Tell of what the parsers of the last read have noted, in the driver or in tasks."""
+        tasks = self._tasks if self._runs_in_tasks else None
+        self._columns.report(window_id, tasks.notes(self._cached) if tasks else ())
+        self._runs_in_tasks = False
 
     def reject_count(self, window_id: str) -> int:
         """Count the rejects of the last read. Raises TooManySetAside if tasks found too many."""
@@ -249,6 +223,10 @@ class Decoded:
 
     def release(self) -> None:
         """Release the rows and Spark's cache. Tasks that run afterwards read the topic again."""
+        self._columns.release()
+        self._release_rows()
+
+    def _release_rows(self) -> None:
         cached, self._cached = self._cached, None
         self.handover.clear()
         # A stopped session raises an error, but has no cache left either.

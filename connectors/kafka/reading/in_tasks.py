@@ -154,7 +154,7 @@ class Tasks:
         return self._notes is None
 
     def begin(self, decoder: BatchDecoder, columns: object) -> TaskDecoder:
-        """Start a window. The last decoder is used again while the Avro `columns` are the same."""
+        """Start a window. The last decoder is used again while the `columns` are the same."""
         if self._notes is not None:
             self._notes.value = ()
         if self._last is None or self._last[0] != columns:

@@ -257,10 +257,13 @@ def test_bad_records_are_set_aside_with_a_reason(broker, registry, confluent, ho
 
 
 def test_columns_need_a_usable_subject(broker, registry, confluent):
-    topic = broker.create()
+    broker.send(topic := broker.create(), None, key=b"k")
     refused = pytest.raises(ColumnsUnknown, match=f"{topic}-value.*does not exist.*schema=")
-    with running(broker, topic, **avro(registry)) as run, refused:
-        run.plan()
+    with running(broker, topic, **avro(registry)) as run:
+        assert not run.input.knows_columns(run.plan())
+        broker.send(topic, b"\0\0\0\0\1")
+        with refused:
+            run.plan()
     confluent.encode(topic, record(a="int", A="int"), {"a": 1, "A": 2})
     refused = pytest.raises(ColumnsUnknown, match="same name, ignoring case")
     with running(broker, topic, **avro(registry)) as run, refused:

@@ -244,7 +244,6 @@ def test_what_tasks_read_is_read_once(broker: Broker, spark: SparkSession, reade
         ("epoch_unit", {"epoch_unit": "days", **JSON}),
         ("time_zone", {"time_zone": "Berlin", **JSON}),
         ("truncate_nanos", {"truncate_nanos": "no", **JSON}),
-        ("schema", {"value": "json"}),
         ("schema", {"value": "utf8", "schema": "a int"}),
         ("schema", {"value": "json", "schema": "a varchar(3)"}),
         ("on_bad_record", {"on_bad_record": "drop", "value": "utf8"}),

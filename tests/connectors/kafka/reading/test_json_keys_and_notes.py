@@ -34,8 +34,8 @@ def test_a_key_may_be_one_value_and_must_have_one_of_its_fields(broker):
     refused = pytest.raises(BadRecord, match="key has none of the fields in key_schema=")
     with running(broker, topic, key="json", key_schema="id int") as run, refused:
         run.window()
-    with pytest.raises(BadArgument, match=r"^key_schema=None"):
-        KafkaInput("a:1", "t", key="json")
+    with pytest.raises(BadArgument, match=r"^key_schema='int'"):
+        KafkaInput("a:1", "t", key="utf8", key_schema="int")
 
 
 @readers("driver", "executors")

@@ -1,0 +1,155 @@
+"""What a run says about the fields of a topic's records. It names each field once."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Collection
+from difflib import get_close_matches
+from typing import Any
+
+from connectors.decoding.json_values import DELETED, UNMATCHED, Note
+from connectors.decoding.message_types import kind_to_ddl
+from connectors.decoding.messages import JSON, inner_path, unmatched_keys
+from connectors.decoding.survey import OTHER, SEEN, Path, paths_in
+from connectors.kafka.cluster.settings import Decoding
+from connectors.kafka.errors import NewerSchema, NoRecordMatches
+from windowlog.caller import words
+from windowlog.errors import tell, warn
+from windowlog.words import Fix
+
+logger = logging.getLogger("connectors.kafka.input")
+
+_ADDING = Fix("add the records' fields as columns", {"evolve": "add_columns"})
+_NAMES_SHOWN, _CHARACTERS_SHOWN = 20, 60
+
+
+class FieldReports:
+    """Reports for the input `name`. `decoding` has its arguments, as in `TopicColumns`."""
+
+    def __init__(
+        self, name: str, topic: str | None, decoding: Decoding, optional: Collection[str]
+    ) -> None:
+        self._name, self._topic, self._given = name, topic, decoding
+        self._owner = f"Input {name}" + (f", topic {topic}" if topic else "")
+        self._optional = {one.lower() for one in (*optional, DELETED)}
+        self._seen: set[Path] = set()
+        self._told: set[tuple[str, ...]] = set()
+
+    def waiting(self, reason: str) -> None:
+        """Say that nothing is read until the columns are known."""
+        self._tell(f"the columns are not known yet, because {reason}. It waits for a record.")
+
+    def changed(self, role: str, before: Any, after: Any) -> None:
+        """Say what the records have added to the type of the "key" or the "value"."""
+        if before is None:
+            argument = "key_schema" if role == "key" else "schema"
+            self._tell(f"inferred from the records: {_passing(argument, kind_to_ddl(after))}")
+        elif before != after:
+            if not isinstance(after, str) and "fields" in after:
+                fields = [one for one in after["fields"] if one not in before["fields"]]
+                after = after | {"fields": fields}
+            self._tell(f"added to the {role}'s schema, or widened: {kind_to_ddl(after)}")
+
+    def need_match(self, decoding: Decoding, notes: Collection[Note], window_id: str) -> None:
+        """Raise NoRecordMatches if all fields would be null because the records have others."""
+        unmatched = min((note[1] for note in notes if note[0] == UNMATCHED), default=None)
+        if unmatched is None or any(note[0] == SEEN and note[1] != DELETED for note in notes):
+            return
+        document = json.loads(unmatched)
+        ways = [
+            Fix("keep such records in a table of their own", {"on_bad_record": "set_aside"}),
+            Fix("store them as rows of NULL", {"columns": _names(decoding)}),
+        ]
+        if (path := inner_path(document, decoding)) is not None:
+            ways.insert(0, Fix("read the object inside", {"unwrap": path}))
+        elif self._given.schema is not None:
+            ways.insert(0, Fix("take the columns from the records", {"schema": None}))
+        raise NoRecordMatches(
+            input=self._name,
+            window_id=window_id,
+            source=f"topic {self._topic}" if self._topic else "its topics",
+            keys=unmatched_keys(document, decoding),
+            choices=[(f"Pass {words().passing(fix)} to {fix.why}", "") for fix in ways],
+        ).fixed_by(*ways)
+
+    def fields(self, role: str, decoding: Decoding, notes: Collection[Note]) -> None:
+        """Name the fields that a window has left out, and the declared ones that none has had."""
+        others = sorted(note[1:] for note in notes if note[0] == OTHER)
+        seen = {note[1:] for note in notes if note[0] == SEEN}
+        if role == "value":
+            self._seen |= seen
+            self._name_unused(decoding)
+            if self._seen and decoding.value == JSON and self._given.schema is not None:
+                self._name_absent(others)
+        # Records without any of the fields have a warning of their own.
+        if seen:
+            self._name_dropped(role, others)
+
+    def _name_unused(self, decoding: Decoding) -> None:
+        shape = decoding.shape
+        for argument, name in shape.unused(decoding.kind("value")) if shape else ():
+            # With a frame for each topic, a name may be meant for another.
+            is_expected = name.lower() in self._optional or (self._topic and argument == "rename")
+            if not is_expected:
+                self._tell(f"{argument} names {name!r}, which the records have not had so far.")
+
+    def _name_absent(self, others: list[Path]) -> None:
+        absent = [
+            path
+            for path, _ in paths_in(self._given.schema)
+            if path not in self._seen and (not path[1:] or path[:-1] in self._seen)
+            if self._given.shape.renamed(*path).lower() not in self._optional
+            if ("absent", *path) not in self._told
+        ]
+        if absent:
+            names = [".".join(path) for path in others]
+            near = [one for path in absent for one in get_close_matches(".".join(path), names, 1)]
+            hint = f" Did you mean {' and '.join(map(repr, near))}?" if near else ""
+            self._tell(
+                f"no record so far has had a value for {_listed(absent)} of {words().schema}, so"
+                f" NULL is written.{hint}",
+                logging.WARNING,
+            )
+            self._told.update(("absent", *path) for path in absent)
+
+    def _name_dropped(self, role: str, others: list[Path]) -> None:
+        new = [path for path in others if (role, *path) not in self._told]
+        if (DELETED,) in new and role == "value":
+            keyed = words().passing(Fix("", {"primary_key": ["KEY"], "deletes": "apply"}))
+            text = (
+                f"{self._owner}: records have {DELETED!r}, which is left out. A record in which it"
+                f" is true is a delete of Debezium, and is stored as a row. Declare it, or pass"
+                f" {keyed}."
+            )
+            warn(NewerSchema(text))
+        chooses = role == "value" and self._given.shape.columns
+        if left := [path for path in new if path != (DELETED,) and not (chooses and path[1:])]:
+            text = (
+                f"{role}s have {_listed(left)}, which the columns lack, so that is left out. Pass"
+                f" {words().passing(_ADDING)} to read new fields."
+            )
+            if self._given.kind(role) is None:
+                warn(NewerSchema(f"{self._owner}: {text}"))
+            else:  # Many schemas leave out fields on purpose.
+                self._tell(text, logging.WARNING)
+        self._told.update((role, *path) for path in new)
+
+    def _tell(self, text: str, level: int = logging.INFO) -> None:
+        if (text,) not in self._told:
+            self._told.add((text,))
+            tell(f"{self._owner}: {text}", logger, level)
+
+
+def _passing(argument: str, value: str) -> str:
+    return words().passing(Fix("", {argument: value}))
+
+
+def _names(decoding: Decoding) -> list[str]:
+    return [one["name"] for one in decoding.shaped("value")["fields"]]
+
+
+def _listed(paths: list[Path]) -> str:
+    shown = (repr(".".join(path)[:_CHARACTERS_SHOWN]) for path in paths[:_NAMES_SHOWN])
+    more = len(paths) - _NAMES_SHOWN
+    return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
