@@ -47,7 +47,7 @@ from connectors.kafka.cluster.settings import (
     first_position,
     milliseconds,
 )
-from connectors.kafka.cluster.timestamps import look_at_one_time
+from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.debezium.settings import Tables, checked_tables
 from connectors.kafka.debezium.windows import ChangeWindows, with_columns_of
 from connectors.kafka.errors import (
@@ -358,8 +358,9 @@ class KafkaInput(Input, ReadsBatches):
         self._warnings.transactions(self._client.open_transactions(snapshot))
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
-            stop = self._client.offsets_at(milliseconds(stop), snapshot)
-        self._snapshot = snapshot.until(stop) if stop is not None else snapshot
+            self._snapshot = stopping_at(self._connection, snapshot, milliseconds(stop))
+        else:
+            self._snapshot = snapshot.until(stop) if stop is not None else snapshot
         return Bounds(self._snapshot)
 
     def watch(self, wake: Callable[[], None]) -> bool:

@@ -85,6 +85,15 @@ class TimeCut:
                         found[place] = replace(group[place], stable=end, latest=end)
         return _with(second, found)
 
+    def until(self, snapshot: Snapshot, time_ms: int) -> Snapshot:
+        """Move caps from the brokers' lookup of this time past a timestamp that is out of line."""
+        every = {(name, number): one for name, number, one in snapshot.partitions()}
+        starts = {place: one.cap for place, one in every.items() if one.cap is not None}
+        ends = {place: every[place].latest for place in starts}
+        caps = _Finder(self.timestamps, every, {}).ends_before(_after(time_ms - 1), starts, ends)
+        found = {p: replace(every[p], cap=cap) for p, cap in caps.items() if cap > starts[p]}
+        return _with(snapshot, found)
+
     def before_transactions(self, snapshot: Snapshot, position: Position) -> Snapshot:
         """Cap the snapshot before the records that are newer than one behind an open transaction.
 

@@ -36,6 +36,12 @@ def look_at_one_time(connection: Connection, client: Client) -> Snapshot:
     return cut_by_time(connection, second, TimeCut.at_one_time, first)
 
 
+def stopping_at(connection: Connection, snapshot: Snapshot, time_ms: int) -> Snapshot:
+    """Return a copy of the snapshot in which reading stops before this time."""
+    capped = snapshot.until(Client(connection).offsets_at(time_ms, snapshot))
+    return cut_by_time(connection, capped, TimeCut.until, time_ms)
+
+
 def cut_by_time(
     connection: Connection, snapshot: Snapshot, step: Callable[..., Snapshot], *arguments: object
 ) -> Snapshot:

@@ -9,7 +9,7 @@ from kafka import KafkaProducer
 
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import Position
-from connectors.kafka.cluster.timestamps import look_at_one_time
+from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.reading.readers import Measurer
 from connectors.kafka.reading.sampling import plan_within_bytes
 from tests.connectors.kafka.inputs import settings_of
@@ -68,6 +68,14 @@ def test_a_backlog_is_cut_in_the_order_of_writing(broker, limit):
             assert window == set(left[: len(window)])
             left = left[len(window) :]
     assert not left
+
+
+def test_a_timestamp_in_the_future_does_not_stop_its_partition_early(broker):
+    topic = broker.create(3, message_timestamp_after_max_ms=str(2 * YEAR_MS))
+    send(broker.producer, topic, (0, YEAR_MS), (0, 10), (0, 19), (0, 20), (0, 21), (1, 20), (2, 19))
+    with planning(broker, topic) as planner:
+        snapshot = stopping_at(planner.connection, planner.client.look(), BEGAN_MS + 20)
+    assert [one.cap for _, _, one in snapshot.partitions()] == [3, 0, None]
 
 
 def test_an_open_transaction_holds_back_the_newer_records_of_other_partitions(broker):

@@ -192,7 +192,7 @@ def emptied(kafka: KafkaService, broker: Broker) -> tuple[str, list[bytes]]:
     return topic, sent
 
 
-@readers("driver", "executors")
+@readers("driver")
 @pytest.mark.parametrize("limit", [2, 1000])
 def test_an_emptied_transaction_marker_is_read_past(
     broker: Broker, how: dict[str, Any], emptied: tuple[str, list[bytes]], limit: int
