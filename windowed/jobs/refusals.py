@@ -189,7 +189,10 @@ class OtherQuery(BatchRefused):
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Go back to the old query, separate the two, or replace the old one."""
         yield "To continue the old query, restore its checkpoint and set checkpointLocation to it"
-        yield "If these are two jobs, give each its own name, and each FileSink its own folder"
+        yield (
+            "If these are two jobs, give each its own name, and each FileSink its own folder. Names"
+            " count for a whole Kafka cluster, unless each KafkaSink has its own ledger_prefix="
+        )
         yield f"If this query replaces the old one, pass {adopt} to exactly_once. {_AGAIN}"
 
 
