@@ -12,6 +12,7 @@ import pyarrow
 from connectors.decoding.connect import is_unavailable
 from connectors.decoding.connect_types import VARIABLE_SCALE_DECIMAL
 from connectors.decoding.json_values import JsonOptions, JsonParser, OtherNumber, Unfit
+from connectors.kafka.debezium.batches import MALFORMED, Rows
 from connectors.kafka.debezium.columns import Struct, from_avro, stored
 from connectors.kafka.debezium.sources import POSTGRESQL, LogPosition, position_of, transaction_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
@@ -23,7 +24,11 @@ TOMBSTONE = "tombstone"
 _OPERATIONS = {"r": "copy", "c": "insert", "u": "update", "d": "delete", "t": "truncate"}
 _NOT_AN_EVENT = "is not a change event of Debezium"
 _PAYLOAD = b',"payload":'
-_parse = json.JSONDecoder(parse_float=OtherNumber).decode
+# Larger batches are slower, because their parsed payloads outlive Python's young generations.
+_BATCH_RECORDS = 256
+# Fewer rows are converted as quickly one by one.
+_BATCH_RECORDS_MIN = 8
+_JSON = json.JSONDecoder(parse_float=OtherNumber)
 
 
 class Place(NamedTuple):
@@ -73,12 +78,24 @@ class Event:
         return self.connector == POSTGRESQL
 
 
+class _Image(NamedTuple):
+    """The row of an event as it was sent: the old one of a delete, or else the new one."""
+
+    event: Event
+    columns: Struct
+    values: Any
+    has_old_row: bool
+
+
 class EventDecoder:
     """Decodes the records of one topic, in JSON or, with a registry, also in Avro."""
 
     def __init__(self, topic: str, options: JsonOptions, registry: Registry | None) -> None:
         self._topic, self._options = topic, options
         self._structs: dict[tuple[str, object], Struct] = {}
+        # The last JSON up to its payload. Comparing with that is quicker than a look-up.
+        self._last: dict[str, tuple[bytes, Struct]] = {}
+        self._rows: dict[Struct, Rows] = {}
         self._avro = {
             role: AvroDecoder(registry, role, Columns("json", ""), options, pairs=True)
             for role in ("key", "value")
@@ -87,31 +104,60 @@ class EventDecoder:
 
     def __call__(self, records: pyarrow.RecordBatch) -> Iterator[Event]:
         """Yield an event for each record. RegistryError passes through."""
+        for start in range(0, len(records), _BATCH_RECORDS):
+            yield from self._events(records.slice(start, _BATCH_RECORDS))
+
+    def _events(self, records: pyarrow.RecordBatch) -> list[Event]:
         times = records["timestamp"].cast(pyarrow.int64()).fill_null(0).to_pylist()
         columns = records.select(["key", "value", "headers", "partition", "offset"]).to_pydict()
-        for key, value, pairs, *where in zip(*columns.values(), times, strict=True):
-            headers = {one["key"]: one["value"] for one in pairs or ()}
-            event, role = Event(*where), "key"
-            try:
-                if key is not None:
-                    event.columns, payload = self._opened(role, key, headers)
-                    event.key = event.row = event.columns(payload)
-                role = "value"
-                if value is not None:
-                    event.moves = "__debezium.newkey" in headers or "__debezium.oldkey" in headers
-                    _fill(event, *self._opened(role, value, headers))
-                elif key is not None:
-                    event.operation = TOMBSTONE
-                    event.committed_us = event.written_us
-            except Unfit as why:
-                event.problem = f"{role}{why}"
-            except (LookupError, TypeError, ValueError, AttributeError, RecursionError):
-                event.problem = f"{role} {_NOT_AN_EVENT}"
-            yield event
+        events: list[Event] = []
+        waiting: dict[Struct, list[_Image]] = {}
+        for key, value, pairs, partition, offset, time_us in zip(
+            *columns.values(), times, strict=True
+        ):
+            events.append(event := Event(partition, offset, time_us))
+            headers = {one["key"]: one["value"] for one in pairs} if pairs else {}
+            if image := self._open(event, key, value, headers):
+                waiting.setdefault(image.columns, []).append(image)
+        for struct, images in waiting.items():
+            for image, row in zip(images, self._converted(struct, images), strict=True):
+                try:
+                    _fill_row(image, row)
+                except (Unfit, *MALFORMED) as why:
+                    image.event.problem = _problem("value", why)
+        return events
+
+    def _converted(self, struct: Struct, images: list[_Image]) -> list[dict[str, Any] | None]:
+        """Return None for each row that must be converted alone, which defines the right result."""
+        if len(images) < _BATCH_RECORDS_MIN:
+            return [None] * len(images)
+        if struct not in self._rows:
+            self._rows[struct] = Rows(struct, self._options)
+        return self._rows[struct]([one.values for one in images])
+
+    def _open(
+        self, event: Event, key: bytes | None, value: bytes | None, headers: dict[str, bytes]
+    ) -> _Image | None:
+        """Fill in all but the row, and return that if there is one."""
+        role = "key"
+        try:
+            if key is not None:
+                event.columns, payload = self._opened(role, key, headers)
+                event.key = event.row = event.columns(payload)
+            role = "value"
+            if value is not None:
+                event.moves = "__debezium.newkey" in headers or "__debezium.oldkey" in headers
+                return _fill(event, *self._opened(role, value, headers))
+            if key is not None:
+                event.operation = TOMBSTONE
+                event.committed_us = event.written_us
+        except (Unfit, *MALFORMED) as why:
+            event.problem = _problem(role, why)
+        return None
 
     def _opened(self, role: str, data: bytes, headers: dict[str, bytes]) -> tuple[Struct, Any]:
         """Return the columns of the key or the row, and the payload."""
-        header = headers.get(id_header(role))
+        header = headers.get(id_header(role)) if headers else None
         if header is not None or data.startswith(b"\0"):
             if not self._avro:
                 raise Unfit("looks like Avro, which needs a registry")
@@ -120,9 +166,12 @@ class EventDecoder:
                 self._structs[role, avro] = self._struct(role, from_avro(avro, avro.parts[-1]))
             return self._structs[role, avro], payload
         # The schema is most of a record, so it is parsed only once.
+        if (last := self._last.get(role)) and data.startswith(last[0]):
+            return last[1], _payload(data[len(last[0]) :])
         head, _, rest = data.partition(_PAYLOAD)
         if (known := self._structs.get((role, head))) is not None:
-            return known, _parse(rest.rstrip().removesuffix(b"}").decode())
+            self._last[role] = head + _PAYLOAD, known
+            return known, _payload(rest)
         if JsonParser()(data).keys() != {"schema", "payload"}:
             raise Unfit("does not carry its schema")
         document = _parse(data.decode())
@@ -141,7 +190,24 @@ class EventDecoder:
         return struct
 
 
-def _fill(event: Event, columns: Struct, payload: Any) -> None:
+def _parse(text: str) -> Any:
+    """Looking for blanks around a value takes as long as parsing a short one."""
+    try:
+        found, end = _JSON.raw_decode(text)
+    except ValueError:
+        end = -1
+    return found if end == len(text) else _JSON.decode(text)
+
+
+def _payload(rest: bytes) -> Any:
+    return _parse(rest.rstrip().removesuffix(b"}").decode())
+
+
+def _problem(role: str, why: Exception) -> str:
+    return f"{role}{why}" if isinstance(why, Unfit) else f"{role} {_NOT_AN_EVENT}"
+
+
+def _fill(event: Event, columns: Struct, payload: Any) -> _Image | None:
     source, event.operation, event.columns = payload["source"], _OPERATIONS[payload["op"]], None
     event.committed_us, event.seen_us = _time_us(source), _time_us(payload)
     event.connector = source["connector"]
@@ -156,35 +222,39 @@ def _fill(event: Event, columns: Struct, payload: Any) -> None:
         event.place = Place(*lsns, event.committed_us, source["txId"] or 0, database)
     if event.operation == "truncate":
         event.row = {}
-        return
+        return None
     if not event.key or not event.key.keys() <= columns.kinds.keys():
         raise Unfit("has no key among its columns")
     event.columns, before = columns, payload["before"]
     if event.operation != "delete":
-        _fill_row(event, columns, payload["after"], has_old_row=before is not None)
-    elif before is not None and (not event.is_postgresql or _is_whole(before, columns, event.key)):
-        lacking = [name for name, one in before.items() if is_unavailable(stored(one))]
-        event.row = columns(before | dict.fromkeys(lacking)) | event.key
+        return _Image(event, columns, payload["after"], before is not None)
+    if before is not None and (not event.is_postgresql or _is_whole(before, columns, event.key)):
+        return _Image(event, columns, before, True)
+    return None
 
 
 def _time_us(struct: Any) -> int:
     return int(struct.get("ts_us") or struct["ts_ms"] * 1000)
 
 
-def _fill_row(event: Event, columns: Struct, after: Any, *, has_old_row: bool) -> None:
-    marked = [name for name, one in after.items() if is_unavailable(stored(one))]
-    if event.operation != "update" and not event.moves:
-        event.row, event.doubtful = columns(after), tuple(marked)
-        return
-    event.row, event.unchanged = columns(after | dict.fromkeys(marked)), marked or None
-    if event.is_postgresql and not has_old_row:
-        event.doubtful = tuple(
-            name
-            for name, one in columns.fields.items()
-            if one["type"] in ("array", "struct")
-            and one.get("name") != VARIABLE_SCALE_DECIMAL
-            and after[name] == (None if one.get("optional") else [])
-        )
+def _fill_row(image: _Image, row: dict[str, Any] | None) -> None:
+    """`row` has the converted values if they are known already, and none is the placeholder."""
+    event, columns, values, has_old_row = image
+    marked = [] if row else [name for name, one in values.items() if is_unavailable(stored(one))]
+    if event.operation == "delete":
+        event.row = (row or columns(values | dict.fromkeys(marked))) | event.key
+    elif event.operation != "update" and not event.moves:
+        event.row, event.doubtful = row or columns(values), tuple(marked)
+    else:
+        event.row, event.unchanged = row or columns(values | dict.fromkeys(marked)), marked or None
+        if event.is_postgresql and not has_old_row:
+            event.doubtful = tuple(
+                name
+                for name, one in columns.fields.items()
+                if one["type"] in ("array", "struct")
+                and one.get("name") != VARIABLE_SCALE_DECIMAL
+                and values[name] == (None if one.get("optional") else [])
+            )
 
 
 def _is_whole(before: Any, columns: Struct, key: dict[str, Any]) -> bool:

@@ -143,10 +143,12 @@ class Seen:
         return True
 
     def _is_repeat(self, place: Place, change: str) -> bool:
-        if self.first is None or self.last is None or place < Place(*self.first):
+        if self.first is None or self.last is None:
+            return False
+        if place.after_lsn >= self.last[0] and place.lsn > self.last[1]:  # as nearly all are
             return False
         last = Place(*self.last)
-        if place.database != last.database:
+        if place < Place(*self.first) or place.database != last.database:
             return False
         if (place.transaction, place.committed_us) == (last.transaction, last.committed_us):
             return place.lsn < last.lsn or (place.lsn == last.lsn and change in self.changes)

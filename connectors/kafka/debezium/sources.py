@@ -51,7 +51,9 @@ class LogPosition(NamedTuple):
 def position_of(source: Any) -> LogPosition | None:
     """Return the position in an event's `source`, or None if it has none in a known form."""
     connector = source["connector"]
-    log = " ".join(str(source.get(name)) for name in ("name", "db", "server_id", "redo_thread"))
+    if connector == POSTGRESQL:
+        return None
+    log = " ".join(map(str, map(source.get, ("name", "db", "server_id", "redo_thread"))))
     try:
         if connector in BINLOG:
             within = [int(source["file"].rpartition(".")[2]), int(source["pos"]), source["row"]]

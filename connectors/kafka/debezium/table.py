@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import asdict
 from typing import Any
 
@@ -75,6 +76,8 @@ class TableChanges:
 
     Attributes:
         changes: The events that become rows.
+        offered: How many events `take` has been given.
+        refused: The first of them that this window cannot have, and why.
         doubts: Why the sink may come to differ from the source.
         newest_us: The greatest `seen_us` of all changes so far.
         connector: The name of Debezium's connector, once a change has given it.
@@ -83,12 +86,15 @@ class TableChanges:
 
     def __init__(self, state: Any, partitions: int) -> None:
         self.changes: list[Event] = []
+        self.offered = 0
+        self.refused: tuple[Event, str] | None = None
         self.doubts: set[str] = set()
         self.is_partitioned = partitions > 1
         self._kinds: dict[str, Any] = dict(state["columns"])
         self._key: list[str] = state["key"]
         self._position: int = state["position"]
-        self._seen = {int(at): Seen(**one) for at, one in state.get("seen", {}).items()}
+        self._seen = defaultdict[int, Seen](Seen)
+        self._seen |= {int(at): Seen(**one) for at, one in state.get("seen", {}).items()}
         # The columns of the last row, and whether it was part of an unfinished snapshot.
         self._names: list[str] = state.get("names", [])
         self._in_snapshot: bool = state.get("in_snapshot", False)
@@ -97,7 +103,10 @@ class TableChanges:
         self._columns: Struct | None = None
         self.connector: str = state.get("connector", "")
         self.is_first = False
-        self._progress = {int(at): Progress(**one) for at, one in state.get("progress", {}).items()}
+        self._progress = defaultdict[int, Progress](Progress)
+        self._progress |= {
+            int(at): Progress(**one) for at, one in state.get("progress", {}).items()
+        }
         # The last transaction, its time in the frame, and the digests of its new keys and rows.
         self._transaction: str = state.get("transaction", "")
         self._committed_us: int = state.get("committed_us", 0)
@@ -123,6 +132,13 @@ class TableChanges:
 
     def take(self, event: Event) -> str | None:
         """Add an event, or return why this window cannot have it."""
+        self.offered += 1
+        problem = self._take(event)
+        if problem and not self.refused:
+            self.refused = event, problem
+        return problem
+
+    def _take(self, event: Event) -> str | None:
         if not self.changes:
             # Following the time lets `_position` grow across new window logs too.
             self._position = max(self._position, event.committed_us)
@@ -150,9 +166,8 @@ class TableChanges:
             self._seen.clear()
             for one in self._progress.values():
                 one.first = None
-        is_new = self._seen.setdefault(event.partition, Seen()).is_new(event)
-        progress = self._progress.setdefault(event.partition, Progress())
-        verdict = progress.judge(event, adds_nothing=not is_new)
+        is_new = self._seen[event.partition].is_new(event)
+        verdict = self._progress[event.partition].judge(event, adds_nothing=not is_new)
         if verdict == "doubtful":
             self.doubts.add(_GOES_BACK)
         return verdict == "repeat"

@@ -74,7 +74,7 @@ class ChangeWindows:
         self._tables, self._connection = tables, connection
         self._timeout_s = connection.settings.stall_timeout_s
         self._registry = connect(tables.registry, self._timeout_s) if tables.registry else None
-        self._planned: dict[tuple[OffsetRange, ...], list[Event]] = {}
+        self._planned: dict[tuple[OffsetRange, ...], TableChanges] = {}
         self._handovers = {name: Handover() for name in tables.topics}
         self._told: set[str] = set()
 
@@ -116,15 +116,17 @@ class ChangeWindows:
         decoder, table = self._decoder(share[0].topic), TableChanges(state, len(unread))
         events = merged(self._events(decoder, one, counts[one.partition]) for one in unread)
         try:
-            taken = self._cut(events, TableChanges(state, len(unread)), counts.total())
+            taken = self._cut(events, table, counts.total())
         except (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged):
             # The read reports such records. By then the window is logged, so they can be skipped.
-            return share, table.state(counts.total())
-        for event in taken:
-            table.take(event)
+            return share, TableChanges(state, len(unread)).state(counts.total())
+        if table.offered > len(taken):
+            table = TableChanges(state, len(unread))
+            for event in taken:
+                table.take(event)
         ends = sorted({one.partition: one.offset + 1 for one in taken}.items())
         pieces = [one for at, end in ends for one in cut_range(replace(unread[at], end=end))]
-        self._planned[tuple(pieces)] = taken
+        self._planned[tuple(pieces)] = table
         return pieces, table.state(sum(one.length for one in pieces))
 
     def _cut(self, events: Iterable[Event], table: TableChanges, count: int) -> list[Event]:
@@ -234,16 +236,23 @@ class ChangeWindows:
     def _table(self, end: Any, topic: str, pieces: tuple[OffsetRange, ...]) -> TableChanges:
         if not pieces:
             return TableChanges(self._state(end, topic), 1)
+        table = self._planned.pop(pieces, None) or self._replayed(end, topic, pieces)
+        if table.refused:
+            event, problem = table.refused
+            place = self._connection.name, topic, event.partition, event.offset
+            raise bad_record(*place, problem, self.window_id, is_debezium=True)
+        return table
+
+    def _replayed(self, end: Any, topic: str, pieces: tuple[OffsetRange, ...]) -> TableChanges:
         state = end.get(_BEFORE, {}).get(topic) or self._state(None, topic)
         table = TableChanges(state, len(end["topics"][topic]["offsets"]))
         decoder = self._decoder(topic)
-        for event in self._planned.pop(pieces, None) or merged(
+        for event in merged(
             [event for one in own for event in self._events(decoder, one, one.length)]
             for _, own in groupby(pieces, lambda one: one.partition)
         ):
-            if problem := table.take(event):
-                place = self._connection.name, topic, event.partition, event.offset
-                raise bad_record(*place, problem, self.window_id, is_debezium=True)
+            if table.take(event):
+                break
         return table
 
     def _report(self, name: str, table: TableChanges, *, has_transform: bool) -> None:

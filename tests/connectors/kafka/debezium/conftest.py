@@ -82,7 +82,7 @@ class Topics:
         sent = [
             self.broker.producer.send(
                 self.names[table],
-                **{role: self._bytes(table, one, role) for role in ("key", "value")},
+                **{role: self.bytes_of(table, one, role) for role in ("key", "value")},
                 headers=[(name, text.encode()) for name, text in one["headers"].items()],
                 partition=self.partition_of(one),
                 **more,
@@ -95,7 +95,7 @@ class Topics:
     def partition_of(self, record):
         return json.loads(record["key"])["payload"]["id"] % self.partitions if record["key"] else 0
 
-    def _bytes(self, table, record, role):
+    def bytes_of(self, table, record, role):
         if record[role] is None or not self.is_avro:
             return record[role] and record[role].encode()
         schema, data = record[f"avro_{role}"]
