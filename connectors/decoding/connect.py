@@ -165,7 +165,7 @@ class MessageDecoder(JsonDecoder):
         self.schemas: deque[Any] = deque(maxlen=_SCHEMAS_KEPT)
         self._is_key, self._is_inferred, self._watch = is_key, is_inferred, watch
         self._placeholders = Placeholders(schema, self.notes)
-        self._survey = watch and Survey(schema, self.notes, watch.only)
+        self._survey = Survey(schema, self.notes, watch.only) if watch else None
         self._is_sampled = False
         unwrap, asked = options.unwrap, set(options.unwrap[:1]) or self._names
         self._drops_any = is_key and "payload" not in self._names

@@ -194,6 +194,7 @@ def resolver(kind: Any, *, writes_text: bool) -> Resolve | None:
     fields = {name: inner for name, inner in found.items() if inner}
 
     def struct(given: Any, schema: dict[str, Any]) -> Any:
+        """Resolve the fields in place."""
         for name, one in described_fields(schema) if type(given) is dict else ():
             if name in fields and given.get(name) is not None:
                 given[name] = fields[name](given[name], one)

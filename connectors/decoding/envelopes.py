@@ -155,9 +155,9 @@ def _repeats_a_field(schema: Any) -> bool:
 
 def _quick_forms(kind: str, schema: dict[str, Any], options: JsonOptions) -> Iterator[Form]:
     name, wanted = schema["name"], arrow_type(kind)
-    if pyarrow.types.is_decimal(wanted) or pyarrow.types.is_floating(wanted):
+    if pyarrow.types.is_decimal(wanted):
         scale = str(parameter(schema, "scale"))
-        if name == DECIMAL and kind.startswith("decimal") and re.fullmatch("[0-9]{1,2}", scale):
+        if name == DECIMAL and re.fullmatch("[0-9]{1,2}", scale):
             gained = wanted.scale - int(scale)
             if 0 <= gained <= _PLACES_GAINED_MAX:
                 yield Form(_BASE64, _TEXT, partial(_decimals, int(scale)))

@@ -89,7 +89,7 @@ class Inference:
 
     def _columns(self, objects: _Objects, known: Collection[str]) -> dict[str, list[str]]:
         """Return the keys of each column. Names ignore case, so E beside e becomes E__2."""
-        found = {}
+        found: dict[str, list[str]] = {}
         for keys in spellings(objects).values():
             if len(keys) > 1 and any(len(one.keys() & keys) > 1 for one in objects):
                 first, *others = sorted(keys, key=lambda key: (key in known, key), reverse=True)

@@ -44,6 +44,12 @@ _ESCAPE = (
 STRING = rf'"(?:[^"\\\x00-\x1f]|{_ESCAPE})*"'
 # These numbers are far from the limits of a double.
 _DOUBLE = r"-?(?:0|[1-9]\d{0,19})(?:\.\d{1,24})?(?:[eE][+-]?\d\d?)?"
+# These have at most 17 significant digits, or 15 without a fraction.
+_PRINTED_DOUBLE = (
+    r"-?(?:0(?:\.0{0,9}\d{1,17})?|[1-9]\d{0,14}(?:\.\d\d?)?|[1-9]\.\d{1,16}(?:[eE][+-]?\d\d?)?|"
+    + "|".join(rf"[1-9]\d{{{more}}}\.\d{{1,{16 - more}}}" for more in range(1, 10))
+    + ")"
+)
 _DATE = r"\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])"
 _ZONE = r"(?:Z|[+-](?:0\d|1[0-8])(?::?[0-5]\d)?)"
 # The first and last microsecond of Python's years 1 to 9999.
@@ -77,10 +83,10 @@ def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[F
     numbers and a number in a column of times mean.
     """
     wanted = arrow_type(kind)
-    if types.is_integer(wanted) or types.is_floating(wanted) or types.is_decimal(wanted):
-        for form in number_forms(wanted):
-            if not (is_described and '"' in form.pattern):
-                yield form
+    if kind == "double" and options.keeps_digits:
+        yield Form(_PRINTED_DOUBLE, wanted)
+    elif types.is_integer(wanted) or types.is_floating(wanted) or types.is_decimal(wanted):
+        yield from (f for f in number_forms(wanted) if not (is_described and '"' in f.pattern))
     elif kind == "boolean":
         yield Form("true|false", wanted)
     elif kind == "string":

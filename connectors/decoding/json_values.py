@@ -38,6 +38,8 @@ _INTEGERS = {
 # Longer integers fit no column, and are slow to parse.
 INTEGER_LENGTH_MAX = 20
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
+# No program needs more significant digits to print a double.
+_DOUBLE_DIGITS = 17
 _EXACT = Context(prec=50)
 # Numbers in strings follow JSON's grammar, so that "007" does not lose its zeros.
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)((?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?)")
@@ -54,12 +56,16 @@ _DAY_S = 86_400
 
 @dataclass(frozen=True, slots=True)
 class JsonOptions:
-    """KafkaInput's arguments of the same names. `unwrap` is split into its keys."""
+    """KafkaInput's arguments of the same names. `unwrap` is split into its keys.
+
+    With `keeps_digits`, a number is bad if a double would round it. Nobody has chosen that type.
+    """
 
     unwrap: tuple[str, ...] = ()
     epoch_unit: str | None = None
     time_zone: str | None = None
     truncate_nanos: bool = False
+    keeps_digits: bool = False
 
 
 class Unfit(Exception):
@@ -132,7 +138,7 @@ def scalar_of(kind: str, options: JsonOptions) -> Convert:
     converters: dict[str, Convert] = {
         "boolean": _boolean,
         "float": _single,
-        "double": _double,
+        "double": _exact_double if options.keeps_digits else _double,
         "string": _string,
         "binary": _binary,
         "date": _date,
@@ -182,6 +188,18 @@ def _integer(name: str, bits: int) -> Convert:
 
 def _double(given: Any) -> float:
     return _float(given, "double")
+
+
+def _exact_double(given: Any) -> float:
+    """Programs differ in the last digit of a double, so a short fraction is trusted."""
+    number = _double(given)
+    if math.isfinite(number) and number:
+        exact = Decimal(given)
+        digits = len(bytes(exact.as_tuple().digits).rstrip(b"\0"))
+        is_printed = digits <= _DOUBLE_DIGITS and not given.lstrip("-").isdigit()
+        if not (is_printed or exact in (Decimal(number), Decimal(repr(number)))):
+            raise Unfit("has more digits than double, which was inferred for it")
+    return number
 
 
 def _single(given: Any) -> float:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import pyarrow
@@ -137,6 +138,18 @@ def _all(others: dict[str, Any], _: Path) -> dict[str, Any]:
     return others
 
 
+def _none(*_: Any) -> dict[str, Any]:
+    return {}
+
+
+def _paths(kind: Any) -> set[Path]:
+    return {path for path, _ in paths_in(kind)}
+
+
+def _widened(fixed: set[Path], known: Any, found: Any, path: Path) -> Any:
+    return known if path in fixed else wider_kind(known, found) or known
+
+
 def extended(given: Any, logged: Any) -> Any:
     """Return a declared type with the fields that only the logged one has."""
     return _merged(given, logged, lambda ours, *_: ours, _all)
@@ -225,25 +238,17 @@ class MessageTypes:
 
     def kind(self) -> Any:
         """Return the type that reads what was seen, or None if nothing has had a value."""
-        adds = self.adds or self.known is None
-        fixed = {path for path, _ in paths_in(self.given)}
-
-        def widened(known: Any, found: Any, path: Path) -> Any:
-            return known if path in fixed else wider_kind(known, found) or known
-
-        kind = self.known
+        kind, fixed = self.known, _paths(self.given)
         for found, is_guess in (self._declared, False), (self._guessed, True):
-
-            def new(others: dict[str, Any], path: Path, is_guess: bool = is_guess) -> Any:
-                return self._fields(others, path, is_guess=is_guess) if adds else {}
-
-            if kind is None and found is not None:
-                kind = self._settled(found, (), is_guess=is_guess)
+            if kind is None:
+                kind = found and self._settled(found, (), is_guess=is_guess)
             else:
-                kind = _merged(kind, found, widened, new)
+                adds = self.adds or self.known is None
+                new = partial(self._fields, is_guess=is_guess) if adds else _none
+                kind = _merged(kind, found, partial(_widened, fixed), new)
+        fixed |= _paths(kind) - _paths(self.known)
         for found in self._needed:
-            fixed |= {path for path, _ in paths_in(kind)} - {p for p, _ in paths_in(self.known)}
-            kind = _merged(kind, found, widened, lambda *_: {})
+            kind = _merged(kind, found, partial(_widened, fixed), _none)
         return kind
 
     def _fields(self, found: dict[str, Any], path: Path, *, is_guess: bool) -> dict[str, Any]:
@@ -265,12 +270,11 @@ class MessageTypes:
             if wanted is not None:
                 return self._fitted("string", wanted, has_values=False)
             return None if self.adds and path[-1:] != ("",) else "string"
-        if isinstance(found, str):
-            kind = found
-        elif not is_struct:
+        kind = found
+        if isinstance(found, dict) and not is_struct:
             part = "elementType" if found["type"] == "array" else "valueType"
             kind = found | {part: self._settled(found[part], (*path, ""), is_guess=is_guess)}
-        else:
+        elif is_struct:
             fields = self._fields(fields_in(found), path, is_guess=is_guess)
             if not path or (fields and is_column and self.shape.nested):
                 return struct_of(fields) if fields else None

@@ -133,6 +133,7 @@ _REMEDIES = {
     ),
     "the registry does not have": "Check that schema_registry= is the registry of the producers",
     "none of the expected fields": "Set unwrap= if the fields are in an inner record",
+    "which was inferred for it": "Pass schema= with double for the field to round it, or string",
     "a decimal in base64": "Declare the field as decimal",
     "has a time of day": "Declare the field as timestamp_ntz",
     "to unwrap": "Correct or remove unwrap=",

@@ -142,7 +142,7 @@ class Shape:
 
     def _clash(self, one: tuple[str, ...], other: tuple[str, ...], name: str) -> Exception:
         first, second = ".".join(one), ".".join(other)
-        moved = ".".join(max(other, one, key=len))
+        moved = first if len(one) > len(other) else second
         rename = {**self.rename, moved: f"{name}_2"}
         allowed = f"{first!r} and {second!r} would both become the column {name!r}. Rename one"
         argument, value = ("rename", dict(self.rename)) if self.rename else ("flatten", "all")

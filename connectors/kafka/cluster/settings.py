@@ -227,7 +227,7 @@ class Decoding(ValueDecoding):
     @property
     def checksum(self) -> int:
         """A number that changes with any argument that decides what a record becomes."""
-        arguments = self.key, self.value, self.key_schema, self.schema, astuple(self.json)
+        arguments = self.key, self.value, self.key_schema, self.schema, astuple(self.json)[:4]
         # Logged plans have the checksum of these five alone.
         flat = () if self.flat is None else (list(self.flat.items()),)
         shape = (astuple(self.shape),) if self.shape else ()

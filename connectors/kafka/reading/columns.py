@@ -294,7 +294,7 @@ class TopicColumns:
         return self._decoding.with_kinds(kinds) if kinds else self._decoding
 
     def _options(self, role: str) -> JsonOptions:
-        options = self._decoding.json
+        options = replace(self._decoding.json, keeps_digits=self._decoding.kind(role) is None)
         return replace(options, unwrap=()) if role == "key" else options
 
     def _must_match(self, state: State) -> bool:

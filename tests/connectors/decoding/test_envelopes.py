@@ -166,6 +166,7 @@ def test_a_batch_never_differs_from_its_single_records(seed):
             rng.choice([None, "s"]),
             rng.choice([None, "+02:00"]),
             rng.random() < 0.5,
+            rng.random() < 0.5,
         )
         more = {"options": options, "is_key": is_single, "is_inferred": rng.random() < 0.5}
         parse, single = decoder(kind, **more, watch=Watch()), decoder(kind, **more, watch=Watch())

@@ -149,6 +149,18 @@ def test_a_word_among_logged_numbers_is_bad_and_hides_no_fraction(broker):
     assert rejects["value"].to_pylist() == [b'{"n": "many"}']
 
 
+def test_an_inferred_double_rounds_nothing_until_it_is_declared(broker):
+    printed = [0.1 + 0.2, 123.45678901234567, 1e-300, 2.0**70, 7] * 20
+    broker.send(topic := broker.create(), *sent(*({"n": one} for one in printed)))
+    with running(broker, topic, **FLAT, on_bad_record="set_aside") as run:
+        assert [row["n"] for row in run.window()] == printed
+        long = [b'{"n": 9007199254740993}', b'{"n": 0.12345678901234567891}']
+        broker.send(topic, *sent(*[{"n": 0.5}] * 100, *long))
+        assert run.input.read_aside(run.plan(), ())[1]["value"].to_pylist() == long
+    with running(broker, topic, **FLAT, schema="n double") as run:
+        assert run.window()[-2] == {"n": 9007199254740992}
+
+
 @readers("driver", "executors")
 def test_a_replay_has_the_logged_columns_whatever_arrives_later(broker, how):
     broker.send(topic := broker.create(), *sent({"n": 1}), key=envelope({"type": "int8"}, 4))
