@@ -9,10 +9,13 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from windowlog.errors import BadArgument
+from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.schema import arrow_type
 
 # Columns in the form of `windowlog.rows.schema`, each with its "name", "type" and "nullable".
 Fields: TypeAlias = list[dict[str, Any]]
+# In the metadata of a column whose JSON text stands for nested values.
+IS_JSON = "is_json"
 NO_FIELDS = " is null, so it has no fields to flatten"
 
 
@@ -83,9 +86,13 @@ def _field(name: str, kind: Any) -> dict[str, Any]:
 
 def arrow_columns(fields: Iterable[Mapping[str, Any]]) -> pyarrow.Schema:
     """Return the Arrow schema. Columns keep NOT NULL, but their parts do not."""
-    return pyarrow.schema(
-        pyarrow.field(one["name"], arrow_type(one["type"]), one["nullable"]) for one in fields
-    )
+    return pyarrow.schema(map(_column, fields))
+
+
+def _column(one: Mapping[str, Any]) -> pyarrow.Field:
+    column = pyarrow.field(one["name"], arrow_type(one["type"]), one["nullable"])
+    is_json = one.get("metadata", {}).get(IS_JSON)
+    return with_declared(column, Declared("postgresql", "jsonb")) if is_json else column
 
 
 def requiring_values(values: pyarrow.Array, reasons: pyarrow.Array) -> pyarrow.Array:

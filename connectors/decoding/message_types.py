@@ -17,6 +17,7 @@ import pyarrow
 from pyarrow import types
 
 from connectors.decoding.connect_types import is_envelope, kind_of_schema, schema_below, struct_of
+from connectors.decoding.flattening import IS_JSON
 from connectors.decoding.inference import (
     FIELDS_MAX,
     Inference,
@@ -52,15 +53,14 @@ def kind_to_ddl(kind: Any) -> str:
     """Write a struct's fields as DDL, or another type by itself."""
     if isinstance(kind, str) or kind["type"] != "struct":
         return kind_to_ddl(struct_of({"_": kind})).removeprefix("_ ")
-    return to_ddl(
-        pyarrow.field(
-            one["name"],
-            arrow_type(one["type"]),
-            one["nullable"],
-            _JSON if one["type"] == "json" else None,
-        )
-        for one in kind["fields"]
-    )
+    return to_ddl(map(_field, kind["fields"]))
+
+
+def _field(one: dict[str, Any]) -> pyarrow.Field:
+    kind = one["type"]
+    if isinstance(kind, dict) and kind["type"] == "struct":
+        return pyarrow.field(one["name"], pyarrow.struct(map(_field, kind["fields"])))
+    return pyarrow.field(one["name"], arrow_type(kind), metadata=_JSON if kind == "json" else None)
 
 
 def kind_from_ddl(ddl: str) -> Any:
@@ -69,6 +69,18 @@ def kind_from_ddl(ddl: str) -> Any:
         return parse_ddl(ddl)
     except ValueError:
         return parse_ddl(f"_ {ddl}")["fields"][0]["type"]
+
+
+def with_json_marks(kind: Any, given: Any) -> Any:
+    """Mark the json fields that were not `given`, so that their columns get the target's JSON."""
+    if isinstance(kind, str) or kind["type"] != "struct":
+        return kind
+    declared, fields = fields_in(given), []
+    for one in kind["fields"]:
+        is_ours = one["type"] == "json" and one["name"] not in declared
+        inner = with_json_marks(one["type"], declared.get(one["name"]))
+        fields.append(one | {"type": inner, "metadata": {IS_JSON: True} if is_ours else {}})
+    return kind | {"fields": fields}
 
 
 def _kind(found: pyarrow.DataType) -> Any:

@@ -23,7 +23,13 @@ from connectors.decoding.connect import MessageDecoder, Watch
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import DELETED, JsonOptions, Note
-from connectors.decoding.message_types import MessageTypes, extended, kind_from_ddl, kind_to_ddl
+from connectors.decoding.message_types import (
+    MessageTypes,
+    extended,
+    kind_from_ddl,
+    kind_to_ddl,
+    with_json_marks,
+)
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
 from connectors.decoding.shaping import Shape
 from connectors.decoding.survey import OTHER, fields_in
@@ -256,9 +262,9 @@ class TopicColumns:
     # Reading
 
     def for_replay(self, state: Json, pieces: Sequence[OffsetRange], records: Records) -> State:
-        """Return a logged state with the columns that it lacks because schema= was removed."""
+        """Return a logged state with the columns that it lacks because the arguments changed."""
         logged = state_at(state)
-        if not self._learned or all(self._kind(role, logged) for role in self._learned):
+        if all(_LOGGED[role] in logged for role in self._learned):
             return logged
         if self._replayed is None or self._replayed[0] != logged:
             found = self._learn(logged, pieces, Client(self._connection).look(), records)
@@ -277,6 +283,9 @@ class TopicColumns:
         return arrow_columns(self.decoding_at(state).fields)
 
     def _with_kinds(self, state: State, kinds: dict[str, Any]) -> Decoding:
+        kinds = {
+            role: with_json_marks(one, self._decoding.kind(role)) for role, one in kinds.items()
+        }
         if self.avro is not None:
             self._follow(state)
             self.avro_columns = self.avro.columns(state)

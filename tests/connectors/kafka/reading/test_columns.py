@@ -1,6 +1,8 @@
 """Columns that come from the records, and fields that the columns lack."""
 
 import json
+import sqlite3
+from contextlib import closing
 from datetime import date
 from decimal import Decimal
 
@@ -139,6 +141,21 @@ def test_the_target_goes_before_a_guess(copy):
     assert found == [("2001-2-3", "1.5", 60, None), ("soon", "many", None, 3)]
 
 
+@pytest.mark.parametrize(("flatten", "column"), [(True, "item"), ("all", "item_parts")])
+def test_objects_reach_a_target_with_json_unchanged(broker, tmp_path, flatten, column):
+    topic, path = broker.create(), tmp_path / "shop.db"
+    items = [{"parts": [{"a": 1}]}, {"parts": "none"}]
+    for item in items:
+        broker.send(topic, *sent({"item": item}))
+        inputs = {"t": KafkaInput(broker.bootstrap, topic, value="json", flatten=flatten)}
+        sinks = {"t": JdbcSink(f"sqlite:///{path}", table="t")}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log=tmp_path / "log").run()
+    with closing(sqlite3.connect(path)) as connection:
+        assert connection.execute("PRAGMA table_info(t)").fetchone()[1:3] == (column, "JSON_TEXT")
+        found = [json.loads(text) for (text,) in connection.execute("SELECT * FROM t")]
+    assert found == [item if flatten is True else item["parts"] for item in items]
+
+
 def test_a_word_among_logged_numbers_is_bad_and_hides_no_fraction(broker):
     broker.send(topic := broker.create(), *sent({"n": 1}))
     with running(broker, topic, **FLAT, on_bad_record="set_aside") as run:
@@ -183,8 +200,11 @@ def test_a_window_is_fetched_once_if_its_first_batch_gives_the_types(broker, mon
 
 def test_a_declared_schema_gains_fields_if_asked_and_keeps_its_types(broker):
     broker.send(topic := broker.create(), *sent({"n": 1, "m": 2}))
+    with running(broker, topic, **FLAT, schema="n string, k int") as run:
+        planned_without = run.plan()
     with running(broker, topic, **ADDS, schema="n string, k int") as run:
-        assert run.window() == [{"n": "1", "k": None, "m": 2}]
+        run.log(planned_without)
+        assert run.replay() == [{"n": "1", "k": None, "m": 2}]
         broker.send(topic, *sent({"k": 1.5}))
         with pytest.raises(BadRecord, match=r"value\.k has a fraction"):
             run.window()
