@@ -482,8 +482,9 @@ class JsonDecoder:
         return row
 
     def _has_only_other_keys(self, document: Any) -> bool:
-        has_keys = type(document) is dict and bool(document and self._telling)
-        return has_keys and self._telling.isdisjoint(map(str.lower, document))
+        if type(document) is not dict or document.keys() <= self._names:
+            return False
+        return bool(self._telling) and self._telling.isdisjoint(map(str.lower, document))
 
 
 def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:

@@ -58,7 +58,9 @@ from connectors.kafka.errors import (
     TopicMissing,
     TransactionOpen,
 )
-from connectors.kafka.reading.columns import TopicColumns, state_at
+from connectors.kafka.keyed.settings import Keyed, checked_keyed, for_changes, value_formats
+from connectors.kafka.keyed.windows import TopicWindows, frames_at, without_waiting
+from connectors.kafka.reading.columns import TopicColumns
 from connectors.kafka.reading.decoded import Decoded
 from connectors.kafka.reading.failures import explain_read_error
 from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
@@ -66,7 +68,7 @@ from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
-from windowlog.contracts import Input, ReadsBatches
+from windowlog.contracts import REJECTS, Input, ReadsBatches
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -111,8 +113,8 @@ class InputWarnings:
             return
         self._pattern_reported = True
         text = (
-            f"Input {self._name}: no topic at {self._settings.where} matches"
-            f" pattern={pattern.pattern!r} yet. If one should, correct the pattern:"
+            f"Input {self._name}: no topic at {self._settings.where} matches the pattern"
+            f" {pattern.pattern!r} yet. If one should, correct the pattern:"
             " it must match the whole topic name. The user also needs DESCRIBE on the topic."
         )
         warn(NothingMatches(text))
@@ -189,6 +191,9 @@ class KafkaInput(Input, ReadsBatches):
     rows in a replay. The columns are those of Spark's Kafka source, including `headers`,
     unless `flatten` is set. See docs/kafka.md.
 
+    With `primary_key`, the rows are changes for `apply_changes()` or `history()`, in which the
+    latest record of a key wins: by offset within a partition, and by timestamp between partitions.
+
     With value="debezium", each topic gives a frame of changes as from ChangeInput. `topics`,
     `schema` and `key_schema` may then be dicts by the frames' names. The schemas are for topics
     that are still empty. See docs/debezium.md.
@@ -213,7 +218,8 @@ class KafkaInput(Input, ReadsBatches):
             which must be on the class path), or "auto" (default) to choose by window size.
         stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
         client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
-        key: "bytes" (default), "utf8", "json" or "avro".
+        key: "bytes" (default), "utf8", "json" or "avro". With `primary_key`, also "int" for a
+            binary integer, and by default the form is recognised.
         value: "bytes" (default), "utf8", "debezium", or "json" or "avro" for a struct of `schema`.
             A value that does not fit its field is never replaced by null.
         schema: DDL, a StructType or a pyarrow.Schema. Default for "json": from the records.
@@ -242,6 +248,12 @@ class KafkaInput(Input, ReadsBatches):
         columns: The value's fields to keep, by their new names. Default: all.
         metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
+        primary_key: The column that identifies a row, or a list of them. What a value lacks of it
+            comes from the record's key. It implies `flatten`. Default: records are not changes.
+        deletes: "apply" or "ignore", for tombstones and records with true in `__deleted`. Default:
+            such a record stops the window, unless bad records are set aside.
+        by_topic: Give each topic a frame with its name and its own columns. With `pattern`, a
+            transform gets them as one dict. Default: False.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -287,20 +299,36 @@ class KafkaInput(Input, ReadsBatches):
         metadata: Sequence[str] | Mapping[str, str] | None = None,
         rename: Mapping[str, str] | None = None,
         columns: Sequence[str] | None = None,
+        primary_key: str | Sequence[str] | None = None,
+        deletes: str | None = None,
+        by_topic: bool = False,
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO, DEBEZIUM), unwrap, options, key, **times)
+        keyed = checked_keyed(primary_key, deletes, key, key_schema, value, schema_registry)
+        if keyed is not None:
+            key, key_schema, schema_registry = value_formats(
+                keyed, value, metadata, key_schema, schema_registry
+            )
         formats = key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
-        shape = flatten, metadata, rename, columns
+        shape = flatten or keyed is not None, metadata, rename, columns
         decoding, tables = _checked_formats(formats, evolve, shape, topics, pattern)
+        if keyed is not None:
+            keyed, decoding = for_changes(keyed, decoding)
         ranges = tables.names if tables else topics, pattern, start, fallback, stop_at
         rest = group_id, reader, stall_timeout_s, client, decoding, max_bytes_per_window
         given = *ranges, max_records_per_window, *rest, max_rows_per_window
-        self._set_up(checked_settings(bootstrap_servers, *given), tables)
+        settings = checked_settings(
+            bootstrap_servers, *given, is_keyed=keyed is not None, by_topic=by_topic
+        )
+        self._set_up(settings, tables, keyed)
 
-    def _set_up(self, settings: Settings, tables: Tables | None = None) -> None:
-        self._settings, self._tables = settings, tables
-        self.named_frames = tuple(tables.topics) if tables else ()
+    def _set_up(self, settings: Settings, tables: Tables | None, keyed: Keyed | None) -> None:
+        self._settings, self._tables, self._keyed = settings, tables, keyed
+        self.named_frames = settings.topics if settings.by_topic else ()
+        if tables is not None:
+            self.named_frames = tuple(tables.topics)
+        self.frames_vary = settings.by_topic and settings.pattern is not None
         check_options(self._settings)
         self.sets_aside = self._settings.decoding.sets_aside
         self._context: InputContext | None = None
@@ -325,6 +353,9 @@ class KafkaInput(Input, ReadsBatches):
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
         self._changes = ChangeWindows(self._tables, self._connection) if self._tables else None
+        self._windows: TopicWindows | None = None
+        if context is not None and (self._keyed or self._settings.by_topic):
+            self._windows = TopicWindows(self._connection, context, self._keyed)
         self._snapshot: Snapshot | None = None
         self._watcher = Watcher(Connection(self._settings, self._name))
 
@@ -339,6 +370,18 @@ class KafkaInput(Input, ReadsBatches):
     def clashes(self, other: object) -> str | None:
         """Refuse another input that would commit the same topic's offsets to the same group."""
         return self._settings.clash(other._settings) if isinstance(other, KafkaInput) else None
+
+    def mixes(self, name: str) -> bool:
+        """Tell whether this is one of several topics that share the frame."""
+        is_shared = not (self.named_frames or self.frames_vary) and len(self._settings.topics) != 1
+        return is_shared and self._settings.reads(name)
+
+    def extends(self, earlier: InputIdentity) -> bool:
+        """Tell whether topics were only added to the list, each with a frame of its own."""
+        word, _, names = earlier.place.partition(" ")
+        is_list = earlier.kind == "kafka" and word in ("topic", "topics")
+        are_kept = set(names.split(", ")) <= set(self._settings.topics)
+        return self._settings.by_topic and is_list and are_kept
 
     def standing(self, position: Json) -> str:
         """Describe a position briefly, for `show`."""
@@ -388,6 +431,16 @@ class KafkaInput(Input, ReadsBatches):
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)
         self._warnings.partitions_added(position, end)
+        if self._windows is not None:
+            ready, frames = self._windows.plan(after, pieces, snapshot, self._measurer.take(pieces))
+            if not ready and after is not None and frames == frames_at(after):
+                return Plan((), after, records=0)
+            if not self._windows.knows_columns(frames):
+                self._wait_at(position, after)
+            logged = self._end(without_waiting(end, pieces, ready), frames)
+            count = sum(piece.length for piece in ready)
+            size = size if len(ready) == len(pieces) else None
+            return Plan(tuple(map(to_part, ready)), logged, bytes=size, records=count)
         if not pieces and after is not None and self._columns.knows(after):
             return Plan((), after, records=0)
         count = sum(piece.length for piece in pieces)
@@ -408,11 +461,18 @@ class KafkaInput(Input, ReadsBatches):
     def _end(self, position: Position, state: Mapping[str, Any]) -> Json:
         end: Any = position_to_json(position)
         if self._settings.decoding.roles(JSON, AVRO):
-            end |= {"rules": _RULES, "decoding": self._settings.decoding.checksum}
+            end |= {"rules": _RULES, "decoding": self._checksum}
         return {**end, **state}
+
+    @property
+    def _checksum(self) -> int:
+        checksum = self._settings.decoding.checksum
+        return checksum ^ self._keyed.checksum if self._keyed else checksum
 
     def knows_columns(self, plan: Plan) -> bool:
         """Return False while the columns are to come from a topic that has had no value."""
+        if self._windows is not None:
+            return self._windows.knows_columns(plan.end)
         return self._columns.knows(plan.end)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
@@ -468,21 +528,33 @@ class KafkaInput(Input, ReadsBatches):
         Raises SourceChanged if some were deleted, ReadStalled if they do not arrive, and BadRecord
         if one cannot be decoded and is not set aside. Tasks fail only when the frame is used.
         """
-        if self.named_frames:
-            return self.read_frames(plan, skips)[self.named_frames[0]]
+        if self.named_frames or self.frames_vary:
+            return next(iter(self.read_frames(plan, skips).values()))
         return self.read_aside(plan, skips)[0]
 
     def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
-        """Return the changes of each table, with value="debezium". Raises the errors of `read`."""
+        """Return the frame of each topic. Raises the errors of `read`."""
+        if self._windows is not None:
+            frames, rejects = self._read_topics(self._windows, plan, skips)
+            return frames | {REJECTS: rejects} if self.sets_aside else frames
         assert self._changes is not None, "only then are there named frames"
         assert self._context is not None, "the input is open"
         return self._changes.frames(plan.end, self._pieces(plan, skips), self._context)
+
+    def _read_topics(
+        self, windows: TopicWindows, plan: Plan, skips: Sequence[Skip]
+    ) -> tuple[dict[Any, Frame], Frame]:
+        self._ranges = self._pieces(plan, skips)
+        return windows.frames(plan.end, self._ranges, self._window_in_flight())
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the decoded records, and the undecodable ones unchanged with a reason.
 
         Spark caches what tasks read until the next read, `committed` or `close`.
         """
+        if self._windows is not None:
+            frames, rejects = self._read_topics(self._windows, plan, skips)
+            return frames[None], rejects
         spark = self._context.spark if self._context is not None else None
         reading = self._reading(plan, skips)
         return self._decoded.frames(
@@ -491,15 +563,15 @@ class KafkaInput(Input, ReadsBatches):
 
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer the rows as they arrive in the driver. The batches raise the errors of `read`."""
-        if self.sets_aside or self.named_frames:
+        if self.sets_aside or self._changes or self._windows:
             return None
         reading, pieces = partial(self._reading, plan, skips), self._pieces(plan, skips)
         return self._decoded.batches(reading, pieces, self._window_in_flight(), plan.end)
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
-        if self._changes is not None:
-            return self._changes.take_rows(frame)
+        if (windows := self._changes or self._windows) is not None:
+            return windows.take_rows(frame)
         return self._decoded.handover.take(frame)
 
     def reads_differently(self, plan: Plan) -> str | None:
@@ -510,7 +582,7 @@ class KafkaInput(Input, ReadsBatches):
             return None
         if end.get("rules", 0) < _RULES:
             return "an earlier version planned it, and the rules for decoding records have changed"
-        is_same = end.get("decoding") == decoding.checksum
+        is_same = end.get("decoding") == self._checksum
         return None if is_same else "its schema or another argument for decoding has changed"
 
     def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
@@ -542,8 +614,11 @@ class KafkaInput(Input, ReadsBatches):
         stays valid if retention deletes them afterwards. Raises SourceChanged or TooManySetAside.
         """
         self._reading(plan, skips).verify()
-        self._reject_count = self._decoded.reject_count(self._window_in_flight())
-        self._decoded.report(self._window_in_flight())
+        if self._windows is not None:
+            self._reject_count = self._windows.reject_count
+        else:
+            self._reject_count = self._decoded.reject_count(self._window_in_flight())
+            self._decoded.report(self._window_in_flight())
         if self._reject_count:
             message = "input %s: records set aside in window %s: %d"
             logger.warning(message, self._name, self._window_in_flight(), self._reject_count)
@@ -551,6 +626,10 @@ class KafkaInput(Input, ReadsBatches):
     def set_aside_count(self) -> int:
         """Return how many records the last verified window set aside."""
         return self._reject_count
+
+    def left_out_count(self) -> int:
+        """Return how many deletes the last verified window ignored."""
+        return self._windows.ignored_count if self._windows else 0
 
     def _reading(self, plan: Plan, skips: Sequence[Skip]) -> Reading:
         self._ranges = self._pieces(plan, skips)
@@ -573,16 +652,19 @@ class KafkaInput(Input, ReadsBatches):
         The windows stay committed even if this raises BrokerUnavailable, AccessDenied or
         GroupTaken.
         """
-        self._decoded.release()
+        self._release()
         for window_id, plan in windows:
             self._last_committed = max(window_id, self._last_committed or 0)
             if window_id == self._last_committed and plan.end is not None:
                 self._position = position_from_json(plan.end)
         if self._changes is not None:
-            self._changes.release()
             self._changes.window_id = self._window_in_flight()
         if self._settings.group_id is not None and self._position is not None:
             self._client.commit(self._settings.group_id, self._offsets(self._position))
+
+    def _release(self) -> None:
+        for holder in filter(None, (self._decoded, self._changes, self._windows)):
+            holder.release()
 
     def group_offsets(self, end: Json) -> tuple[str, str, Offsets] | None:
         """Return the cluster, the group and its offsets at a plan's end, for KafkaSink."""
@@ -648,13 +730,11 @@ class KafkaInput(Input, ReadsBatches):
                 )
         seek = seek_position(to, position, snapshot)
         end: Any = seek.end
-        return replace(seek, end=with_columns_of(end | state_at(after), after))
+        return replace(seek, end=with_columns_of(end | frames_at(after), after))
 
     def close(self) -> None:
         """Close the connections. The input can be opened again."""
-        self._decoded.release()
-        if self._changes is not None:
-            self._changes.release()
+        self._release()
         self._watcher.close()
         self._connection.drop()
         self._context = None

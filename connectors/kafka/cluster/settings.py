@@ -286,10 +286,10 @@ def checked_decoding(
     if key_schema is not None and key not in (JSON, AVRO):
         allowed = "Pass key_schema= only with key='json' or key='avro'"
         raise BadArgument(argument="key_schema", value=key_schema, allowed=allowed)
-    kind = plain.schema if value == JSON else _any_kind("schema", schema)
+    kind = plain.schema if value == JSON else any_kind("schema", schema)
     found = Decoding(
         value, kind, plain.sets_aside, plain.max_rejects, json, key,
-        _any_kind("key_schema", key_schema), checked_registry(registry, AVRO in (key, value)),
+        any_kind("key_schema", key_schema), checked_registry(registry, AVRO in (key, value)),
         evolve is not None and bool(check_choice("evolve", evolve, ("add_columns",))),
     )  # fmt: skip
     if found.adds_columns and value != JSON and None not in (found.kind("key"), found.value_kind):
@@ -304,7 +304,7 @@ def checked_decoding(
     return found
 
 
-def _any_kind(argument: str, value: Any) -> Any:
+def any_kind(argument: str, value: Any) -> Any:
     """Accept columns or one type, because a key or an Avro schema need not be a record."""
     if isinstance(value, str):
         with suppress(BadArgument, ValueError):
@@ -340,8 +340,10 @@ def checked_registry(value: Any, reads_avro: bool) -> Address | None:
 READERS = ("auto", "driver", "executors", "spark")
 FALLBACKS = ("earliest", "latest")
 _WINDOW_RECORDS = 1_000_000
-# Other readers and window sizes. Debezium's changes take a kilobyte or more each in the driver.
-_LIMITS = {DEBEZIUM: (("auto", "driver"), 100_000)}
+# Changes and the frames of single topics are put together in the driver.
+_IN_DRIVER = ("auto", "driver")
+# Debezium's changes take a kilobyte or more each there.
+_DEBEZIUM_RECORDS = 100_000
 # This gives a plan of about 700 ranges, far below the log's limit.
 _WINDOW_RECORDS_MAX = 64 * 2**20
 _WINDOW_BYTES_MAX = 2**50
@@ -426,11 +428,19 @@ def checked_settings(
     decoding: Decoding,
     max_bytes_per_window: Any = MAX_BYTES_PER_WINDOW,
     max_rows_per_window: Any = None,
+    *,
+    is_keyed: bool = False,
+    by_topic: Any = False,
 ) -> Settings:
     """Validate all arguments, or raise BadArgument."""
     names, compiled = check_topics(topics, pattern)
-    _check_subjects(decoding, names)
-    readers, usual = _LIMITS.get(decoding.value, (READERS, _WINDOW_RECORDS))
+    if not isinstance(by_topic, bool) or (by_topic and decoding.value == DEBEZIUM):
+        allowed = "Pass True or False. With value='debezium', each topic has a frame without it"
+        raise BadArgument(argument="by_topic", value=by_topic, allowed=allowed)
+    if not by_topic:
+        _check_subjects(decoding, names)
+    readers = _IN_DRIVER if is_keyed or by_topic or decoding.value == DEBEZIUM else READERS
+    usual = _DEBEZIUM_RECORDS if decoding.value == DEBEZIUM else _WINDOW_RECORDS
     group, reads_by = _group(group_id), check_choice("reader", reader, readers)
     for argument, value in (("start", start), ("stop_at", stop_at)):
         _check_names(argument, value, names, compiled)
@@ -448,7 +458,7 @@ def checked_settings(
         reader=reads_by,
         stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *_STALL_TIMEOUTS_S),
         client=_client(client, reads_by, protocols),
-        decoding=decoding,
+        decoding=decoding, cuts_by_time=is_keyed, by_topic=by_topic,
     )  # fmt: skip
 
 
@@ -467,7 +477,7 @@ def _check_subjects(decoding: Decoding, topics: tuple[str, ...]) -> None:
     for role in decoding.roles(AVRO):
         if decoding.kind(role) is None and len(topics) != 1:
             argument = "key_schema" if role == "key" else "schema"
-            allowed = "Declare the columns. The registry gives them only for a single named topic"
+            allowed = "Declare the columns, or pass by_topic=True. The registry gives them by topic"
             raise BadArgument(argument=argument, value=None, allowed=allowed)
 
 

@@ -63,7 +63,7 @@ _NEW_COPY = "new_copy"
 _SAMPLE_RECORDS = 1000
 # After so many values that are no JSON objects, the rest of the topic is not searched.
 _USELESS_MAX = 10_000
-_UNREADABLE = (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged)
+UNREADABLE = (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged)
 
 State = dict[str, Any]
 Records = Callable[[], Chunks]
@@ -199,7 +199,7 @@ class TopicColumns:
             if pieces:
                 with closing(self._decoded(learner.take, records())) as steps:
                     any(learner.gives_up for _ in steps)
-        except _UNREADABLE:
+        except UNREADABLE:
             # The read reports such records. By then the window is logged, so they can be skipped.
             if learner.decoder is None:
                 raise
