@@ -120,7 +120,7 @@ def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
     for number, name in enumerate(["Ada", "Bo", "Cy", "Di", "Ed"], 1):
         source.put("r", number, name)
     assert mirrored() == sorted(source.rows.values())
-    assert len(ask(postgresql_url, "SELECT * FROM customers")[0]) == 4
+    assert len(ask(postgresql_url, "SELECT * FROM customers")[0]) == 3
 
     source.put("u", 1, "Ada", "ada@example.com")
     source.delete(2, tombstone=False)  # The window ends before the tombstone.

@@ -215,7 +215,7 @@ def test_a_pattern_that_matches_nothing_waits_for_something(broker: Broker) -> N
     pattern looks like topics in which nothing is new."""
     stem = f"p-{secrets.token_hex(4)}"
     with running(broker, pattern=stem) as run:
-        with pytest.warns(NothingMatches, match=f"matches pattern='{stem}' yet") as reported:
+        with pytest.warns(NothingMatches, match=f"matches the pattern '{stem}' yet") as reported:
             run.hold(run.log(run.plan()))
         assert len(reported) == 1
         with warnings.catch_warnings():
