@@ -42,7 +42,7 @@ from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.starting_over import proposal
 from jdbc_sink.tables import Ready, Tables
-from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs
+from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
@@ -508,8 +508,8 @@ class JdbcSink(
         if stored not in (None, wanted) and self._ledger.zone is None and context.batch_run != "":
             text = (
                 f"Sink {context.sink} began with its times in {stored} and keeps that zone, but"
-                f' the job now has {wanted}. Pass time_zone="{stored}" to confirm this. To change'
-                f' the zone, convert the stored times and pass time_zone="{wanted}".'
+                f" the job now has {wanted}. Pass {zone_option(stored)} to confirm this. To change"
+                f" the zone, convert the stored times and pass {zone_option(wanted)}."
             )
             warn(ZoneKept(text))
         self._ledger.zone = stored or wanted

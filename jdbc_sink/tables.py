@@ -162,7 +162,8 @@ class Tables:
 
     def _new_target(self, key: str) -> TargetTable:
         settings = self._sink, self._database, self._evolve, self._policy, self._is_copy
-        return TargetTable(*self.mode_of(key), *settings)
+        name, mode = self.mode_of(key)
+        return TargetTable(name, mode, *settings)
 
     def _add(self, key: str) -> None:
         self._targets[key] = target = self._new_target(key)

@@ -24,6 +24,7 @@ from windowlog.caller import words
 from windowlog.errors import KitError, warn
 from windowlog.rows.conversion import is_text
 from windowlog.spark.batches import collected
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from jdbc_sink.connections import Connections
@@ -32,6 +33,12 @@ if TYPE_CHECKING:
 # Each week of the years 2000 to 2039. Zones that agree on all of them count as one.
 _WEEKS_S = range(946_684_800, 2_208_988_800, 7 * 86_400)
 _jvm_zones: WeakKeyDictionary[Any, str] = WeakKeyDictionary()
+
+
+def zone_option(zone: str | None) -> str:
+    """Spell the argument `time_zone` for the caller."""
+    flag = words().passing(Fix("", target={"time_zone": zone}))
+    return flag if words().has_flags else f'time_zone="{zone}"'
 
 
 def warn_if_zone_differs(
@@ -75,15 +82,18 @@ def warn_if_spark_shifted(connections: Connections, writer: Writer, spark: Any) 
     [offset_s] = offsets_s(pyarrow.array([datetime.now(UTC)], INSTANT), zone).to_pylist()
     if offset_s == database.offset_s:
         return
+    writer_name = "a JDBC driver" if words().has_flags else "df.write.jdbc"
     for name in columns if spark is None else _with_values(connections, writer, columns):
+        advice = (
+            f' To shift new rows alike, use .cast("timestamp_ntz") {words().in_transform}, with'
+            f" spark.sql.session.timeZone set to {zone}."
+        )
         text = (
             f"The server's time zone is not {zone}. The sink stores the true instants in the"
-            f" TIMESTAMP column {name}, but df.write.jdbc may have shifted those of older rows by"
-            f" {(offset_s - database.offset_s) / 3600:+g} hours. To shift new rows alike, use"
-            f' .cast("timestamp_ntz") {words().in_transform}, with spark.sql.session.timeZone set'
-            f" to {zone}."
+            f" TIMESTAMP column {name}, but {writer_name} may have shifted those of older rows by"
+            f" {(offset_s - database.offset_s) / 3600:+g} hours."
         )
-        warn(TimestampsShifted(text))
+        warn(TimestampsShifted(text if words().has_flags else text + advice))
 
 
 def _with_values(connections: Connections, writer: Writer, names: Sequence[str]) -> list[str]:

@@ -93,8 +93,7 @@ def _mirrors(opened: Opened) -> Iterator[_Mirror]:
     origins = {frame: (name, frame) for name, each in inputs for frame in each.named_frames}
     sole = next(iter(origins.values())) if len(origins) == 1 else None
     for name, sink in opened.parts.sinks.items():
-        tables: list[str | None] = [*(origins if sink.routes else sink.tables or [None])]
-        for table in tables:
+        for table in origins if sink.routes else sink.tables or (None,):
             if sink.mirrored(table, pyarrow.schema([])) is not None:
                 yield _Mirror(name, table, origins.get((table or name).rpartition(".")[2], sole))
 
