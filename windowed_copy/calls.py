@@ -7,14 +7,19 @@ import re
 from dataclasses import replace
 from typing import Any
 
-from windowed_copy.endpoints import Endpoint, bare, identifier
+from windowed_copy.endpoints import Endpoint
 from windowed_copy.job_file import Call
 from windowed_copy.line import Line, Mistake, given, listed
-from windowed_copy.sampling import lacking_schema
+from windowed_copy.topics import topic_input
 from windowlog.errors import BadArgument
+from windowlog.templates import filled
 
 _GLOB = re.compile(r"[*?\[{]")
 _DATA_FILE = re.compile(r"(?i)\.(csv|tsv|jsonl?|ndjson|parquet|orc|avro|txt|gz|bz2|zip|xlsx)\Z")
+# A path that is neither a bucket nor a folder such as "..".
+_HAS_NAME = re.compile(r"(?s)(?![^/]*://[^/]*\Z).*[^/.]")
+# The arguments by which a sink reaches its place.
+_ACCESS = ("user", "password", "catalog", "storage", "storage_options")
 
 
 def mode_of(line: Line) -> dict[str, Any]:
@@ -37,7 +42,7 @@ def input_for(line: Line, source: Endpoint, target: Endpoint) -> Call:
     """Return the input. That of a folder may still lack its format."""
     place, options = source.place, source.options
     if source.kind == "topic":
-        return _topic_input(line, source, target)
+        return topic_input(line, source, target)
     if source.kind == "database" and line.changes:
         return Call("connectors.ChangeInput", (place,), {"tables": source.tables, **options})
     if source.kind == "database" and source.is_many:
@@ -82,49 +87,37 @@ def _split(path: str) -> tuple[str, dict[str, Any]]:
     return path[:cut] or ".", {"pattern": f"./{pattern}"}
 
 
-def _topic_input(line: Line, source: Endpoint, target: Endpoint) -> Call:
-    options, (topic,) = dict(source.options), source.tables
-    implied = {
-        "debezium": line.changes,
-        "avro": "schema_registry" in options,
-        "json": "schema" in options,
-        "bytes": target.kind == "topic",
-    }
-    named = options.pop("value", options.pop("format", None))
-    value = next(filter(implied.get, implied), None) if line.changes or not named else named
-    if value in (None, "json") and "schema" not in options:
-        raise lacking_schema(line, source)
-    own: dict[str, Any] = {"value": value}
-    if value in ("json", "avro"):
-        own["flatten"] = True
-    if value == "avro" and line.evolve:
-        own["evolve"] = "add_columns"
-    if value == "text":
-        own = {"key": "utf8", "value": "utf8"}
-    topics = {identifier(bare(topic)): topic} if value == "debezium" else topic
-    return Call("connectors.KafkaInput", (source.place, topics), own | options)
-
-
 # ----------------------------------------------------------------------------
 # Targets
 
 
 def sinks_for(line: Line, target: Endpoint, name: str, source: Call) -> dict[str, Call]:
     """Return the sinks of input `name`."""
-    if source.options.get("on_bad_record") != "set_aside":
-        return {"target": _sink(line, target, source)}
-    if target.kind != "database":
+    sinks = {"target": _sink(line, target, source)}
+    if source.options.get("on_bad_record") == "set_aside":
+        sinks[f"{name}_rejects"] = _rejects_sink(line, target, sinks["target"])
+    return sinks
+
+
+def _rejects_sink(line: Line, target: Endpoint, beside: Call) -> Call:
+    """Return a table or folder whose name is the target's with `_rejects`."""
+    options = {name: value for name, value in beside.options.items() if name in _ACCESS}
+    if target.kind == "database":  # Those of a lake are the table's, not the connection's.
+        options |= given(properties=beside.options.get("properties"))
+    options |= {"mode": "overwrite", "allow_empty": True} if line.replace else {}
+    if target.kind in ("database", "iceberg"):
+        table = f"{filled(target.tables[0], 'topics')}_rejects"
+        return replace(beside, options={"table": table, **options})
+    path = target.place.rstrip("/")
+    if beside.options.get("single_file"):
+        path = _DATA_FILE.sub("", path)
+    if target.kind == "topic" or not _HAS_NAME.fullmatch(path):
         raise Mistake(
-            "Only a database gets a table of rejected records. Correct those records, or add a"
-            " sink for them to the job that --print writes.",
+            "Rejected records need a table or folder beside the target. Correct those records, or"
+            " add a sink for them to the job that --print writes.",
             ("stop at a bad record", line.without("on_bad_record")),
         )
-    login = {k: v for k, v in target.options.items() if k in ("user", "password", "properties")}
-    table: dict[str, Any] = {"table": f"{target.tables[0]}_rejects"}
-    if line.replace:
-        table |= {"mode": "overwrite", "allow_empty": True}
-    rejects = Call("jdbc_sink.JdbcSink", (target.place,), table | login)
-    return {"target": _sink(line, target, source), f"{name}_rejects": rejects}
+    return Call(beside.function, (f"{path}_rejects",), options)
 
 
 def _sink(line: Line, target: Endpoint, source: Call) -> Call:
@@ -134,6 +127,8 @@ def _sink(line: Line, target: Endpoint, source: Call) -> Call:
         return _folder_sink(line, target)
     place = (target.place,)
     options = mode_of(line) | given(evolve=line.evolve and "widen") | target.options
+    if "primary_key" in source.options and "mode" not in target.options:
+        options["mode"] = "apply_changes"
     if target.kind == "database" and "tables" in source.options:
         if not line.replaces and options.get("mode") not in ("apply_changes", "history", "append"):
             allowed = "With --changes, pass apply_changes, history or append"

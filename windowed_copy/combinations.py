@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from windowed_copy.endpoints import Endpoint, identifier, is_pattern
+from windowed_copy.endpoints import EACH_TOPIC, Endpoint, identifier, is_pattern
 from windowed_copy.line import Line, Mistake
 from windowlog.words import Fix
 
@@ -17,6 +17,7 @@ def check(line: Line, source: Endpoint, target: Endpoint) -> None:
     _check_mode_options(line, source, target)
     if line.replaces:
         _check_replacing(line, source, target)
+    _check_topics(line, source, target)
     _check_tables(line, source, target)
     if source.kind == "database" and not (line.changes or line.replaces):
         _check_cursor(line, source, target)
@@ -25,13 +26,24 @@ def check(line: Line, source: Endpoint, target: Endpoint) -> None:
 def _check_unused(line: Line, source: Endpoint, target: Endpoint) -> None:
     from_database = source.kind == "database"
     names_source = from_database and not line.from_table
+    names_topics = source.kind == "topic" and bool(source.tables)
     is_table = target.kind not in ("folder", "topic")
     for flags, is_used, reason in (
         (["apply"], line.start_over, "only confirms --start-over"),
-        (["from_table", "exclude"], from_database, "needs a database as the source"),
+        (["from_table"], from_database, "needs a database as the source"),
+        (["exclude"], from_database or names_topics, "needs a database or topics as the source"),
         (["table"], names_source or target.kind in ("database", "iceberg"), "needs a database"),
         (["changes"], source.kind != "folder", "needs PostgreSQL or a topic of Debezium"),
-        (["key", "order_by"], is_table, f"needs a table, and the target is a {target.kind}"),
+        (
+            ["key", "order_by", "deletes"],
+            is_table,
+            f"needs a table, and the target is a {target.kind}",
+        ),
+        (
+            ["deletes"],
+            source.kind == "topic" and bool(line.key) and not line.changes,
+            "is for a topic with --key and without --changes",
+        ),
     ):
         for flag in flags:
             if getattr(line, flag) and not is_used:
@@ -86,6 +98,23 @@ def _check_replacing(line: Line, source: Endpoint, target: Endpoint) -> None:
         raise Mistake(f"{flag} decides which files are read, so it takes no -s scope.", offer)
 
 
+def _check_topics(line: Line, source: Endpoint, target: Endpoint) -> None:
+    if target.routes and source.kind != "topic":
+        raise Mistake("A template in --table needs topics as the source. Name the table in full.")
+    if target.routes and target.kind != "database":
+        raise Mistake("A table for each topic needs a database as the target. Copy one at a time.")
+    if source.kind != "topic" or not source.is_many:
+        return
+    is_database = target.kind == "database"
+    offers = [("give each topic the table of its name", line.but(table=(EACH_TOPIC,)))]
+    if len(target.tables) > 1 or any(map(is_pattern, target.tables)):
+        reason = "With several topics, --table takes one table, or a template such as raw_{topic}."
+        raise Mistake(reason, *offers * is_database)
+    if line.changes and not target.routes:
+        reason = "With --changes, each topic needs a table of its own in a database."
+        raise Mistake(reason, *offers * is_database)
+
+
 def _check_tables(line: Line, source: Endpoint, target: Endpoint) -> None:
     if source.kind == "database" and not source.tables and "query" not in source.options:
         every = line.but(table=("*",), replace=not (line.changes or line.replace_by))
@@ -98,7 +127,7 @@ def _check_tables(line: Line, source: Endpoint, target: Endpoint) -> None:
         name = f"default.{name}" if target.kind == "iceberg" else name
         offer = f"call it {name}", line.but(table=(name,))
         raise Mistake("The target's table needs a name.", offer)
-    if source.is_many:
+    if source.is_many and source.kind == "database":
         _check_many(line, source, target)
     elif len(target.tables) > 1 or (not line.from_table and any(map(is_pattern, target.tables))):
         offers = [("fill the first", line.but(table=line.table[:1]))] * (len(line.table) > 1)

@@ -11,6 +11,7 @@ import typer
 
 from windowed.commands.run import report
 from windowed.engine.run import forever
+from windowed_copy.endpoints import EACH_TOPIC, endpoints
 from windowed_copy.job import job_for
 from windowed_copy.job_file import JobFile
 from windowed_copy.line import Line
@@ -34,6 +35,7 @@ Source = Annotated[
     str,
     typer.Argument(
         help="A folder, file, quoted glob or bucket, kafka://HOST:PORT/TOPIC, or a database's URL."
+        " Name several topics with commas, or by a quoted pattern."
     ),
 ]
 Target = Annotated[
@@ -43,9 +45,11 @@ Target = Annotated[
         " (also in a bucket), or a file such as out.csv."
     ),
 ]
-Table = Annotated[Many, _option("NAME", "The table, or a pattern. Repeatable.", "--table")]
+Table = Annotated[
+    Many, _option("NAME", "The table, a pattern, or raw_{topic}. Repeatable.", "--table")
+]
 FromTable = Annotated[Many, _option("NAME", "The source's table, if its name differs.")]
-Exclude = Annotated[Many, _option("PATTERN", "Leave these tables out. Repeatable.")]
+Exclude = Annotated[Many, _option("PATTERN", "Leave these tables or topics out. Repeatable.")]
 Query = Annotated[str, _option("SQL", "Read this query instead of a table.")]
 Cursor = Annotated[str, _option("COLUMN", "Read only new rows, by this rising column.")]
 Changes = Annotated[bool, _switch("--changes", "Mirror PostgreSQL or a Debezium topic.")]
@@ -53,8 +57,10 @@ Format = Annotated[str, _option("NAME", "The source's format, such as csv or jso
 Schema = Annotated[str, _option("DDL", "The source's columns: 'id bigint, day date'.")]
 Columns = Annotated[Many, _option("A,B", "Copy only these columns.")]
 Flatten = Annotated[bool, _switch("--flatten", "Make columns of nested JSON fields.")]
+Rename = Annotated[Many, _option("OLD=NEW", "Rename a column. Repeatable.")]
 Key = Annotated[Many, _option("A,B", "Keep one row for each key.")]
 OrderBy = Annotated[str, _option("COLUMN", "Its greatest value wins for a key.")]
+Deletes = Annotated[str, _option("apply|ignore", "Whether a topic's tombstones delete rows.")]
 Replace = Annotated[bool, _switch("--replace", "Make the target equal to the source.")]
 ReplaceBy = Annotated[Many, _option("COLUMN", "Replace the rows of the values that arrive.")]
 AllowEmpty = Annotated[bool, _switch("--allow-empty", "Let an empty source empty the target.")]
@@ -87,8 +93,10 @@ def copy(
     schema: Schema = "",
     columns: Columns = None,
     flatten: Flatten = False,
+    rename: Rename = None,
     key: Key = None,
     order_by: OrderBy = "",
+    deletes: Deletes = "",
     replace: Replace = False,
     replace_by: ReplaceBy = None,
     allow_empty: AllowEmpty = False,
@@ -102,7 +110,7 @@ def copy(
     start_over: StartOver = False,
     apply: Apply = False,
 ) -> None:
-    """Copy files, a topic or tables into a target, exactly once.
+    """Copy files, topics or tables into a target, exactly once.
 
     The same command in the same working directory copies only what is new, also after a kill.
 
@@ -115,6 +123,8 @@ def copy(
       windowed copy $PG shop.duckdb --table orders --cursor updated_at --key id
       windowed copy $PG shop.duckdb --table orders --changes --follow
       windowed copy $PG out.csv --query 'select * from orders' --replace
+      windowed copy kafka://HOST:9092/orders,customers $PG --key id
+      windowed copy 'kafka://HOST:9092/shop.*' $PG --table 'raw_{topic}'
 
     \b
     Common options of the source:
@@ -171,6 +181,14 @@ def _copy(line: Line, advisor: Advisor) -> None:
     notice = _save(job, path, advisor)
     if line.cursor and not line.key and "mode" not in line.target_options:
         notice.append("Rows are appended. If updates raise the cursor, each adds a row; see --key.")
+    source, target = endpoints(line)
+    if (
+        source.is_many
+        and source.kind == "topic"
+        and target.kind == "database"
+        and not target.routes
+    ):
+        notice.append(f"All topics share one table. For a table each, pass --table '{EACH_TOPIC}'.")
     # A stop is read best without them, but a run that follows has no end.
     if line.follow and notice:
         tell("\n".join(notice))

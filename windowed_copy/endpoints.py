@@ -14,6 +14,7 @@ from windowlog.access.buckets.object_store import is_object_url
 from windowlog.access.hdfs.paths import is_hdfs
 from windowlog.errors import BadArgument
 from windowlog.redaction import is_connection_string
+from windowlog.templates import is_template
 
 # A password may look like the start of the settings, and a setting after a port may have an @.
 _LOGIN = re.compile(r"://[^/:?;\[@]*:(?!\d{1,5}[/?,])[^@]*@")
@@ -23,6 +24,8 @@ _LOCAL = re.compile(r"(?s)(file:(?://)?(?=/)|(?!.*://))(.+)()")
 _SPREADSHEETS = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 _STREAMS = ("-", "/dev/stdin", "/dev/stdout")
 _DEFAULT_SCHEMAS = ("public", "main")
+_TOPICS = re.compile(r"//([^/@]+)(?:/([\w.*?-]+(?:,[\w.*?-]+)*))?/?")
+EACH_TOPIC = "{topic}"
 
 
 @dataclass(frozen=True)
@@ -32,9 +35,9 @@ class Endpoint:
     Attributes:
         kind: "folder", "database", "topic", "delta" or "iceberg".
         place: The connector's first argument.
-        tables: The names of the tables or the topic.
+        tables: The names of the tables or topics.
         options: The connector's arguments that the user has given.
-        is_many: The user has named several tables, or a pattern.
+        is_many: The user has named several tables or topics, or a pattern.
     """
 
     kind: str
@@ -42,6 +45,11 @@ class Endpoint:
     tables: list[str]
     options: dict[str, Any]
     is_many: bool = False
+
+    @property
+    def routes(self) -> bool:
+        """Whether a template names a table after each topic."""
+        return any(map(is_template, self.tables))
 
     @property
     def words(self) -> list[str]:
@@ -86,7 +94,10 @@ def endpoints(line: Line) -> tuple[Endpoint, Endpoint]:
         is_many = len(names) > 1 or any(map(is_pattern, names))
         source = replace(source, tables=names, is_many=is_many and "query" not in source.options)
     if target.kind in ("database", "iceberg"):
-        target = replace(target, tables=list(line.table) or [*map(bare, source.tables)])
+        names = [*map(bare, source.tables)]
+        if source.kind == "topic" and source.is_many:
+            names = [EACH_TOPIC] if target.kind == "database" else []
+        target = replace(target, tables=list(line.table) or names)
     return source, target
 
 
@@ -96,10 +107,7 @@ def endpoint(line: Line, side: Literal["source", "target"]) -> Endpoint:
     options = line.source_options if side == "source" else line.target_options
     scheme, colon, rest = text.partition(":")
     if colon and scheme == "kafka":
-        if not (found := re.fullmatch(r"//([^/@]+)/([\w.-]+)/?", rest)):
-            allowed = "Pass kafka://HOST:PORT/TOPIC"
-            raise BadArgument(argument=side.upper(), value=text, allowed=allowed)
-        return Endpoint("topic", found[1], [found[2]], options)
+        return _topics_at(text, side, options)
     if colon and scheme in ("delta", "iceberg"):
         return Endpoint(scheme, rest.removeprefix("//"), [], options)
     if is_folder(text):
@@ -108,6 +116,18 @@ def endpoint(line: Line, side: Literal["source", "target"]) -> Endpoint:
     if rest.startswith("//") or scheme == "jdbc":
         return Endpoint("database", text, [], options)
     return Endpoint("database", f"{_dialect_of(text)}:///{text}", [], options)
+
+
+def _topics_at(text: str, side: str, options: dict[str, Any]) -> Endpoint:
+    allowed = "Pass kafka://HOST:PORT/TOPIC"
+    if found := _TOPICS.fullmatch(text.partition(":")[2]):
+        names = list(dict.fromkeys(found[2].split(","))) if found[2] else []
+        is_many = len(names) != 1 or is_pattern(names[0])
+        if not is_many or (side == "source" and (names or "pattern" in options)):
+            return Endpoint("topic", found[1], names, options, is_many)
+    if side == "source":
+        allowed += ", several topics with commas, or a quoted pattern such as shop.*"
+    raise BadArgument(argument=side.upper(), value=text, allowed=allowed)
 
 
 def is_folder(text: str) -> bool:
@@ -196,6 +216,7 @@ def with_tables(line: Line, source: Endpoint, target: Endpoint) -> tuple[Endpoin
         password = source.options.get("password")
         found = find_tables(source.place, source.tables, line.exclude, password=password)
         source = replace(source, tables=found)
+        _check_distinct(line, found)
     names = target.tables
     if line.from_table and all(map(is_pattern, line.table)):
         schema = "".join(line.table).removesuffix("*")
@@ -208,6 +229,30 @@ def with_tables(line: Line, source: Endpoint, target: Endpoint) -> tuple[Endpoin
     if target.kind in ("database", "iceberg"):
         target = replace(target, tables=names)
     return source, target
+
+
+def _check_distinct(line: Line, tables: list[str]) -> None:
+    """Refuse tables of the same name, which a copy tells apart neither by schema nor by case."""
+    first: dict[str, str] = {}
+    pairs = [
+        (one, table)
+        for table in tables
+        if (one := first.setdefault(_folded(table), table)) != table
+    ]
+    if pairs:
+        offers = [
+            (f"leave out {', '.join(names)}", line.but(exclude=(*line.exclude, *names)))
+            for names in (dict.fromkeys(side) for side in zip(*pairs, strict=True))
+        ]
+        reason = (
+            f"One copy cannot take both {' and '.join(pairs[0])}, as their names are too alike."
+        )
+        raise Mistake(reason, *reversed(offers))
+
+
+def _folded(table: str) -> str:
+    """Databases ignore the case of ASCII letters only."""
+    return bare(table).encode().lower().decode()
 
 
 def is_itself(source: Endpoint, target: Endpoint) -> bool:

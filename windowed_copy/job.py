@@ -20,9 +20,11 @@ from windowed_copy import calls, combinations
 from windowed_copy.endpoints import Endpoint, bare, endpoints, identifier, is_itself, with_tables
 from windowed_copy.job_file import Call, JobFile, saved_target
 from windowed_copy.line import Line, Mistake
+from windowed_copy.topics import reads_own_target
 from windowlog.errors import KitError, tell
 from windowlog.log import WindowLog
 from windowlog.redaction import redacted
+from windowlog.templates import filled
 
 # FileInput ignores this name, so the working directory can be the source.
 HOME = Path(".windowed")
@@ -37,10 +39,12 @@ def job_for(line: Line) -> tuple[JobFile, Path]:
     subject = end.tables
     if is_mirror := line.changes and start.kind == end.kind == "database":
         subject = start.words[-1:]  # Tables can be added later.
-    elif start.is_many:
+    elif end.routes:
+        subject = [filled(subject[0], "each_topic")]  # Topics can be added later.
+    elif start.is_many and start.kind == "database":
         subject = [identifier(" ".join(["tables", *line.table, *line.from_table]))]
     start, end = with_tables(line, start, end)
-    if is_itself(start, end):
+    if is_itself(start, end) or reads_own_target(line, start, end):
         raise Mistake("The target is the source itself. Name another, or use --from-table.")
     title = identifier(bare(subject[0]) if subject else "rows")
 
@@ -53,7 +57,7 @@ def job_for(line: Line) -> tuple[JobFile, Path]:
 
     end = _as_first_spelled(end, home_of)
     name, log = line.name or f"copy-{title}", line.log or str(home_of(end) / "log")
-    input_name = "changes" if is_mirror else title
+    input_name = "changes" if is_mirror else "topics" if end.routes else title
     source = calls.input_for(line, start, end)
     sinks = calls.sinks_for(line, end, input_name, source)
     if start.kind == "folder":

@@ -23,7 +23,7 @@ _BOOLEANS = {"true": True, "false": False}
 _OPTIONS = {"source_option": "-s", "target_option": "-t"}
 # The connectors' arguments that have a flag of the same name.
 _OWN_FLAG = {
-    "source_option": ("format", "schema", "cursor", "query", "columns", "flatten"),
+    "source_option": ("format", "schema", "cursor", "query", "columns", "flatten", "deletes"),
     "target_option": ("key", "order_by", "allow_empty"),
 }
 
@@ -52,8 +52,10 @@ class Line:
     schema: str = ""
     columns: Names = ()
     flatten: bool = False
+    rename: Names = ()
     key: Names = ()
     order_by: str = ""
+    deletes: str = ""
     replace: bool = False
     replace_by: Names = ()
     allow_empty: bool = False
@@ -80,7 +82,7 @@ class Line:
     def source_options(self) -> dict[str, Any]:
         """The input's arguments that flags and -s give."""
         flags = {name: getattr(self, name) for name in _OWN_FLAG["source_option"]}
-        options = given(**flags) | _parsed("-s", self.source_option)
+        options = given(**flags, rename=_renamed(self.rename)) | _parsed("-s", self.source_option)
         if isinstance(options.get("columns"), str | tuple):
             options["columns"] = listed(options["columns"])
         return options
@@ -133,6 +135,10 @@ class Line:
             source.pop("scope", None)
             source.pop("on_change", None)
             line = line._in_mode(target.pop("mode", "overwrite"), target.pop("by", ()))
+        if source.pop("by_topic", False):
+            line = line.but(table=("{topic}",))
+        if "primary_key" in source:
+            target["key"] = source.pop("primary_key")
         for side, options in zip(_OPTIONS, (source, target), strict=True):
             for path, value in options.items():
                 line = line._with(side, path, value)
@@ -153,12 +159,16 @@ class Line:
                 line = line._with(side, f"{path}.{entry}", each)
             return line
         kept = tuple(pair for pair in getattr(self, side) if not _is_replaced(pair, path))
+        if (old := path.removeprefix("rename.")) != path:
+            names = self.source_options.get("rename", {}) | {old: value}
+            return self.without("rename").but(rename=tuple(f"{k}={v}" for k, v in names.items()))
         if path == "evolve" and value in ("add_columns", "widen"):
             return self.but(**{side: kept}, evolve=True)
         if path in _OWN_FLAG[side]:
             default = getattr(Line, path)
             if value and isinstance(default, tuple):
                 value = (",".join(listed(value)),)
+            value = bool(value) if isinstance(default, bool) else value
             return self.but(**{side: kept, path: value or default})
         return self.but(**{side: (*kept, f"{path}={_spelled(value)}")})
 
@@ -172,6 +182,19 @@ def listed(names: Any) -> list[str]:
     """Return the columns of `a,b`, or of several such texts."""
     texts = names if isinstance(names, list | tuple) else [names]
     return [name.strip() for text in texts for name in str(text).split(",")]
+
+
+def _renamed(texts: Names) -> dict[str, str]:
+    """Read OLD=NEW, or several such pairs with commas. A name may have a comma too."""
+    names: dict[str, str] = {}
+    for text in texts:
+        for pair in text.split(",") if all("=" in one for one in text.split(",")) else [text]:
+            old, _, new = (part.strip() for part in pair.rpartition("="))
+            if not (old and new):
+                raise Mistake("--rename takes OLD=NEW, as in --rename orderId=order_id.")
+            if names.setdefault(old, new) != new:
+                raise Mistake(f"--rename gives {old} two names. Keep one of them.")
+    return names
 
 
 def _name_of(pair: str) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from windowed.errors import CannotStartOver, InputChanged, LogMismatch, Refused, TargetChanged
 from windowed_copy.endpoints import endpoint, identifier, is_folder
 from windowed_copy.job_file import JobFile
+from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
 from windowed_copy.shell import Shell
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
@@ -120,7 +121,7 @@ class Advisor:
         if not isinstance(error, KitError):
             return
         if error.code in _FILE_CHANGED and not line.replaces:
-            yield from _for_changed_file(line)
+            yield from self._for_changed_file()
             return
         yield from ((fix.why, line.fixed(fix)) for fix in error.fixes)
         if isinstance(error, UnknownArgument):
@@ -133,6 +134,17 @@ class Advisor:
             yield from _for_refusal(line, error)
         elif error.code in _PAST_LOST:
             yield _starting_over(line)
+
+    def _for_changed_file(self) -> Iterator[Offer]:
+        line = self.line
+        replacing = line.fixed(Fix("", target={"mode": "overwrite"}))
+        yield "replace all rows of the target with those of the files, at each run", replacing
+        if not line.key and not is_folder(line.target):
+            key = self.saved and likely_key(self.saved[0].load(self.saved[1]))
+            by = f"{key}, if that is their key" if key else "a key, which you name as COLUMN"
+            # The table has no key yet, and its appended rows may repeat one.
+            merging = line.but(key=(key or "COLUMN",), start_over=True)
+            yield f"begin again and merge changed files by {by}", merging
 
     def _repairs(self, error: Exception) -> Iterator[_Way]:
         """Yield the other commands that help, for what no flag of `copy` does."""
@@ -155,15 +167,6 @@ class Advisor:
             yield _Way(_capital(why), f"{self.shell.program} {command}", unset)
 
 
-def _for_changed_file(line: Line) -> Iterator[Offer]:
-    replacing = line.fixed(Fix("", target={"mode": "overwrite"}))
-    yield "replace all rows of the target with those of the files, at each run", replacing
-    if not line.key and not is_folder(line.target):
-        # The table has no key yet, and its appended rows may repeat one.
-        merging = line.but(key=("COLUMN",), start_over=True)
-        yield "begin again and merge changed files by a key, which you name as COLUMN", merging
-
-
 def _for_unknown(line: Line, error: UnknownArgument) -> Iterator[Offer]:
     argument, nearest = str(error.values["argument"]), error.values.get("nearest")
     if nearest and argument not in line.typed(argument):
@@ -176,14 +179,15 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
         yield "copy everything again", line.but(start_over=True, apply=True)
         return
     offers = [_starting_over(line)]
+    # Without the log, a second source cannot be told from the same one, whose rows would repeat.
     may_add = not (line.replaces or is_folder(line.target))
-    if isinstance(error, InputChanged | LogMismatch) and may_add:
+    if isinstance(error, InputChanged) and may_add:
         name = identifier("_".join(endpoint(line, "source").words[-1:]))
         name = f"{name}_2" if name == line.name else name
         # Only a database keeps several logs under one address.
         log = f"{line.log.rstrip('/')}-{name}" if line.log and is_folder(line.log) else line.log
         second = "add this source's rows, if it is a second source", line.but(name=name, log=log)
-        offers.insert(0 if isinstance(error, InputChanged) else 1, second)
+        offers.insert(0, second)
     yield from offers
 
 
@@ -211,7 +215,7 @@ def _reason(error: Exception, *, is_brief: bool) -> str:
         return (
             f"An earlier copy wrote {error.values['targets']}, but its log is not in"
             f" {error.values['where']}. If it is elsewhere, use that copy's working directory or"
-            f" --log. [{error.code}]"
+            f" --log. Only a second source needs a --name of its own. [{error.code}]"
         )
     if is_brief and (isinstance(error, UnknownArgument) or not isinstance(error, BadArgument)):
         return f"{error.summary} [{error.code}]"

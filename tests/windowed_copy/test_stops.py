@@ -8,6 +8,7 @@ from pathlib import Path
 import deltalake
 import pyarrow
 import pytest
+from pyarrow.parquet import read_table
 
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, put, rows
@@ -147,6 +148,22 @@ def test_a_bad_record_can_be_set_aside(copy):
     assert "4,too,many" in rows("orders_rejects", columns="*")[0]
 
 
+@pytest.mark.parametrize("target", ["out/", "out.csv", "delta:out"])
+def test_a_folder_or_lake_table_gets_its_rejects_beside_it(copy, target):
+    copy(line := f"landing/ {target} --schema 'id int, item string'")
+    put("landing/b.csv", "id,item\nx,pad\n3,cap\n")
+    copy(line, 1)
+    assert copy.paste().endswith("-s on_bad_record=set_aside")
+    files = [file for file in Path("out_rejects").rglob("*.parquet") if "/_" not in str(file)]
+    assert [row["text"] for file in files for row in read_table(file).to_pylist()] == ["x,pad"]
+
+
+@pytest.mark.parametrize("target", ["..", "s3://bucket/", "kafka://127.0.0.1:1/t"])
+def test_rejects_are_not_put_where_nobody_would_look(copy, target):
+    stop = copy(f"landing/ {target} -s on_bad_record=set_aside --print", 1)
+    assert "beside the target" in stop
+
+
 def test_a_dropped_table_of_rejects_does_not_cost_the_target_its_rows(copy):
     copy(line := f"{ORDERS} -s on_bad_record=set_aside")
     ask(LITE, "DROP TABLE orders_rejects")
@@ -182,11 +199,36 @@ def test_an_edited_file_leads_to_replace_or_key(copy, choice):
     copy(ORDERS)
     put("landing/a.csv", "id,item\n1,pad\n")
     copy(ORDERS, 1)
-    line = copy.commands[choice].removeprefix("copy ").replace("COLUMN", "id")
+    line = copy.commands[choice].removeprefix("copy ")
     copy(line)
     if "--start-over" in line:
         copy.paste()
     assert rows() == [(1, "pad")]
+
+
+@pytest.mark.parametrize(
+    ("lines", "key"),
+    [
+        ("shop_id,orderId,price\n1,1,3\n1,2,4\n", "orderId"),
+        ("id,sku,price\n,a,3\n1,b,4\n", "sku"),
+        ("paid,id,price\n1,1,3\n2,1,4\n", "COLUMN"),
+    ],
+)
+def test_the_offered_key_is_named_like_one_and_differs_in_each_row(copy, lines, key):
+    put("landing/a.csv", lines + lines.splitlines()[-1] + "\n")
+    copy(ORDERS)
+    put("landing/a.csv", lines)
+    copy(ORDERS, 1)
+    assert f"--key {key} " in copy.commands[1]
+
+
+@pytest.mark.parametrize(("choice", "kept"), [(0, "Orders"), (1, "orders")])
+def test_one_of_two_tables_of_the_same_name_can_be_left_out(copy, postgresql_url, choice, kept):
+    for name in ("Orders", "orders"):
+        ask(postgresql_url, f"CREATE TABLE \"{name}\" AS SELECT 1 AS id, '{name}' AS item")
+    copy(f"{postgresql_url} {LITE} --table '*' --replace", 1)
+    copy.paste(choice)
+    assert rows() == [(1, kept)]
 
 
 @pytest.mark.parametrize("lost", ["table", "log", "table and log", "key"])
@@ -249,4 +291,5 @@ def test_another_working_directory_does_not_copy_again(copy, monkeypatch):
     copy(ORDERS)
     monkeypatch.chdir("landing")
     assert "--log" in copy(". sqlite:///../shop.db --table main.ORDERS", 1)
+    assert not any("--name" in command for command in copy.commands)
     assert rows(url="sqlite:///../shop.db") == FIRST

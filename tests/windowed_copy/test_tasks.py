@@ -292,9 +292,7 @@ def test_29_a_json_topic(copy, broker, warehouse):
     topic = broker.create()
     first = {"id": 1, "at": "2020-05-10T10:00:00", "price": 9.5, "tags": ["a"]}
     broker.send(topic, json.dumps(first, indent=1).encode(), b'{"id": 2, "unit price": null}')
-    stop = copy(f"kafka://{broker.bootstrap}/{topic} {warehouse} --table t", 1)
-    assert "leaving out any that later records add" in stop
-    copy.paste()
+    copy(f"kafka://{broker.bootstrap}/{topic} {warehouse} --table t")
     assert types(warehouse)[:3] == ["int8", "timestamp", "numeric"]
     found = rows("t", warehouse, "id, price, at::text")
     assert found == [(1, Decimal("9.5"), "2020-05-10 10:00:00"), (2, None, None)]

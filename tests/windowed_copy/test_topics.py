@@ -1,0 +1,172 @@
+"""`copy` keeps a table for each of several topics, with the latest record of each key."""
+
+import json
+import re
+import secrets
+import warnings
+
+import pytest
+
+from tests.connectors.table.gear import ask
+from tests.windowed_copy.gear import FIRST, LITE, rows
+from windowed_copy.endpoints import endpoints
+from windowed_copy.line import Line
+from windowed_copy.topics import pattern_of
+from windowlog.words import Fix
+
+NOWHERE = "kafka://127.0.0.1:1"
+
+
+class Shop:
+    """Topics with a common prefix, which has a hyphen and ends with a dot."""
+
+    def __init__(self, broker):
+        self._broker, self._made = broker, set()
+        self.prefix = f"s-{secrets.token_hex(3)}."
+
+    def url(self, *names):
+        return f"kafka://{self._broker.bootstrap}/{','.join(self.prefix + n for n in names)}"
+
+    def table(self, name):
+        return f"s_{self.prefix[2:-1]}_{name}"
+
+    def send(self, name, *values):
+        """A number is the tombstone of that key."""
+        if name not in self._made:
+            self._made.add(name)
+            self._broker.create(name=self.prefix + name)
+        for value in values:
+            key = json.dumps({"id": value["id"] if isinstance(value, dict) else value}, default=len)
+            data = json.dumps(value).encode() if isinstance(value, dict) else value
+            self._broker.send(
+                self.prefix + name, None if isinstance(value, int) else data, key=key.encode()
+            )
+
+
+@pytest.fixture
+def shop(broker):
+    return Shop(broker)
+
+
+PEN, INK, PAD = ({"id": 1, "item": "pen"}, {"id": 2, "item": "ink"}, {"id": 1, "item": "pad"})
+
+
+def test_a_list_of_topics_keeps_its_tables_current(copy, shop, postgresql_url):
+    shop.send("orders", PEN, INK, PAD)
+    shop.send("customers")
+    line = f"{shop.url('orders', 'customers')} {postgresql_url} --key id"
+    copy(line)
+    assert rows(shop.table("orders"), postgresql_url) == [(1, "pad"), (2, "ink")]
+    shop.send("orders", 2)
+    shop.send("customers", {"id": 1, "name": "Ann"})
+    copy(line, 1)
+    assert {each.rpartition(" --deletes ")[2] for each in copy.commands[:2]} == {"apply", "ignore"}
+    copy(f"{line} --deletes apply")
+    assert rows(shop.table("orders"), postgresql_url) == [(1, "pad")]
+    assert rows(shop.table("customers"), postgresql_url, "*") == [(1, "Ann")]
+    shop.send("stock", INK)
+    copy(f"{shop.url('orders', 'stock', 'customers')} {postgresql_url} --key id --deletes apply")
+    assert rows(shop.table("stock"), postgresql_url) == [(2, "ink")]
+
+
+def test_a_pattern_takes_later_topics_and_keeps_them_apart(copy, shop):
+    shop.send("a.b", PEN)
+    shop.send("old", PEN)
+    line = f"'{shop.url('*')}' {LITE} --table 'raw_{{topic}}' --exclude '*.old'"
+    copy(line)
+    shop.send("a-b", INK)
+    assert "[JS21]" in copy(line, 1)
+    copy.paste()
+    shop.send("a.b", INK)
+    copy(line)
+    table = f"raw_{shop.table('a_b')}"
+    assert (rows(table), rows(f"{table}_2")) == (FIRST, FIRST[1:])
+    assert len(ask(LITE, "SELECT name FROM sqlite_master WHERE name LIKE 'raw%'")) == 2
+
+
+@pytest.mark.parametrize("key", ["", "--key id"])
+def test_bad_records_of_several_topics_are_set_aside_with_one_option(copy, shop, key):
+    shop.send("a", PEN)
+    shop.send("b", PEN)
+    copy(line := f"{shop.url('a', 'b')} {LITE} {key}")
+    shop.send("a", b"{", INK)
+    shop.send("b", b"[")
+    copy(line, 1)
+    assert copy.paste().endswith("-s on_bad_record=set_aside")
+    assert (rows(shop.table("a")), rows(shop.table("b"))) == (FIRST, FIRST[:1])
+    found = rows("topics_rejects", columns="topic, value")
+    assert found == [(f"{shop.prefix}a", b"{"), (f"{shop.prefix}b", b"[")]
+
+
+def test_columns_are_flattened_renamed_and_ordered(copy, shop):
+    shop.send("a", *({"id": 1, "v": v, "thing": {"name": f"n{v}"}} for v in (2, 1)))
+    flags = "--flatten --rename thing_name=item,v=version --key id --order-by version"
+    copy(f"{shop.url('a')} {LITE} --table orders {flags}")
+    assert rows() == [(1, "n2")]
+
+
+def test_topics_that_share_a_table_are_named_as_such(copy, shop):
+    shop.send("a", PEN)
+    shop.send("b", INK)
+    copy(f"{shop.url('a', 'b')} {LITE} --table orders")
+    assert "All topics share one table" in copy.said
+    assert rows() == FIRST
+
+
+def test_a_pattern_without_topics_warns_without_python(copy, shop):
+    with warnings.catch_warnings(record=True, action="always") as given:
+        copy(f"'{shop.url('*')}' {LITE}")
+    assert [each.category.__name__ for each in given] == ["NothingMatches"]
+    assert "pattern=" not in str(given[0].message)
+
+
+@pytest.mark.parametrize(
+    ("line", "reason", "offer"),
+    [
+        (f"{NOWHERE}/a,b {LITE} --table a --table b", "one table, or a", "--table '{topic}'"),
+        (f"{NOWHERE}/a,b {LITE} --table a --changes", "of its own", "'{topic}' --changes"),
+        (f"{NOWHERE}/a {LITE} --deletes apply", "with --key", LITE),
+        (f"{NOWHERE}/a {LITE} --key id --deletes yes", "--deletes", None),
+        (f"{NOWHERE}/a {LITE} --rename a", "OLD=NEW", None),
+        (f"{NOWHERE}/a {LITE} --rename a=b,a=c", "two names", None),
+        (f"{NOWHERE}/a,,b {LITE}", "with commas", None),
+        (f"{NOWHERE}/a {NOWHERE}/b,c", "TARGET", None),
+        (f"'{NOWHERE}/a*' {NOWHERE}/all", "the source itself", None),
+        (f"{NOWHERE}/a,b iceberg:lake --table '{{topic}}'", "needs a database", None),
+        (f"landing {LITE} --table '{{topic}}'", "needs topics", None),
+    ],
+)
+def test_lines_that_cannot_work_are_refused(copy, line, reason, offer):
+    assert reason in copy(line, 1).splitlines()[0]
+    assert offer is None or copy.commands[0].endswith(offer)
+
+
+@pytest.mark.parametrize(
+    ("topics", "exclude", "matched"),
+    [
+        ("shop.*", (), "shop.a shop.old"),
+        ("*", (), "shop.a shop.old shopping a"),
+        ("shop.?,a,_*", (), "shop.a a _schemas"),
+        ("shop*", ("*.old", "shop"), "shop.a shopping"),
+    ],
+)
+def test_a_pattern_has_the_wildcards_of_a_shell(topics, exclude, matched):
+    pattern = pattern_of(endpoints(Line(f"{NOWHERE}/{topics}", LITE))[0], exclude)
+    names = ["shop.a", "shop.old", "shopping", "a", "_schemas"]
+    assert [name for name in names if re.fullmatch(pattern, name)] == matched.split()
+
+
+@pytest.mark.parametrize(
+    ("source", "changes"),
+    [
+        ({"deletes": "ignore"}, {"deletes": "ignore"}),
+        ({"primary_key": ["a", "b"]}, {"key": ("a,b",)}),
+        ({"key": "utf8"}, {"source_option": ("key=utf8",)}),
+        ({"rename": {"c.d": "e"}}, {"rename": ("a=b", "c.d=e")}),
+        ({"flatten": "all"}, {"flatten": True}),
+        ({"by_topic": True}, {"table": ("{topic}",)}),
+    ],
+)
+def test_the_fixes_of_a_topic_become_flags(source, changes):
+    line = Line(rename=("a=b",))
+    assert line.fixed(Fix("", source=source)) == line.but(**changes)

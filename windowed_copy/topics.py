@@ -1,0 +1,81 @@
+"""The topics in the address of `copy`, and the input that reads them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from windowed_copy.endpoints import Endpoint, bare, identifier, is_pattern
+from windowed_copy.job_file import Call
+from windowed_copy.line import Line, listed
+
+_DECODED = ("json", "avro")
+
+
+def topic_input(line: Line, source: Endpoint, target: Endpoint) -> Call:
+    """Return the input of one topic, a list or a pattern."""
+    options = dict(source.options)
+    own: dict[str, Any] = {"value": _value_of(line, options, target)}
+    if own["value"] == "text":
+        own = {"key": "utf8", "value": "utf8"}
+    if own["value"] in _DECODED:
+        own["flatten"] = True
+        own |= {"evolve": "add_columns"} if line.evolve else {}
+        options |= {"flatten": "all"} if line.flatten else {}
+    if line.deletes or (own["value"] in _DECODED and _keeps_latest(line, own | options, target)):
+        own["primary_key"] = listed(line.key)
+    if target.routes and own["value"] != "debezium":
+        own["by_topic"] = True
+    if pattern := pattern_of(source, line.exclude):
+        return Call("connectors.KafkaInput", (source.place,), {"pattern": pattern} | own | options)
+    topics: Any = source.tables if source.is_many else source.tables[0]
+    if own["value"] == "debezium":
+        topics = {t if target.routes else identifier(bare(t)): t for t in source.tables}
+    return Call("connectors.KafkaInput", (source.place, topics), own | options)
+
+
+def _value_of(line: Line, options: dict[str, Any], target: Endpoint) -> Any:
+    """Take the format out of the options, or else return the one that the line implies."""
+    implied = {
+        "debezium": line.changes,
+        "avro": "schema_registry" in options,
+        "bytes": target.kind == "topic" and "schema" not in options,
+        "json": True,
+    }
+    named = options.pop("value", options.pop("format", None))
+    return next(filter(implied.get, implied)) if line.changes or not named else named
+
+
+def _keeps_latest(line: Line, options: dict[str, Any], target: Endpoint) -> bool:
+    """Tell whether --key makes the records changes. Options of an upsert keep them rows."""
+    modes = ("apply_changes",) if line.order_by else ("apply_changes", "history")
+    is_upsert = target.options.keys() & {"delete", "insert_only"} or not options["flatten"]
+    return bool(line.key) and not is_upsert and target.options.get("mode", modes[0]) in modes
+
+
+def pattern_of(source: Endpoint, excluded: Sequence[str] = ()) -> str | None:
+    """Return the regular expression of the topics, or None for a list. Logs store its text."""
+    if not (excluded or any(map(is_pattern, source.tables))):
+        given = source.options.get("pattern")
+        return None if source.tables else str(given)
+    wanted = _expression(source.tables)
+    return f"(?!(?:{_expression(listed(excluded))})$)(?:{wanted})" if excluded else wanted
+
+
+def _expression(globs: Sequence[str]) -> str:
+    # Kafka and its tools begin their own topics with an underscore, as in _schemas.
+    return "|".join(
+        "(?!_)" * is_pattern(glob[:1]) + re.escape(glob).replace(r"\*", ".*").replace(r"\?", ".")
+        for glob in sorted(globs)
+    )
+
+
+def reads_own_target(line: Line, source: Endpoint, target: Endpoint) -> bool:
+    """Tell whether the source's pattern matches the topic that the copy writes."""
+    if not (source.kind == target.kind == "topic" and source.is_at(target.place)):
+        return False
+    try:
+        return bool(re.fullmatch(pattern_of(source, line.exclude) or "", target.tables[0]))
+    except re.error:
+        return False  # The input refuses it.
