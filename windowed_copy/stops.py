@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from windowed.errors import CannotStartOver, InputChanged, LogMismatch, Refused, TargetChanged
-from windowed_copy.endpoints import endpoint, identifier, is_folder
+from windowed_copy.endpoints import Endpoint, endpoint, identifier, is_folder
 from windowed_copy.job_file import JobFile
 from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
 from windowed_copy.shell import Shell
+from windowed_copy.topics import pattern_of
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
 from windowlog.redaction import redacted
 from windowlog.words import Fix, Words
@@ -181,14 +182,22 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
     offers = [_starting_over(line)]
     # Without the log, a second source cannot be told from the same one, whose rows would repeat.
     may_add = not (line.replaces or is_folder(line.target))
-    if isinstance(error, InputChanged) and may_add:
-        name = identifier("_".join(endpoint(line, "source").words[-1:]))
+    source = endpoint(line, "source")
+    if isinstance(error, InputChanged) and may_add and not _may_overlap(source, error):
+        name = identifier("_".join(source.tables[:1] or source.words[-1:]))
         name = f"{name}_2" if name == line.name else name
         # Only a database keeps several logs under one address.
         log = f"{line.log.rstrip('/')}-{name}" if line.log and is_folder(line.log) else line.log
         second = "add this source's rows, if it is a second source", line.but(name=name, log=log)
         offers.insert(0, second)
     yield from offers
+
+
+def _may_overlap(source: Endpoint, error: InputChanged) -> bool:
+    """Tell whether the earlier source may have had one of these topics, whose rows would repeat."""
+    earlier = re.findall(r"[\w.-]+", str(error.values["changes"]).partition(", but is now")[0])
+    has_pattern = "like" in earlier or pattern_of(source) is not None
+    return source.kind == "topic" and (has_pattern or not set(earlier).isdisjoint(source.tables))
 
 
 def _has_rows(error: Refused) -> bool:

@@ -98,6 +98,17 @@ def test_bad_records_of_several_topics_are_set_aside_with_one_option(copy, shop,
     assert found == [(f"{shop.prefix}a", b"{"), (f"{shop.prefix}b", b"[")]
 
 
+def test_only_other_topics_are_offered_a_second_copy(copy, shop):
+    for name in "abcd":
+        shop.send(name, PEN)
+    copy(f"{shop.url('a', 'b')} {LITE}")
+    for overlapping in (shop.url("a", "c"), shop.url("*")):
+        assert "--name" not in copy(f"'{overlapping}' {LITE}", 1)
+    copy(f"{shop.url('c', 'd')} {LITE}", 1)
+    assert "--name" in copy.paste()
+    assert [rows(shop.table(name)) for name in "abcd"] == [FIRST[:1]] * 4
+
+
 def test_columns_are_flattened_renamed_and_ordered(copy, shop):
     shop.send("a", *({"id": 1, "v": v, "thing": {"name": f"n{v}"}} for v in (2, 1)))
     flags = "--flatten --rename thing_name=item,v=version --key id --order-by version"
