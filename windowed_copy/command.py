@@ -57,7 +57,7 @@ Format = Annotated[str, _option("NAME", "The source's format, such as csv or jso
 Schema = Annotated[str, _option("DDL", "The source's columns: 'id bigint, day date'.")]
 Columns = Annotated[Many, _option("A,B", "Copy only these columns.")]
 Flatten = Annotated[bool, _switch("--flatten", "Make columns of nested JSON fields.")]
-Rename = Annotated[Many, _option("OLD=NEW", "Rename a column. Repeatable.")]
+Rename = Annotated[Many, _option("OLD=NEW", "Rename a topic's field. Repeatable.")]
 Key = Annotated[Many, _option("A,B", "Keep one row for each key.")]
 OrderBy = Annotated[str, _option("COLUMN", "Its greatest value wins for a key.")]
 Deletes = Annotated[str, _option("apply|ignore", "Whether a topic's tombstones delete rows.")]

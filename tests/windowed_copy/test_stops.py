@@ -223,7 +223,10 @@ def test_the_offered_key_is_named_like_one_and_differs_in_each_row(copy, lines, 
 
 
 @pytest.mark.parametrize(("choice", "kept"), [(0, "Orders"), (1, "orders")])
-def test_one_of_two_tables_of_the_same_name_can_be_left_out(copy, postgresql_url, choice, kept):
+def test_one_of_two_tables_of_the_same_name_can_be_left_out(
+    copy, postgresql_url, monkeypatch, choice, kept
+):
+    monkeypatch.setenv("APP", postgresql_url)
     for name in ("Orders", "orders"):
         ask(postgresql_url, f"CREATE TABLE \"{name}\" AS SELECT 1 AS id, '{name}' AS item")
     copy(f"{postgresql_url} {LITE} --table '*' --replace", 1)
