@@ -237,5 +237,9 @@ class OverwriteRounds(KitWarning):
     """An overwrite of a whole table rounds a value, because the table keeps its old types."""
 
 
+class JsonRounded(KitWarning):
+    """A text has a number that MySQL's JSON type stores with fewer digits."""
+
+
 class DecimalsAsText(KitWarning):
     """A column of SQLite has decimals that are stored and compared as text, to keep all digits."""

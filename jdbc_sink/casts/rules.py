@@ -31,6 +31,7 @@ class Form:
         any_decimal: The column stores floats as decimals of any size.
         prints_floats: A float of 32 bits becomes the double that it prints as.
         rounds_binary: The column is a float with a number of places, as MySQL's DOUBLE(10,2).
+        rounds_json: The column parses JSON, and stores its numbers as doubles or 64-bit integers.
     """
 
     family: Literal["postgresql", "mysql", "duckdb", "other"] = "other"
@@ -44,6 +45,7 @@ class Form:
     any_decimal: bool = False
     prints_floats: bool = False
     rounds_binary: bool = False
+    rounds_json: bool = False
 
 
 @dataclass(frozen=True, slots=True)

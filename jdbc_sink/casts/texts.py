@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from decimal import Decimal
 from functools import partial
 from math import isfinite, isnan
@@ -16,6 +18,8 @@ from windowlog.rows.conversion import is_bytes, is_number, is_text, unchanged
 
 SERVERS = ("postgresql", "mysql")
 _TEXT = pyarrow.string()
+# A double keeps every number of 15 digits whose exponent has two.
+_LONG_NUMBER = r"\d[\d.]{15}|\d[eE][-+]?\d{3}"
 
 
 def is_printable(kind: pyarrow.DataType, form: Form) -> bool:
@@ -32,6 +36,8 @@ def to_text(array: pyarrow.Array, target: pyarrow.DataType, rules: Rules) -> pya
     texts = (array if is_text(array.type) else _printed(array, rules)).cast(target)
     if form.padded:
         texts = compute.ascii_rtrim(texts, " ")
+    if form.rounds_json and rules.rounding != "all":
+        _check_json_numbers(texts)
     if not form.ignores_case:
         return texts
     spelled = mapped(texts, partial(_spelled, form), target)
@@ -54,6 +60,20 @@ def to_bytes(array: pyarrow.Array, target: pyarrow.DataType, rules: Rules) -> py
     if rules.rounding != "all":
         refuse(array, short, Rounded)
     return mapped(values, lambda value: value.ljust(length, b"\0"), target)
+
+
+def _check_json_numbers(texts: pyarrow.Array) -> None:
+    """Raise Rounded with the first number that is neither a double nor a 64-bit integer."""
+
+    def check(number: str) -> None:
+        is_integer = number.lstrip("-").isdigit() and -(2**63) <= Decimal(number) < 2**64
+        if not is_integer and Decimal(repr(float(number))) != Decimal(number):
+            raise Rounded(number[:80])
+
+    for text in texts.filter(compute.match_substring_regex(texts, _LONG_NUMBER)):
+        # The server refuses what is not JSON.
+        with suppress(ValueError, ArithmeticError, RecursionError):
+            json.loads(text.as_py(), parse_float=check, parse_int=check)
 
 
 def _numbered(form: Form, number: int) -> str:

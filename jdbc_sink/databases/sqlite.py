@@ -48,6 +48,7 @@ from jdbc_sink.values import (
 from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
 from windowlog.errors import BadArgument
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
+from windowlog.rows.declared import JSON_TYPES
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
@@ -284,7 +285,7 @@ class Sqlite(Database):
         if declared.database == "sqlite":
             return kind  # It enforces none of its types.
         # A column of type JSON would turn the document 1.10 into a number.
-        return "JSON_TEXT" if declared.type in ("json", "jsonb") else kind
+        return "JSON_TEXT" if declared.type in JSON_TYPES else kind
 
     def exact_type(self, column: Column, values: pyarrow.ChunkedArray | None) -> str:
         """Choose text for a decimal that SQLite's numbers cannot hold."""

@@ -171,9 +171,12 @@ def for_columns(
         kind, there = kinds.get(field.name), stored.get(fold(field.name))
         if not kind or there is None:
             continue
+        form = database.form(there)
+        if form.rounds_json and is_text(field.type) and policy.exact is not False:
+            conversions[field.name] = _for_json(field.name, form, policy)
+            continue
         if kind != database.own_type(kind, declared_type(field)) == there.type:
             continue
-        form = database.form(there)
         fits = database.fits(kind, there.type)
         if fits and field.name not in general and not _is_adjusted(field.type, form, policy):
             continue
@@ -200,6 +203,13 @@ def for_columns(
         widens = database.can_widen and is_wider(field.type, database.arrow_type(there.type))
         conversions[field.name] = replace(found, can_widen=widens)
     return conversions
+
+
+def _for_json(name: str, form: Form, policy: ValuePolicy) -> Conversion:
+    """Only `exact=True` refuses a long number, since the column's owner has chosen its type."""
+    finding = f"column {name} is MySQL's JSON, which has only doubles and 64-bit integers"
+    exact = Conversion(pyarrow.large_string(), finding, rules=Rules(form, "UTC", "nothing"))
+    return exact if policy.exact else replace(exact, rules=Rules(form, "UTC", "all"), careful=exact)
 
 
 def _spoils_mode(

@@ -14,7 +14,7 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.databases.guard import Aborted, Ended
-from jdbc_sink.errors import AmbiguousKey, BadValue, OverwriteRounds, TransactionEnded
+from jdbc_sink.errors import AmbiguousKey, BadValue, JsonRounded, OverwriteRounds, TransactionEnded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements, check_done
 from jdbc_sink.rows import as_table
@@ -140,12 +140,16 @@ class Writer:
             f"Sink {target.sink} overwrites table {target.name}, which keeps its types:"
             f" {conversion.finding}"
         )
+        warning: type[JsonRounded | OverwriteRounds] = OverwriteRounds
+        if conversion.rules and conversion.rules.form.rounds_json:
+            warning, remedy = JsonRounded, "make the column LONGTEXT"
+            cause = f"Sink {target.sink}, table {target.name}: {conversion.finding}"
         advice = (
             f"To keep such values, {remedy}. Pass {refuse} to refuse them, or {accept} to accept"
             " this."
         )
         text = f"{cause}, so {value} loses digits. {advice}"
-        warn(OverwriteRounds(text), logged=f"{cause}, so a value loses digits. {advice}")
+        warn(warning(text), logged=f"{cause}, so a value loses digits. {advice}")
 
     def check(self, rows: pyarrow.Table, window: Window) -> None:
         """Raise BadValue for NULL in a key, or for what `Database.bad_value` finds."""

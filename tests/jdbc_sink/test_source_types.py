@@ -15,7 +15,7 @@ from jdbc_sink.comparing import all_rows
 from jdbc_sink.databases.base import TableName
 from jdbc_sink.errors import DecimalsAsText
 from tests.jdbc_sink.windows import Copy, ask, everywhere
-from windowlog.rows.declared import Declared, with_declared
+from windowlog.rows.declared import MARIADB_JSON, Declared, with_declared
 
 # Each type with a value as PostgreSQL prints it, and its type in DuckDB, SQLite and MariaDB.
 TYPES = {
@@ -107,6 +107,16 @@ def test_decimals_in_json_are_numbers(path, database):
     long = LONG if database == "mariadb" else Decimal(LONG)
     prices = [json.loads(each, parse_float=Decimal)["price"] for (each,) in found]
     assert prices == [Decimal("9.5"), 100, long]
+
+
+@everywhere
+def test_the_json_of_mariadb_keeps_its_digits(path, database):
+    field = with_declared(pyarrow.field("doc", "string"), Declared("mysql", MARIADB_JSON))
+    copy = Copy(path, database)
+    copy.hold_all(pyarrow.table({"doc": [f"[{LONG}]"]}, pyarrow.schema([field])))
+    assert copy.types()["doc"] in ("json", "json_text", "longtext")
+    text = "doc::text" if database == "postgresql" else "doc"
+    assert copy.ask(f"SELECT {text} FROM words") == [(f"[{LONG}]",)]
 
 
 def test_amounts_in_sqlite_are_numbers_until_one_would_lose_a_digit(path):

@@ -13,6 +13,9 @@ import pyarrow
 _TYPE = b"windowed.type"
 _KEY = b"windowed.key"
 _MARKS = _TYPE, _KEY
+# MariaDB's JSON is a checked text, and so keeps numbers that MySQL's would round.
+MARIADB_JSON = "json text"
+JSON_TYPES = ("json", "jsonb", MARIADB_JSON)
 
 
 @dataclass(frozen=True, slots=True)

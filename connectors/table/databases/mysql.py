@@ -26,7 +26,7 @@ from connectors.table.databases.base import (
 from connectors.table.errors import NullInOrder
 from connectors.table.settings import Value
 from windowlog.retry import Backoff
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import MARIADB_JSON, Declared
 
 # By the type numbers of the protocol. Every other type is text or binary.
 _TYPES = {
@@ -115,7 +115,7 @@ class MySql(Source):
             checks = {each.lower() for each in connection.execute(_JSON_CHECKS, table).scalars()}
             for column, kind in found.items():
                 if kind == "longtext" and f"json_valid(`{column}`)" in checks:
-                    found[column] = "json"
+                    found[column] = MARIADB_JSON
         return found
 
     def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:

@@ -20,7 +20,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import first_failing, inner_types, lacks_type, shown_value
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import MARIADB_JSON, Declared
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -78,7 +78,7 @@ _COUNTERPARTS = {
         "time with time zone": "TIME WITH TIME ZONE",
         "interval": "INTERVAL",
     },
-    "mysql": {"uuid": "UUID", "json": "JSON", "time": "INTERVAL"},
+    "mysql": {"uuid": "UUID", "json": "JSON", MARIADB_JSON: "JSON", "time": "INTERVAL"},
     "duckdb": {
         name.lower(): name
         for name in (

@@ -426,7 +426,8 @@ class MySql(Database):
     def form(self, column: Column | None) -> Form:
         """Go by the type, the collation and the server's way with fractions of a second."""
         kind, collation = (column.type, column.collation) if column else ("", None)
-        return mysql_types.form_of(kind, collation, cuts=self.cuts_seconds)
+        cuts, is_mariadb = self.cuts_seconds, self.nests_as_json
+        return mysql_types.form_of(kind, collation, cuts=cuts, is_mariadb=is_mariadb)
 
     def has_order(self, kind: str) -> bool:
         """Exclude JSON."""

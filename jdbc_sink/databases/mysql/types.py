@@ -22,7 +22,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import JSON_TYPES, Declared
 
 # (value, reason), or None if all values are good.
 Finding = tuple[str, str] | None
@@ -125,8 +125,9 @@ def source_type(declared: Declared, *, is_mariadb: bool) -> str:
     name, is_same = declared.type, declared.database == "mysql"
     if declared.database == "sqlite":
         return TEXT  # It enforces none of its types.
-    if name in ("json", "jsonb") and (is_same or is_mariadb):
-        return "JSON"
+    if name in JSON_TYPES:
+        # MySQL's JSON would round the long numbers that every other database keeps.
+        return "JSON" if is_mariadb or declared == Declared("mysql", "json") else TEXT
     if name == "uuid":
         # MariaDB's own type refuses some values that other databases have.
         return "UUID" if is_same and is_mariadb else "CHAR(36)"
@@ -190,7 +191,7 @@ def sent_type(source: pyarrow.DataType, kind: str, *, rounds: bool) -> pyarrow.D
     return arrow_type(kind)
 
 
-def form_of(kind: str, collation: str | None, *, cuts: bool) -> Form:
+def form_of(kind: str, collation: str | None, *, cuts: bool, is_mariadb: bool) -> Form:
     """Describe what a column does with values. With `cuts`, it drops fractions of a second."""
     name = family(kind)
     is_coarse = name in ("DATETIME", "TIMESTAMP", "TIME") and sizes(kind) != [6]
@@ -206,6 +207,7 @@ def form_of(kind: str, collation: str | None, *, cuts: bool) -> Form:
         is_set=name == "SET",
         prints_floats=kind == "DOUBLE",
         rounds_binary=name in ("DOUBLE", "FLOAT") and "," in kind,
+        rounds_json=kind == "JSON" and not is_mariadb,
     )
 
 

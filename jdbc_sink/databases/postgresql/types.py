@@ -27,7 +27,7 @@ from jdbc_sink.values import (
     repeated_key,
 )
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import MARIADB_JSON, Declared
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -110,7 +110,13 @@ _COUNTERPARTS = {
         "hugeint": "NUMERIC",
         "uhugeint": "NUMERIC",
     },
-    "mysql": {"uuid": "UUID", "json": "JSON", "time": "INTERVAL", "decimal": "NUMERIC"},
+    "mysql": {
+        "uuid": "UUID",
+        "json": "JSON",
+        MARIADB_JSON: "JSON",
+        "time": "INTERVAL",
+        "decimal": "NUMERIC",
+    },
 }
 
 

@@ -23,7 +23,7 @@ TYPES = {
         "code[]": "character varying(3)[]",
     },
     "mariadb": {
-        "JSON": "json",
+        "JSON": "json text",
         "longtext": "longtext",
         "time(3)": "time(3)",
         "numeric(50, 2)": "decimal(50,2)",
@@ -56,6 +56,8 @@ def test_each_column_has_the_type_of_its_source(request, tmp_path, name):
     url, expected = url_of(request, kind), list(TYPES[kind].values())
     if kind == "postgresql":
         ask(url, "CREATE DOMAIN code AS varchar(3)")
+    if kind == "mariadb" and "MariaDB" not in ask(url, "SELECT version()")[0][0]:
+        expected[0] = "json"
     columns = ", ".join(f"c{at} {each}" for at, each in enumerate(TYPES[kind]))
     ask(url, f"CREATE TABLE orders (id integer PRIMARY KEY, {columns})")
     ask(url, "INSERT INTO orders (id) VALUES (1)")

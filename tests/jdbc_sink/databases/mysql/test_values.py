@@ -1,6 +1,7 @@
 """A value is stored unchanged, or refused with the name of its column."""
 
 import json
+from contextlib import nullcontext
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
@@ -9,7 +10,7 @@ import pytest
 from pyarrow import array
 
 from jdbc_sink import accumulate, append, upsert
-from jdbc_sink.errors import BadValue, TargetUnsuitable
+from jdbc_sink.errors import BadValue, JsonRounded, TargetUnsuitable
 from windowlog.errors import NotHeld
 
 NOON = datetime.fromisoformat("2024-03-31 12:00:00")
@@ -178,3 +179,24 @@ def test_a_sum_that_overflows_fails(shop, most, stored):
     with pytest.raises(NotHeld, match=r"(?i)out of range"):
         shop.hold(k=[1] * (2 - stored), n=[most] * (2 - stored))
     assert shop.rows() == [(1, most)] * stored
+
+
+KEPT_JSON = '[18446744073709551615, -9223372036854775808, 0.30000000000000004, "1e-999", 1e300]'
+
+
+@pytest.mark.parametrize("number", ["12345678901234567.89", "18446744073709551617", "1e-999"])
+def test_no_number_in_json_is_rounded_in_silence(shop, mariadb, number):
+    shop.open("(k INT, j JSON)")
+    shop.hold(k=[1], j=[KEPT_JSON])
+    with pytest.warns(JsonRounded, match=number) if mariadb.is_mysql else nullcontext():
+        shop.hold(k=[2], j=[f'{{"a": [{number}]}}'])
+    kept, long = (json.loads(text, parse_float=Decimal) for _, text in shop.rows())
+    assert kept == json.loads(KEPT_JSON, parse_float=Decimal)
+    assert (long["a"] == [Decimal(number)]) != mariadb.is_mysql
+
+
+def test_an_exact_sink_refuses_what_json_would_round(shop, mariadb):
+    shop.open("(j JSON)", exact=True)
+    with pytest.raises(TargetUnsuitable, match="0001") if mariadb.is_mysql else nullcontext():
+        shop.hold(j=["1.00000000000000000001"])
+    assert shop.rows() == [("1.00000000000000000001",)] * (not mariadb.is_mysql)
