@@ -294,6 +294,7 @@ class TableInput(Input, ReadsBatches):
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
             last = Limit(">", self._source.position_of(rows))
             recent = self._recent.after(position, rows)
+            rows = self._source.with_guesses(rows)
             end = Position(order, last, self._stored(rows.schema), unlisted=unlisted, recent=recent)
         recorded = self._opened.recorder.record(rows)
         part = Part(PART, {"rows": recorded, "origin": _digest(self.identity().place)})
@@ -308,7 +309,10 @@ class TableInput(Input, ReadsBatches):
 
     def _follow_declarations(self, after: Json) -> None:
         """A job that began without its source's types goes on without them."""
-        self._source.declares = after is None or has_declarations(Position.from_json(after).schema)
+        schema = None if after is None else Position.from_json(after).schema
+        self._source.declares = schema is None or has_declarations(schema)
+        if schema is not None:
+            self._source.keep_guesses(schema)
 
     def _stored(self, schema: pyarrow.Schema) -> pyarrow.Schema:
         """Return the columns as the position holds them, and the sinks get them."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.databases.base import Column, Source, schema_of
+from connectors.table.databases.base import Column, Source, schema_of, with_types
 from windowlog.errors import warn
 from windowlog.rows.declared import with_key_position
 from windowlog.rows.spill import Spill
@@ -75,7 +75,7 @@ class Snapshot:
         spill = Spill()
         for part, source in self._sources.items():
             source.fetch_all(connection, found[part][0], partial(spill.add, group=part))
-        return {part: _table(spill, part, _marked(*found[part])) for part in found}
+        return {part: _table(spill, part, self._sources[part], *found[part]) for part in found}
 
     def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
         """Yield the rows of the only table while they arrive. `schema` comes from `schemas`."""
@@ -97,7 +97,7 @@ def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
     if not columns:
         action = f"read {source.settings.source}"
         raise source.link.unreadable(action, "it has no columns", "Leave it out.")
-    return _marked(columns, key)
+    return _marked([*map(source.guessed, columns)], key)
 
 
 def _marked(columns: list[Column], key: list[str]) -> pyarrow.Schema:
@@ -107,6 +107,11 @@ def _marked(columns: list[Column], key: list[str]) -> pyarrow.Schema:
     )
 
 
-def _table(spill: Spill, part: str, schema: pyarrow.Schema) -> pyarrow.Table:
-    batches = spill.batches_of([part])
-    return pyarrow.Table.from_batches(batches, schema) if batches else schema.empty_table()
+def _table(
+    spill: Spill, part: str, source: Source, columns: list[Column], key: list[str]
+) -> pyarrow.Table:
+    schema = _marked([*map(source.guessed, columns)], key)
+    if not (batches := spill.batches_of([part])):
+        return schema.empty_table()
+    rows = with_types(pyarrow.Table.from_batches(batches), schema)
+    return pyarrow.table(rows.columns, schema=schema)

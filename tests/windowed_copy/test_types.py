@@ -33,6 +33,20 @@ def test_sqlites_amounts_and_flags_stay_numbers_in_sqlite(copy):
     assert rows("t", LITE, "a, b, c") == [(1.1, 9.5, 1), (100, "n/a", 0)]
 
 
+def test_sqlites_expressions_and_columns_without_a_type_arrive_as_numbers(copy, url):
+    ask(APP, "CREATE TABLE t (id, x)", "INSERT INTO t VALUES (1, 9), (1, 1), (2, 5)")
+    line = f"{APP} '{url}' --table sums --replace --query 'SELECT id, sum(x) x FROM t GROUP BY id'"
+    copy(line)
+    assert rows("sums", url, "id, x") == [(1, 10), (2, 5)]
+    ask(APP, "INSERT INTO t VALUES (2, 0.5)")
+    copy(line)
+    assert rows("sums", url, "id, x") == [(1, 10), (2, 5.5)]
+    ask(APP, "INSERT INTO t VALUES ('new', 1)")
+    copy(line)
+    assert "column id of the query is read as text" in copy.said
+    assert rows("sums", url, "id, x") == [("1", 10), ("2", 5.5), ("new", 1)]
+
+
 def test_numbers_that_fit_no_type_of_the_target_are_named(copy):
     ask(APP, "CREATE TABLE t (id integer, amount numeric)", "INSERT INTO t VALUES (1, 9.5)")
     copy(f"{APP} {SHOP} --table t --replace")

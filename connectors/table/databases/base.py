@@ -25,7 +25,7 @@ from connectors.table.link import Link
 from connectors.table.settings import ASSUMED_LAG_S, Limit, Settings, Value
 from windowlog.errors import BadArgument, Choice, KitError, KitWarning
 from windowlog.rows.declared import Declared, with_declared
-from windowlog.rows.pieces import slices
+from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.spill import Spill
 from windowlog.words import Fix
 
@@ -243,6 +243,13 @@ class Source(ABC):
     def check_position(self, cursor: Value) -> None:  # noqa: B027 (optional)
         """Raise OrderUnsuitable if a newer row is sorted before this value of the cursor."""
 
+    def guessed(self, column: Column) -> Column:
+        """Return a column as the sinks get it. Without a type, it is fetched as text and cast."""
+        return column
+
+    def keep_guesses(self, schema: pyarrow.Schema) -> None:  # noqa: B027 (optional)
+        """Guess no narrower types than those of these earlier rows."""
+
     def selected(self, column: Column) -> Expression:
         """Return the expression by which a column is read."""
         return self.column(column.name)
@@ -333,7 +340,7 @@ class Source(ABC):
     @property
     def schema(self) -> pyarrow.Schema:
         """The schema of the rows."""
-        return schema_of(list(self.columns.values()))
+        return schema_of([*map(self.guessed, self.columns.values())])
 
     @property
     def unlisted(self) -> list[str]:
@@ -538,6 +545,10 @@ class Source(ABC):
         rows = self._rows(limits, nth, last=True) if self.columns else None
         return self.position_of(rows) if rows else None
 
+    def with_guesses(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return the rows of a `window` with the types of `schema`."""
+        return with_types(rows, self.schema)
+
     def position_of(self, rows: pyarrow.Table) -> list[Value]:
         """Return the cursor and key of the last of these rows."""
         return [as_value(rows[name][-1].as_py()) for name in self.order]
@@ -709,6 +720,11 @@ class Source(ABC):
 def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
     """Return the Arrow schema of these columns."""
     return pyarrow.schema(map(_field, columns))
+
+
+def with_types(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
+    """Give fetched rows the types that were guessed from them."""
+    return rows if rows.schema == schema else map_slices(lambda some: some.cast(schema), rows)
 
 
 def _field(column: Column) -> pyarrow.Field:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import sqlite3
+from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -13,13 +16,20 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from connectors.table.databases.base import TEXT, Add, Column, Select, Source, is_computed
-from connectors.table.settings import Value
-from windowlog.errors import BadArgument
-from windowlog.rows.declared import Declared
+from connectors.table.settings import Settings, Value
+from windowlog.errors import BadArgument, tell
+from windowlog.rows.declared import Declared, declared_type
+
+logger = logging.getLogger(__name__)
 
 _PROBE = "temp.windowed_probe"
 # By affinity. A column of any other affinity arrives as text.
 _TYPES = {"INT": pyarrow.int64(), "REAL": pyarrow.float64(), "TEXT": TEXT}
+_UNTYPED = "has no declared type"
+# What the values of such a column can be. A double would round a long integer.
+_INTEGER, _LONG, _REAL, _TEXT = "integer", "long", "real", "text"
+_CLASSES = {int: _INTEGER, float: _REAL, str: _TEXT}
+_SHOWN_BY = {pyarrow.int64(): {_INTEGER}, pyarrow.float64(): {_REAL}, TEXT: {_INTEGER, _TEXT}}
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
 _UPDATED = re.compile(r"updat|modif", re.IGNORECASE)
 _ON_UPDATE = re.compile(r"\b(BEFORE|AFTER)\s+UPDATE\b", re.IGNORECASE)
@@ -41,6 +51,11 @@ class Sqlite(Source):
     may_round = False
     _separator = " "
 
+    def __init__(self, engine: sql.Engine, settings: Settings) -> None:
+        super().__init__(engine, settings)
+        # The kinds of values that each column without a type has had.
+        self._seen: defaultdict[str, set[str]] = defaultdict(set)
+
     def set_up(self, connection: sql.Connection) -> None:
         """Leave the waiting for locks to the link, where it can be interrupted."""
         connection.exec_driver_sql("PRAGMA busy_timeout = 100")
@@ -57,10 +72,26 @@ class Sqlite(Source):
         for copied, viewed in zip(*found, strict=True):
             is_blob = not copied.type and "BLOB" in viewed.type.upper()
             kind = pyarrow.binary() if is_blob else _TYPES.get(copied.type, TEXT)
-            reason = "" if copied.type or is_blob else "has no declared type"
+            reason = "" if copied.type or is_blob else _UNTYPED
             declared = Declared("sqlite", viewed.type.lower())
             columns.append(Column(copied.name, kind, unordered=reason, declared=declared))
         return columns
+
+    def guessed(self, column: Column) -> Column:
+        """Give a column without a type that of its values. The sinks learn that it is a guess."""
+        seen = self._seen[column.name] if column.unordered == _UNTYPED else None
+        return replace(column, type=_type_for(seen), declared=None) if seen else column
+
+    def keep_guesses(self, schema: pyarrow.Schema) -> None:
+        """A job that began without declarations thereby keeps its texts."""
+        for field in schema:
+            if declared_type(field) is None:
+                self._seen[field.name] |= _SHOWN_BY.get(field.type, set())
+
+    def close(self) -> None:
+        """Also forget the guesses, since the next run may have another log."""
+        super().close()
+        self._seen.clear()
 
     def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
         """Return the declared primary key."""
@@ -153,12 +184,28 @@ class Sqlite(Source):
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Write numbers as text where needed, and refuse a value that Arrow would convert."""
+        if column.unordered == _UNTYPED:
+            self._note_values(column.name, values)
         if column.type == TEXT:
             values = [str(each) if isinstance(each, int | float) else each for each in values]
         wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
         if others := set(map(type, values)) - {wanted, type(None)}:
             raise ValueError(f"it is of type {others.pop().__name__}")
         return super().array(column, values)
+
+    def _note_values(self, name: str, values: Sequence[Any]) -> None:
+        seen = self._seen[name]
+        was_mixed = _is_mixed(seen)
+        seen.update(_CLASSES[kind] for kind in set(map(type, values)) & _CLASSES.keys())
+        if _INTEGER in seen and any(type(each) is int and abs(each) > 2**53 for each in values):
+            seen.add(_LONG)
+        if _is_mixed(seen) and not was_mixed:
+            others = "texts" if _TEXT in seen else "integers that a double would round"
+            text = (
+                f"Input {self.link.input}: column {name} of {self.settings.source} is read as text,"
+                f" because it has no declared type, and {others} among its numbers."
+            )
+            tell(text, logger)
 
     def clock(self) -> datetime | None:
         """Return this machine's time, if the greatest cursor is written as a time."""
@@ -183,3 +230,13 @@ class Sqlite(Source):
         except ValueError:
             allowed = "Pass 'beginning', 'end' or a time such as '2026-01-31 12:00:00'"
             raise BadArgument(argument=argument, value=text, allowed=allowed) from None
+
+
+def _type_for(seen: set[str]) -> pyarrow.DataType:
+    if _TEXT in seen or seen >= {_LONG, _REAL}:
+        return TEXT
+    return pyarrow.float64() if _REAL in seen else pyarrow.int64()
+
+
+def _is_mixed(seen: set[str]) -> bool:
+    return _type_for(seen) == TEXT and seen != {_TEXT}

@@ -8,8 +8,9 @@ import pyarrow
 import pytest
 import sqlalchemy
 
-from connectors.table.databases import by_url
+from connectors.table.databases import base, by_url
 from connectors.table.databases.generic import Generic
+from connectors.table.databases.sqlite import Sqlite
 from connectors.table.errors import ValueUnsupported
 from tests.connectors.table.gear import Copy, ask, url_of
 
@@ -71,7 +72,9 @@ SQLITE = [
     ("numeric", "9007199254740993", "9007199254740993"),
     ("timestamp", "'2026-01-01 00:00:00'", "2026-01-01 00:00:00"),
     ("blob", "x'00ff'", b"\0\xff"),
-    ("", "7", "7"),
+    ("", "7", 7),
+    ("", "0.30000000000000004", 0.1 + 0.2),
+    ("", "'07'", "07"),
 ]
 DUCKDB = [
     ("hugeint", str(2**127 - 1), str(2**127 - 1)),
@@ -197,3 +200,26 @@ def test_the_generic_source_refuses_a_decimal_beyond_its_declared_precision():
     assert Generic.array(None, column, [Decimal("1.5"), None]).to_pylist() == [Decimal("1.5"), None]
     with pytest.raises(ValueError, match="400000000000000000000"):
         Generic.array(None, column, [Decimal(4 * 10**20)])
+
+
+def test_the_guessed_types_of_sqlite_only_widen_from_run_to_run(tmp_path, capsys):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    ask(url, "CREATE TABLE orders (id integer PRIMARY KEY, x)")
+    copy, found = Copy(url, tmp_path), []
+    for literal in ("NULL", "1", "1.5", "2", "9007199254740993", "3"):
+        ask(url, f"INSERT INTO orders (x) VALUES ({literal})")
+        found += [repr(row["x"]) for row in copy.run()]
+    assert found == ["None", "1", "1.5", "2.0", "'9007199254740993'", "'3'"]
+    assert capsys.readouterr().err.count("column x of table orders is read as text") == 1
+
+
+def test_a_job_that_began_with_texts_from_sqlite_keeps_them(tmp_path, monkeypatch):
+    url, insert = f"sqlite:///{tmp_path}/shop.db", "INSERT INTO orders (x) VALUES (7)"
+    ask(url, "CREATE TABLE orders (id integer PRIMARY KEY, x)", insert)
+    copy = Copy(url, tmp_path)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(base, "with_declared", lambda field, _: field)
+        earlier.delattr(Sqlite, "guessed")
+        copy.run()
+    ask(url, insert)
+    assert copy.run() == [{"id": 2, "x": "7"}]
