@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Sequence
 from contextlib import closing
@@ -13,13 +14,16 @@ from typing import TYPE_CHECKING, Any
 from connectors.table.errors import NothingExcluded, TableUnreadable
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument, warn
+from windowlog.caller import words
+from windowlog.errors import BadArgument, tell, warn
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
     from connectors.table.databases.base import Listed, Source
     from windowlog.access.sql.servers import Password
+
+logger = logging.getLogger(__name__)
 
 _WILDCARD = re.compile(r"[*?\[]")
 _STAGING = re.compile(r"windowed_[a-z]+_[0-9a-f]{8}")
@@ -29,6 +33,7 @@ _OWN_COLUMNS = (
     {"pipeline", "folder", "name", "write_id", "data"},
 )
 _LOCK_WAIT_S = 30.0
+_NAMES_SHOWN = 10
 
 
 @known_arguments
@@ -40,8 +45,9 @@ def find_tables(
 ) -> list[str]:
     """Return the tables that match the patterns, for the argument `tables` of an input.
 
-    A wildcard matches neither views, nor the kit's own ledgers, logs and staging tables, nor the
-    partitions of a table that is matched too.
+    A wildcard matches neither the kit's own ledgers, logs and staging tables, nor the partitions of
+    a table that is matched too. Views and foreign tables count only by their names, since they may
+    repeat other rows or be slow to read. One line names those that are left out.
 
     Args:
         database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
@@ -67,16 +73,28 @@ def find_tables(
     with closing(source_of(database, password, settings)) as source:
         source.link.input = "tables"
         default, listed = source.link.run("list the tables", source.list_tables)
+        kinds = {(each.schema, each.name): each.kind for each in listed if each.kind != "table"}
         found = _without(_matches(source, patterns, default, listed), exclude)
+        left_out = {t: name for t, name in found.items() if t in kinds and name not in patterns}
         names = [
             name
             for table, name in found.items()
-            if name in patterns or not _is_own(source, table, name)
+            if name in patterns or not (table in left_out or _is_own(source, table, name))
         ]
+    if left_out:
+        _tell_of_left_out([f"{kinds[table]} {name}" for table, name in left_out.items()])
     if not names:
-        allowed = "No table is left without the excluded ones and those of the kit itself"
+        allowed = "No table is left without views, the excluded ones and those of the kit itself"
         raise BadArgument(argument="tables", value=patterns, allowed=allowed)
     return names
+
+
+def _tell_of_left_out(names: Sequence[str]) -> None:
+    more = len(names) - _NAMES_SHOWN
+    shown = ", ".join(names[:_NAMES_SHOWN]) + f" and {more} more" * (more > 0)
+    how = "--table NAME or --from-table NAME" if words().has_flags else "its name"
+    text = f"A wildcard matches only tables, and leaves out {shown}. To include one, add {how}."
+    tell(text, logger)
 
 
 def _checked(argument: str, given: object) -> list[str]:
@@ -98,7 +116,9 @@ def _matches(
         named = schema or default, name
         # A plain name may be a view, or have a letter case that the database ignores.
         if named in tables or (not _WILDCARD.search(pattern) and _exists(source, pattern)):
-            found.setdefault(named, pattern)
+            # A view stays only under this spelling, and not under that of a wildcard.
+            is_table = named in tables and tables[named].kind == "table"
+            found[named] = found.get(named, pattern) if is_table else pattern
             continue
         within = [each for each in sorted(tables) if dot or each[0] == default]
         if not (matched := [each for each in within if _fits(each, pattern)]):

@@ -65,3 +65,20 @@ def test_an_existing_db_file_is_known_by_its_header(copy, dialect):
     ask(f"{dialect}:///old.db", "CREATE TABLE orders (id bigint, item text)")
     copy("landing/ old.db --table orders")
     assert rows("orders", f"{dialect}:///old.db") == FIRST
+
+
+def test_what_a_pattern_leaves_out_is_named_and_can_be_added(copy, postgresql_url):
+    ask(
+        postgresql_url,
+        "CREATE TABLE orders AS SELECT 1 AS id, 'pen' AS item",
+        "CREATE MATERIALIZED VIEW kept AS TABLE orders",
+        "CREATE FOREIGN DATA WRAPPER nothing",
+        "CREATE SERVER nowhere FOREIGN DATA WRAPPER nothing",
+        "CREATE FOREIGN TABLE far (id int) SERVER nowhere",
+    )
+    line = f"'{postgresql_url}' {LITE} --replace --table 'public.*'"
+    copy(line)
+    assert "leaves out foreign table public.far, materialized view public.kept." in copy.said
+    copy(f"{line} --table kept")
+    assert "leaves out foreign table public.far. To include one, add --table NAME" in copy.said
+    assert rows("kept") == rows() == [(1, "pen")]

@@ -79,10 +79,16 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A table in the catalog. `parents` are the (schema, name) of which it is a partition."""
+    """A table in the catalog.
+
+    Attributes:
+        kind: "table", or what it is instead, such as "view".
+        parents: The (schema, name) of which it is a partition.
+    """
 
     schema: str
     name: str
+    kind: str = "table"
     parents: Sequence[tuple[str, str]] = ()
 
 
@@ -199,11 +205,12 @@ class Source(ABC):
         return self.primary_key(connection, name, schema)
 
     def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
-        """Return the default schema, and the users' tables in all schemas."""
+        """Return the default schema, and the users' tables and views in all schemas."""
         catalog = sql.inspect(connection)
         default = catalog.default_schema_name or ""
         schemas = [each for each in catalog.get_schema_names() if each.lower() not in _SYSTEM]
         found = [Listed(s, name) for s in schemas for name in catalog.get_table_names(s)]
+        found += [Listed(s, name, "view") for s in schemas for name in catalog.get_view_names(s)]
         return default, found
 
     def begin_snapshot(self, connection: sql.Connection) -> None:

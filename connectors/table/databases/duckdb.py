@@ -49,7 +49,8 @@ _WIDE_ROW_BYTES = 500
 # DuckDB holds this many rows at once in any case.
 _VECTOR_ROWS = 2048
 _TABLES = sql.text(
-    "SELECT schema_name, table_name FROM duckdb_tables() WHERE database_name = current_database()"
+    "SELECT table_schema, table_name, IF(table_type = 'VIEW', 'view', 'table')"
+    " FROM information_schema.tables WHERE table_catalog = current_database()"
 )
 
 

@@ -67,8 +67,8 @@ _JSON_CHECKS = sql.text(
     " WHERE constraint_schema = COALESCE(:schema, DATABASE()) AND table_name = :name"
 )
 _TABLES = sql.text(
-    "SELECT table_schema, table_name FROM information_schema.tables"
-    " WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')"
+    "SELECT table_schema, table_name, IF(table_type = 'VIEW', 'view', 'table')"
+    " FROM information_schema.tables WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED', 'VIEW')"
     " AND table_schema NOT IN ('mysql', 'performance_schema', 'sys')"
 )
 _SET_BACK = sql.text(

@@ -117,13 +117,15 @@ _UNIQUE_KEY = sql.text("""
     ORDER BY place
 """)
 _TABLES = sql.text("""
-    SELECT nspname, relname, ARRAY(
+    SELECT nspname, relname, relkind::text, ARRAY(
         SELECT ARRAY[an.nspname::text, a.relname::text] FROM pg_partition_ancestors(c.oid)
         JOIN pg_class a ON a.oid = relid JOIN pg_namespace an ON an.oid = a.relnamespace
         WHERE a.oid <> c.oid)
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
+    WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
+    AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 """)
+_KINDS = {"v": "view", "m": "materialized view", "f": "foreign table"}
 # pg_class shows the relations that this transaction has locked as its snapshot has them, and the
 # functions show them as they are now.
 _OUTDATED = sql.text("""
@@ -154,10 +156,12 @@ def unique_key(connection: sql.Connection, name: str, schema: str | None) -> lis
 
 
 def tables(connection: sql.Connection) -> tuple[str, list[Listed]]:
-    """Return the default schema, and the users' tables."""
+    """Return the default schema, and the users' tables and views."""
     default = connection.exec_driver_sql("SELECT current_schema()").scalar() or ""
-    rows = connection.execute(_TABLES)
-    return default, [Listed(schema, name, list(map(tuple, above))) for schema, name, above in rows]
+    return default, [
+        Listed(schema, name, _KINDS.get(kind, "table"), list(map(tuple, above)))
+        for schema, name, kind, above in connection.execute(_TABLES)
+    ]
 
 
 def outdates_snapshot(connection: sql.Connection) -> bool:

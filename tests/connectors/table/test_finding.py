@@ -18,14 +18,17 @@ def create(url, *names):
         ask(url, f"CREATE TABLE {quote}{name.replace(quote, 2 * quote)}{quote} AS SELECT 1 AS n")
 
 
-def test_patterns_find_tables_that_can_be_read(url):
+def test_patterns_find_tables_that_can_be_read(url, capsys):
     odd = ["5% :x", "Order Lines", "a[1]", 'it\'s "x"']
     create(url, "orders", "tmp_a", *odd)
     ask(url, "CREATE VIEW overview AS SELECT * FROM orders")
     found = find_tables(url, ["*", "orders"], exclude="tmp_*")
     assert found == [*odd, "orders"]
+    assert "leaves out view overview. To include" in capsys.readouterr().err
     assert [len(rows) for rows in frames_of(url, tables=found).values()] == [1] * 5
     assert find_tables(url, ["o*", "overview", "a[1]"]) == ["orders", "overview", "a[1]"]
+    assert find_tables(url, "o*", exclude="overview") == ["orders"]
+    assert not capsys.readouterr().err
 
 
 def test_the_tables_of_the_kit_are_left_out_whatever_their_names(tmp_path):
