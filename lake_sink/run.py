@@ -32,6 +32,7 @@ from lake_sink.rows.columns import (
     retyped,
     type_remarks,
 )
+from lake_sink.rows.widening import as_widened, widened
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_in_tasks
 from windowlog.caller import words
@@ -46,7 +47,8 @@ from windowlog.errors import (
 )
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
-from windowlog.rows.conversion import normalized
+from windowlog.rows.conversion import Changed, normalized
+from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
 from windowlog.words import Fix
@@ -199,6 +201,9 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._renew(stored))
             self.load()
+        if self._widened(stored):
+            self._refuse_unfit(schema, self._widened(stored))
+            self._widen(stored)
         self._next_columns, before = self._retyped(stored), table.columns
         if self._next_columns is None and self._evolved(stored) != before:
             self._refuse_unfit(schema, self._evolved(stored))
@@ -260,7 +265,44 @@ class Run:
         columns = retyped(table.columns, frame, table.smallest_integer_bits)
         return columns if columns != self._evolved(frame) and table.can_retype(columns) else None
 
-    def _tell_of_columns(self, before: pyarrow.Schema, after: pyarrow.Schema) -> None:
+    def _widened(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
+        """Return the columns for a copy that keeps its rows, if `alter` cannot give their types."""
+        table = self.table
+        follows = self._is_copys and self._options.evolve in (None, "widen")
+        if not follows or self._retypes or table.columns is None or table.held is None:
+            return None
+        columns = widened(table.columns, frame, table.smallest_integer_bits)
+        altered = evolved(table.columns, frame, widen=table.widest_evolve == "widen")
+        return columns if columns != altered and table.can_retype(columns) else None
+
+    def _widening(self, frame: pyarrow.Schema) -> Change | None:
+        """Return None if a stored value would change. A window must then fit the present types."""
+        if (columns := self._widened(frame)) is None:
+            return None
+        try:
+            rows = Spill(as_widened(r, columns) for r in self.table.pieces(self.table.columns))
+        except Changed:
+            return None
+        found = rows.table() if rows.row_count else None
+        return Change(rows=found, replaces_all=True, columns=columns)
+
+    def _widen(self, frame: pyarrow.Schema) -> None:
+        """Write all rows again. The commit is conditional on the version that they came from."""
+        table, before = self.table, self.table.columns
+
+        def rewrite() -> None:
+            table.load()
+            if (change := self._widening(frame)) and (held := table.held):
+                table.commit(held, change)
+
+        self._is_loaded = False
+        self.patiently(rewrite)
+        self.load()
+        self._tell_of_columns(before, table.columns, " Its rows were written again.")
+
+    def _tell_of_columns(
+        self, before: pyarrow.Schema, after: pyarrow.Schema, more: str = ""
+    ) -> None:
         changes = [
             f"{field.name} is now {field.type}"
             if field.name in before.names
@@ -269,7 +311,7 @@ class Run:
             if field.name not in before.names or field != before.field(field.name)
         ]
         if changes and self._is_copys:
-            tell(f"{self._where} follows its source: column {', '.join(changes)}.", logger)
+            tell(f"{self._where} follows its source: column {', '.join(changes)}.{more}", logger)
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
@@ -286,7 +328,10 @@ class Run:
         table, schema = self.table, self._load_for(rows.schema)
         stored = table.mode.stored(schema)
         columns = self.patiently(lambda: self._renewed(stored)) or self._retyped(stored)
-        self._refuse_unfit(schema, columns := columns or self._evolved(stored))
+        if columns is None:
+            widening = self.patiently(lambda: self._widening(stored))
+            columns = widening.columns if widening else self._evolved(stored)
+        self._refuse_unfit(schema, columns)
         if columns is None:
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
         with self._naming(window):

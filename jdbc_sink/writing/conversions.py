@@ -25,7 +25,6 @@ from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements
 from jdbc_sink.values import VALUE_BYTES
-from jdbc_sink.writing.widening import is_wider
 from windowlog.caller import words
 from windowlog.errors import warn
 from windowlog.rows.conversion import (
@@ -40,6 +39,7 @@ from windowlog.rows.conversion import (
 from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
+from windowlog.rows.widening import is_wider
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator

@@ -21,17 +21,16 @@ from jdbc_sink.statements import RANK, Terms
 from jdbc_sink.writing.conversions import Conversion, converted_schema, for_columns, for_database
 from jdbc_sink.writing.widening import (
     changed_by_double,
-    covering,
     has_values,
     has_wider_sizes,
     is_placeholder,
-    is_wider,
 )
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import tell, warn
 from windowlog.rows.conversion import completed, is_text, lacks_type, leaves, normalized, shape_of
 from windowlog.rows.declared import Declared, declared_key, declared_type
+from windowlog.rows.widening import covering, is_wider
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 

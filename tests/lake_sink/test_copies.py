@@ -1,13 +1,14 @@
 """What a pipeline without a transform does to its table on the second day."""
 
 from contextlib import closing
-from datetime import datetime
+from datetime import date, datetime
 from decimal import Decimal
 
 import pyarrow
 import pytest
 
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
+from lake_sink.rows.widening import as_widened
 from tests.copying import Tables, copy, start_over
 from windowlog.contracts import SinkContext
 from windowlog.rows.declared import Declared, with_declared, with_key_position
@@ -27,9 +28,49 @@ def test_its_own_table_gets_new_columns_and_says_so_once(lake, tmp_path, capsys)
     assert line.endswith("follows its source: column note is new.")
 
 
-def test_its_own_iceberg_table_gets_wider_numbers(iceberg, tmp_path):
-    copy(Tables({"n": pyarrow.array([1], "int32")}, {"n": [2**40]}), iceberg.sink(), tmp_path)
-    assert iceberg.rows() == [(1,), (2**40,)]
+@pytest.mark.parametrize("options", [{}, {"mode": "upsert", "key": "id", "evolve": "widen"}])
+def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_budget):
+    # The first value, the second, and what the first becomes.
+    changes = {
+        "id": (pyarrow.scalar(1, "int32"), 2**40, 1),
+        "count": (10**18, Decimal("0.5"), 10**18),
+        "price": (Decimal("123.5"), Decimal("0.125"), Decimal("123.5")),
+        "rate": (pyarrow.scalar(Decimal("19.99"), pyarrow.decimal128(38, 9)), 1e-40, 19.99),
+        "day": (date(2026, 1, 2), NOON, NOON.replace(hour=0)),
+        "zip": (10115, "01067", "10115"),
+        "late": (pyarrow.scalar(None, "string"), True, None),
+        "parts": ([1], [Decimal("1" * 20 + ".5")], [1]),
+    }
+    first, second, after = ({name: [each[at]] for name, each in changes.items()} for at in range(3))
+    source = Tables(first)
+    copy(source, lake.sink(**options), tmp_path)
+    source.add(second | {"note": ["x"]})
+    copy(source, lake.sink(**options), tmp_path)
+    expected = [{name: rows[name][0] for name in changes} for rows in (after, second)]
+    expected = [expected[0] | {"note": None}, expected[1] | {"note": "x"}]
+    assert sorted(lake.read().to_pylist(), key=lambda row: row["id"]) == expected
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.endswith("note is new. Its rows were written again.")
+
+
+@pytest.mark.parametrize("stored", [2**53 + 1, Decimal("1" * 29 + ".1"), "one"])
+def test_widening_changes_no_stored_value(lake, tmp_path, stored):
+    with pytest.raises((RowsUnsuitable, TableUnsuitable), match="column 'n'"):
+        copy(Tables({"n": [stored]}, {"n": [1e-40]}), lake.sink(), tmp_path)
+    assert lake.rows() == [(stored,)]
+
+
+def test_widening_keeps_what_another_program_appends_meanwhile(lake, tmp_path, monkeypatch):
+    rivals = [{"n": [7]}]
+
+    def interrupted(rows, columns):
+        if rivals:
+            lake.append(rivals.pop())
+        return as_widened(rows, columns)
+
+    monkeypatch.setattr("lake_sink.run.as_widened", interrupted)
+    copy(Tables({"n": [1]}, {"n": [Decimal("1.5")]}), lake.sink(), tmp_path)
+    assert lake.rows() == [(1,), (1.5,), (7,)]
 
 
 @pytest.mark.parametrize("creator", ["the user", "a copy with evolve='fail'"])
