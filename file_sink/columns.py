@@ -419,8 +419,10 @@ class Conforming:
             warn(ReadersMayDiffer(f"Sink {self._sink}, folder {self._path}: {text}."))
 
     def _refused(self, findings: list[str]) -> FrameUnsuitable:
-        error = FrameUnsuitable(sink=self._sink, path=self._path, findings="; ".join(findings))
-        if all(words().passing(_ADD) in finding for finding in findings):
+        are_new = all(words().passing(_ADD) in finding for finding in findings)
+        place = {"sink": self._sink, "path": self._path}
+        error = FrameUnsuitable(findings="; ".join(findings), outgrown=not are_new, **place)
+        if are_new:
             return error.fixed_by(_ADD)
         return error if self._settings.single_file else error.fixed_by(_ANY)
 

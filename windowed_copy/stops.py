@@ -124,6 +124,8 @@ class Advisor:
         if error.code in _FILE_CHANGED and not line.replaces:
             yield from self._for_changed_file()
             return
+        if error.values.get("outgrown"):
+            yield _starting_over(line)
         yield from ((fix.why, line.fixed(fix)) for fix in error.fixes)
         if isinstance(error, UnknownArgument):
             yield from _for_unknown(line, error)

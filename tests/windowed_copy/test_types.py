@@ -82,3 +82,15 @@ def test_what_a_pattern_leaves_out_is_named_and_can_be_added(copy, postgresql_ur
     copy(f"{line} --table kept")
     assert "leaves out foreign table public.far. To include one, add --table NAME" in copy.said
     assert rows("kept") == rows() == [(1, "pen")]
+
+
+@pytest.mark.parametrize("target", ["out/", "out.parquet", "out/ -t format=csv"])
+def test_files_that_cannot_widen_are_written_again_by_printed_commands(copy, target):
+    put("prices/a.csv", "id,price\n1,9\n")
+    copy(f"prices/ {target}")
+    put("prices/b.csv", "id,price\n2,0.25\n")
+    copy(f"prices/ {target}", 1)
+    copy.paste()
+    copy.paste()
+    files = "out.parquet" if "." in target else f"out/**/*.{'csv' if 'csv' in target else 'parquet'}"
+    assert rows(f"'{files}'", SHOP, "id, price") == [(1, 9), (2, 0.25)]
