@@ -25,6 +25,7 @@ from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements
 from jdbc_sink.values import VALUE_BYTES
+from jdbc_sink.writing.widening import has_wider_sizes
 from windowlog.caller import words
 from windowlog.errors import warn
 from windowlog.rows.conversion import (
@@ -175,7 +176,8 @@ def for_columns(
         if form.rounds_json and is_text(field.type) and policy.exact is not False:
             conversions[field.name] = _for_json(field.name, form, policy)
             continue
-        if kind != database.own_type(kind, declared_type(field)) == there.type:
+        own = database.own_type(kind, declared_type(field))
+        if own != kind and (own == there.type or (is_text(field.type) and has_wider_sizes(there.type, own))):
             continue
         fits = database.fits(kind, there.type)
         if fits and field.name not in general and not _is_adjusted(field.type, form, policy):

@@ -24,6 +24,7 @@ from jdbc_sink.writing.widening import (
     has_values,
     has_wider_sizes,
     is_placeholder,
+    long_decimal,
 )
 from windowlog.access.urls import redacted
 from windowlog.caller import words
@@ -360,6 +361,9 @@ class TargetTable:
         kind = self._stored_type(field.name, plain, there.type)
         if kind == there.type or not plain:
             return None
+        if self._is_copied and (both := long_decimal(kind, there.type, stored)):
+            kind = database.own_type(self._kind_of(pyarrow.string()), both)
+            return None if kind == there.type else kind
         if is_wider(given, stored) and not database.fits(plain, there.type):
             to_double = given == pyarrow.float64()
             if to_double and (value := changed_by_double(connection, self.name, there, stored)):

@@ -11,7 +11,8 @@ import pyarrow.types as arrow
 
 from jdbc_sink.databases.base import execute, quote
 from windowlog.rows.conversion import is_text
-from windowlog.rows.widening import digits_of
+from windowlog.rows.declared import Declared
+from windowlog.rows.widening import DIGITS_MAX, digits_of
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 # A double keeps every number of this many digits.
 _DOUBLE_DIGITS = 15
+_DECIMAL = re.compile(r"(?:NUMERIC|DECIMAL)\((\d+),(\d+)\)")
 _SIZES = re.compile(r"\(([\d,]+)\)")
 
 
@@ -34,6 +36,19 @@ def has_wider_sizes(kind: str, present: str) -> bool:
         [*map(int, each[1].split(",")), 0] for each in (ours, theirs)
     )
     return places >= scale and digits - places >= room - scale
+
+
+def long_decimal(kind: str, present: str, stored: pyarrow.DataType) -> Declared | None:
+    """Like `covering`, for SQL types of which one has more digits than a frame's decimals."""
+    ours, theirs = _DECIMAL.fullmatch(kind), _DECIMAL.fullmatch(present)
+    if ours is None or not (theirs or arrow.is_integer(stored)):
+        return None
+    digits, places = int(ours[1]) - int(ours[2]), int(ours[2])
+    room, scale = (int(theirs[1]) - int(theirs[2]), int(theirs[2])) if theirs else digits_of(stored)
+    if max(digits + places, room + scale) <= DIGITS_MAX:
+        return None
+    places = max(places, scale)
+    return Declared("postgresql", f"numeric({max(digits, room) + places},{places})")
 
 
 def is_placeholder(

@@ -119,6 +119,20 @@ def test_the_json_of_mariadb_keeps_its_digits(path, database):
     assert copy.ask(f"SELECT {text} FROM words") == [(f"[{LONG}]",)]
 
 
+@pytest.mark.parametrize("mode", ["append", "overwrite"])
+@pytest.mark.parametrize("database", ["postgresql", "mariadb"])
+def test_long_decimals_gain_places_and_lose_no_digits(path, database, mode):
+    copy, sent = Copy(path, database, mode=mode), []
+    for digits, places in [(9, 0), (48, 2), (46, 4), (2, 6), (46, 4), (50, 15)]:
+        sent.append(Decimal(text := f"{'9' * digits}.{'1' * places}".rstrip(".")))
+        values = pyarrow.array([text] if digits > 9 else sent[-1:] if places else [int(text)])
+        declared = Declared("postgresql", f"numeric({digits + places},{places})")
+        field = with_declared(pyarrow.field("n", values.type), declared)
+        copy.hold_all(pyarrow.table([values], schema=pyarrow.schema([field])))
+        found = [Decimal(value) for (value,) in copy.ask("SELECT n FROM words")]
+        assert sorted(found) == sorted(sent if mode == "append" else sent[-1:])
+
+
 def test_amounts_in_sqlite_are_numbers_until_one_would_lose_a_digit(path):
     warnings.simplefilter("error", DecimalsAsText)
     copy = Copy(path, "sqlite", mode="upsert", key="amount")

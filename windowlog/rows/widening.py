@@ -8,7 +8,7 @@ import pyarrow.types as arrow
 from windowlog.rows.conversion import inner_types, shape_of
 
 # Inference and sums give this many digits. A narrower decimal was chosen for its purpose.
-_DIGITS_MAX = 38
+DIGITS_MAX = 38
 # Inference leaves this many digits before the point, however many places it has seen.
 _INFERRED_DIGITS = 29
 
@@ -21,14 +21,14 @@ def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
         return bool(arrow.is_timestamp(given) and given.tz is None)
     if arrow.is_floating(given):
         free = arrow.is_decimal(stored) and (
-            stored.precision == _DIGITS_MAX or digits_of(stored)[0] == _INFERRED_DIGITS
+            stored.precision == DIGITS_MAX or digits_of(stored)[0] == _INFERRED_DIGITS
         )
         numbers = free or arrow.is_integer(stored) or stored == pyarrow.float32()
         return bool(given == pyarrow.float64() and numbers)
     if not all(arrow.is_integer(each) or arrow.is_decimal(each) for each in (given, stored)):
         return False
     (digits, places), (room, scale) = digits_of(given), digits_of(stored)
-    is_full = arrow.is_decimal(given) and given.precision == _DIGITS_MAX
+    is_full = arrow.is_decimal(given) and given.precision == DIGITS_MAX
     # A decimal of the greatest size can gain places only at the cost of digits.
     return (
         (digits, places) != (room, scale)
@@ -45,7 +45,7 @@ def covering(given: pyarrow.DataType, stored: pyarrow.DataType) -> pyarrow.DataT
     if places <= scale and digits <= room:
         return given
     places = max(places, scale)
-    return pyarrow.decimal128(min(max(digits, room) + places, _DIGITS_MAX), places)
+    return pyarrow.decimal128(min(max(digits, room) + places, DIGITS_MAX), places)
 
 
 def _is_wider_inside(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
