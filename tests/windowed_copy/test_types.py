@@ -6,6 +6,7 @@ import pytest
 
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, put, rows
+from windowlog.errors import KitWarning
 
 APP = "sqlite:///app.db"
 
@@ -79,7 +80,8 @@ def test_what_a_pattern_leaves_out_is_named_and_can_be_added(copy, postgresql_ur
     line = f"'{postgresql_url}' {LITE} --replace --table 'public.*'"
     copy(line)
     assert "leaves out foreign table public.far, materialized view public.kept." in copy.said
-    copy(f"{line} --table kept")
+    with pytest.warns(KitWarning, match="They are replaced"):
+        copy(f"{line} --table kept")
     assert "leaves out foreign table public.far. To include one, add --table NAME" in copy.said
     assert rows("kept") == rows() == [(1, "pen")]
 
@@ -92,5 +94,21 @@ def test_files_that_cannot_widen_are_written_again_by_printed_commands(copy, tar
     copy(f"prices/ {target}", 1)
     copy.paste()
     copy.paste()
-    files = "out.parquet" if "." in target else f"out/**/*.{'csv' if 'csv' in target else 'parquet'}"
+    files = (
+        "out.parquet" if "." in target else f"out/**/*.{'csv' if 'csv' in target else 'parquet'}"
+    )
     assert rows(f"'{files}'", SHOP, "id, price") == [(1, 9), (2, 0.25)]
+
+
+def test_null_in_a_key_of_sqlite_is_copied_and_an_emptied_table_needs_consent(copy):
+    create = "CREATE TABLE {} (id text PRIMARY KEY, item text)".format
+    ask(APP, create("orders"), create("carts"), "INSERT INTO carts VALUES ('a', 'pen')")
+    ask(APP, "INSERT INTO orders VALUES (NULL, 'pen')")
+    copy(line := f"{APP} {SHOP} --table '*' --replace")
+    keys = "SELECT table_name FROM duckdb_tables() WHERE has_primary_key AND column_count = 2"
+    assert ask(SHOP, keys) == [("carts",)]
+    ask(APP, "DELETE FROM carts", "UPDATE orders SET item = 'ink'")
+    assert "table carts" in copy(line, 1)
+    assert (rows("carts", SHOP), rows("orders", SHOP)) == ([("a", "pen")], [(None, "pen")])
+    copy.paste()
+    assert (rows("carts", SHOP), rows("orders", SHOP)) == ([], [(None, "ink")])

@@ -98,6 +98,13 @@ class Sqlite(Source):
         select = sql.text("SELECT name FROM pragma_table_info(:name, :schema) WHERE pk ORDER BY pk")
         return list(connection.execute(select, {"name": name, "schema": schema}).scalars())
 
+    def unique_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
+        """Return no key if a row has NULL in it, which only SQLite allows."""
+        key = self.primary_key(connection, name, schema)
+        table = self.relation(key)
+        nulls = sql.select(table).where(sql.or_(sql.false(), *(each.is_(None) for each in table.c)))
+        return [] if not key or connection.execute(nulls.limit(1)).first() else key
+
     def begin_snapshot(self, connection: sql.Connection) -> None:
         """Begin a transaction, which the driver does only before a write."""
         connection.rollback()
