@@ -25,11 +25,17 @@ logger = logging.getLogger(__name__)
 _PROBE = "temp.windowed_probe"
 # By affinity. A column of any other affinity arrives as text.
 _TYPES = {"INT": pyarrow.int64(), "REAL": pyarrow.float64(), "TEXT": TEXT}
-_UNTYPED = "has no declared type"
-# What the values of such a column can be. A double would round a long integer.
-_INTEGER, _LONG, _REAL, _TEXT = "integer", "long", "real", "text"
-_CLASSES = {int: _INTEGER, float: _REAL, str: _TEXT}
-_SHOWN_BY = {pyarrow.int64(): {_INTEGER}, pyarrow.float64(): {_REAL}, TEXT: {_INTEGER, _TEXT}}
+# What the values of a column without an affinity can be. A double would round a long integer.
+_INTEGER, _LONG, _REAL, _TEXT, _BLOB = "integer", "long", "real", "text", "blob"
+_CLASSES = {int: _INTEGER, float: _REAL, str: _TEXT, bytes: _BLOB}
+_SHOWN_BY = {
+    pyarrow.int64(): {_INTEGER},
+    pyarrow.float64(): {_REAL},
+    pyarrow.binary(): {_BLOB},
+    TEXT: {_INTEGER, _TEXT},
+}
+_OPEN = "no affinity"
+_UNTYPED = sql.text("SELECT name FROM pragma_table_xinfo(:name, :schema) WHERE type = ''")
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
 _UPDATED = re.compile(r"updat|modif", re.IGNORECASE)
 _ON_UPDATE = re.compile(r"\b(BEFORE|AFTER)\s+UPDATE\b", re.IGNORECASE)
@@ -68,19 +74,29 @@ class Sqlite(Source):
             connection.exec_driver_sql(f"CREATE {kind} {_PROBE} AS {select}")
             found.append(connection.exec_driver_sql("PRAGMA temp.table_info(windowed_probe)").all())
             connection.exec_driver_sql(f"DROP {kind} {_PROBE}")
+        # From version 3.41 on, a view also says BLOB for a column without a type.
+        schema, _, name = (self.settings.table or "").rpartition(".")
+        untyped = set(connection.scalars(_UNTYPED, {"name": name, "schema": schema or None}))
         columns = []
         for copied, viewed in zip(*found, strict=True):
             is_blob = not copied.type and "BLOB" in viewed.type.upper()
             kind = pyarrow.binary() if is_blob else _TYPES.get(copied.type, TEXT)
-            reason = "" if copied.type or is_blob else _UNTYPED
-            declared = Declared("sqlite", viewed.type.lower())
-            columns.append(Column(copied.name, kind, unordered=reason, declared=declared))
+            reason = "" if copied.type or is_blob else "has no declared type"
+            declared = Declared("sqlite", "" if copied.name in untyped else viewed.type.lower())
+            columns.append(Column(copied.name, kind, copied.type or _OPEN, reason, declared))
         return columns
 
     def guessed(self, column: Column) -> Column:
         """Give a column without a type that of its values. The sinks learn that it is a guess."""
-        seen = self._seen[column.name] if column.unordered == _UNTYPED else None
-        return replace(column, type=_type_for(seen), declared=None) if seen else column
+        if not self._is_open(column) or _BLOB in (seen := self._seen[column.name]):
+            return column
+        if seen:
+            return replace(column, type=_type_for(seen), declared=None)
+        return replace(column, type=TEXT) if column.declared == Declared("sqlite", "") else column
+
+    def _is_open(self, column: Column) -> bool:
+        """The values of a cursor or key are sent back, so they must be fetched as they are."""
+        return column.native == _OPEN and column.name not in self._order
 
     def keep_guesses(self, schema: pyarrow.Schema) -> None:
         """A job that began without declarations thereby keeps its texts."""
@@ -191,8 +207,10 @@ class Sqlite(Source):
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Write numbers as text where needed, and refuse a value that Arrow would convert."""
-        if column.unordered == _UNTYPED:
+        if self._is_open(column):
             self._note_values(column.name, values)
+            if column.type != TEXT and _BLOB not in self._seen[column.name]:
+                values = [None if each is None else str(each).encode() for each in values]
         if column.type == TEXT:
             values = [str(each) if isinstance(each, int | float) else each for each in values]
         wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
@@ -204,6 +222,8 @@ class Sqlite(Source):
         seen = self._seen[name]
         was_mixed = _is_mixed(seen)
         seen.update(_CLASSES[kind] for kind in set(map(type, values)) & _CLASSES.keys())
+        if _BLOB in seen and len(seen) > 1:
+            raise ValueError("the column has both bytes and other values")
         if _INTEGER in seen and any(type(each) is int and abs(each) > 2**53 for each in values):
             seen.add(_LONG)
         if _is_mixed(seen) and not was_mixed:

@@ -70,7 +70,9 @@ def test_each_column_has_the_type_of_its_source(request, tmp_path, name):
     # Updates would repeat the key.
     assert not declared_key(copy.sink.schema)
     queried = types_of(frames_of(url, query="SELECT * FROM orders")["rows"].schema)[1:]
-    assert queried == expected if kind != "mariadb" else queried[2:4] == expected[2:4]
+    # A query's result does not show all types.
+    shown = {"mariadb": slice(2, 4), "sqlite": slice(2)}.get(kind, slice(None))
+    assert queried[shown] == expected[shown]
 
 
 def test_a_type_that_grows_during_a_run_is_declared_anew(postgresql_url, tmp_path):

@@ -10,7 +10,6 @@ import sqlalchemy
 
 from connectors.table.databases import base, by_url
 from connectors.table.databases.generic import Generic
-from connectors.table.databases.sqlite import Sqlite
 from connectors.table.errors import ValueUnsupported
 from tests.connectors.table.gear import Copy, ask, url_of
 
@@ -219,7 +218,7 @@ def test_a_job_that_began_with_texts_from_sqlite_keeps_them(tmp_path, monkeypatc
     copy = Copy(url, tmp_path)
     with monkeypatch.context() as earlier:
         earlier.setattr(base, "with_declared", lambda field, _: field)
-        earlier.delattr(Sqlite, "guessed")
+        earlier.setattr("connectors.table.databases.sqlite._type_for", lambda _: pyarrow.string())
         copy.run()
     ask(url, insert)
     assert copy.run() == [{"id": 2, "x": "7"}]
