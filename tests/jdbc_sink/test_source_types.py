@@ -15,6 +15,7 @@ from jdbc_sink.comparing import all_rows
 from jdbc_sink.databases.base import TableName
 from jdbc_sink.errors import DecimalsAsText
 from tests.jdbc_sink.windows import Copy, ask, everywhere
+from windowlog.errors import NotHeld
 from windowlog.rows.declared import MARIADB_JSON, Declared, with_declared
 
 # Each type with a value as PostgreSQL prints it, and its type in DuckDB, SQLite and MariaDB.
@@ -151,3 +152,14 @@ def test_sums_in_sqlite_stay_exact_and_say_that_they_are_text(path):
     with pytest.warns(DecimalsAsText):
         copy.hold_all(rows, rows)
     assert copy.ask("SELECT amount FROM words") == [("19999999999999.98",)]
+
+
+def test_duckdb_takes_the_longest_intervals_and_names_one_that_it_cannot(path):
+    field = with_declared(pyarrow.field("span", "string"), Declared("postgresql", "interval"))
+    longest = ["-2562047788:00:54.775808", "1 day 2562047788:00:54.775807"]
+    copy, schema = Copy(path, "duckdb"), pyarrow.schema([field])
+    copy.hold_all(pyarrow.table([longest], schema=schema))
+    assert copy.ask("SELECT span::text FROM words ORDER BY span") == [(each,) for each in longest]
+    with pytest.raises(NotHeld, match="infinity") as caught:
+        copy.hold_all(pyarrow.table([["infinity"]], schema=schema))
+    assert "INSERT" not in str(caught.value)

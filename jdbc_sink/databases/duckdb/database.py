@@ -106,6 +106,8 @@ class DuckDb(Database):
     def engine(self, given: Any, password: Any = None) -> tuple[Engine, bool]:
         """Accept a URL, an engine or the user's own duckdb connection."""
         engine, keep = duckdb_engine(given)
+        if not event.contains(engine, "handle_error", _drop_statement):
+            event.listen(engine, "handle_error", _drop_statement)
         is_file = doublewrite_of(engine) is not None
         self._owns_settings = is_file and isinstance(given, str) and not engine.url.query
         return engine, keep
@@ -674,6 +676,13 @@ def _in_place(connection: Connection, schema: pyarrow.Schema) -> _InPlace:
             event.listen(connection, "rollback", _forget)
         connection.info[_IN_PLACE] = known
     return known
+
+
+def _drop_statement(context: sql.ExceptionContext) -> None:
+    """Where a value is at fault, the SQL that DuckDB quotes says nothing to the user."""
+    cause = context.original_exception
+    if str(cause).startswith("Conversion Error"):
+        cause.args = (re.sub(r"\s*\nLINE \d+: .*\n *\^\s*\Z", "", str(cause)),)
 
 
 def _forget(connection: Connection) -> None:

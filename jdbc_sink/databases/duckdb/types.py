@@ -112,6 +112,9 @@ def cast_sql(value: str, source: str, target: str) -> str:
     if item == "INTERVAL":
         # DuckDB does not read the plus sign that PostgreSQL prints after a negative part.
         value = _for_each("replace({}, '+', '')", value, target)
+        # Nor does it read ten digits of hours in a time of day.
+        units = r"'(-?)(\d{{10}}):(\d+):([\d.]+)', '\1\2 hours \1\3 minutes \1\4 seconds'"
+        value = _for_each(f"regexp_replace({{}}, {units})", value, target)
     return value if target == "JSON" else f"CAST({value} AS {target})"
 
 
