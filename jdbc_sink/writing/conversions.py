@@ -17,7 +17,7 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.rules import Form, Merged, Rounded, Rounding, Rules
 from jdbc_sink.casts.scalars import cast, cast_between, uses_zone
 from jdbc_sink.casts.times import LOCAL, is_instant
-from jdbc_sink.databases.base import fold
+from jdbc_sink.databases.base import Column, fold
 from jdbc_sink.databases.mysql import types as mysql_types
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.databases.postgresql.database import PostgreSql
@@ -45,7 +45,7 @@ from windowlog.rows.widening import is_wider
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-    from jdbc_sink.databases.base import Column, Database
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.modes import Mode
     from jdbc_sink.policy import ValuePolicy
 
@@ -144,6 +144,9 @@ def for_database(
             finding = f"column {field.name} is {field.type}, which is stored as {wanted}"
             form = database.form(None)
             conversions[field.name] = _conversion(field, wanted, finding, form, policy, mode)
+        if mode.makes_table and (declared := declared_type(field)):
+            own = Column(field.name, database.own_type(kinds.get(field.name, ""), declared), True)
+            conversions |= _for_own_type(field, database.form(own), policy, mode)
         if own_sql and isinstance(database, PostgreSql) and is_instant(_scalar(wanted)):
             # The server converts these, in the zone that the statements are run in.
             same = conversions.get(
@@ -173,11 +176,10 @@ def for_columns(
         if not kind or there is None:
             continue
         form = database.form(there)
-        if form.rounds_json and is_text(field.type) and policy.exact is not False:
-            conversions[field.name] = _for_json(field.name, form, policy)
-            continue
         own = database.own_type(kind, declared_type(field))
-        if own != kind and (own == there.type or (is_text(field.type) and has_wider_sizes(there.type, own))):
+        is_roomy = own == there.type or (is_text(field.type) and has_wider_sizes(there.type, own))
+        if (own != kind and is_roomy) or (form.rounds_json and is_text(field.type)):
+            conversions |= _for_own_type(field, form, policy, mode)
             continue
         fits = database.fits(kind, there.type)
         if fits and field.name not in general and not _is_adjusted(field.type, form, policy):
@@ -207,11 +209,20 @@ def for_columns(
     return conversions
 
 
-def _for_json(name: str, form: Form, policy: ValuePolicy) -> Conversion:
-    """Only `exact=True` refuses a long number, since the column's owner has chosen its type."""
-    finding = f"column {name} is MySQL's JSON, which has only doubles and 64-bit integers"
+def _for_own_type(
+    field: pyarrow.Field, form: Form, policy: ValuePolicy, mode: Mode
+) -> dict[str, Conversion]:
+    """Return what a text needs although its column has the very type that the text stands for."""
+    if form.padded and form.family == "postgresql":
+        finding = f"column {field.name} is padded with spaces"
+        return {field.name: _conversion(field, field.type, finding, form, policy, mode)}
+    if not (form.rounds_json and is_text(field.type)) or policy.exact is False:
+        return {}
+    # Only exact=True refuses a long number, since the column's owner has chosen its type.
+    finding = f"column {field.name} is MySQL's JSON, which has only doubles and 64-bit integers"
     exact = Conversion(pyarrow.large_string(), finding, rules=Rules(form, "UTC", "nothing"))
-    return exact if policy.exact else replace(exact, rules=Rules(form, "UTC", "all"), careful=exact)
+    warning = replace(exact, rules=Rules(form, "UTC", "all"), careful=exact)
+    return {field.name: exact if policy.exact else warning}
 
 
 def _spoils_mode(

@@ -28,6 +28,7 @@ TYPES = {
     "interval": ("-1 years +2 days -04:05:06.7", "interval", "text", "longtext"),
     "interval[]": (["-1 days +02:00:00", None], "interval[]", "json", "longtext"),
     "json[]": (['{"a": "\\"\\\\"}', "null"], "json[]", "json", "longtext"),
+    "character(4)": ("ab  ", "varchar", "text", "longtext"),
     "uuid); drop table words; --": ("x", "varchar", "text", "longtext"),
 }
 LONG = "12345678901234567.89"

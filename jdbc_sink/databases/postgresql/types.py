@@ -94,9 +94,10 @@ _JSON_ITEMS = ("BOOLEAN", "TEXT", "NUMERIC", "REAL", DOUBLE, *_INTEGER_DIGITS)
 _MODIFIERS = re.compile(r"\(([-\d,]+)\)")
 _FIELD = "(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND)"
 # The types of a PostgreSQL source whose values arrive as text, and are parsed again unchanged.
+# As text, the padding of a char(n) would count in comparisons. A varchar(n) only limits its values.
 _KEPT = re.compile(
     rf"({'|'.join(_PARSED)}|NUMERIC(\(\d+,-?\d+\))?|TIME(\(\d\))? WITH(OUT)? TIME ZONE"
-    rf"|INTERVAL( {_FIELD}( TO {_FIELD})?)?(\(\d\))?)(\[\])?",
+    rf"|INTERVAL( {_FIELD}( TO {_FIELD})?)?(\(\d\))?|CHARACTER\(\d+\))(\[\])?",
     re.ASCII,
 )
 # The same for other sources. MySQL's TIME is a length of time, which may be negative.
