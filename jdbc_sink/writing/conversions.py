@@ -41,6 +41,7 @@ from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
 from windowlog.rows.widening import is_wider
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -49,6 +50,8 @@ if TYPE_CHECKING:
     from jdbc_sink.modes import Mode
     from jdbc_sink.policy import ValuePolicy
 
+_EXACT = Fix("", target={"exact": True})
+_INEXACT = Fix("", target={"exact": False})
 _ROUND = "round it {words.in_transform}, or pass exact=False to have it rounded"
 _MERGED = (
     "The clocks of {zone} change then, so two different times would get the same value. Use a"
@@ -243,20 +246,23 @@ def _warn_if_order_is_lost(
 ) -> None:
     if arrow.is_timestamp(field.type) and (form.second_digits is not None or arrow.is_date(wanted)):
         text = (
-            f"The order_by column {column.name} is {column.type}, which rounds the frame's times."
-            " Of two rows that get the same time, the one that is written later wins, even if it is"
-            " older. Give the column six digits after the second, or pass exact=True to refuse such"
-            " values, or exact=False to accept this."
+            f"The {words().order_by.rstrip('=')} column {column.name} is {column.type}, which"
+            " rounds the frame's times. Of two rows that get the same time, the one that is written"
+            " later wins, even if it is older. Give the column six digits after the second, or pass"
+            f" {words().passing(_EXACT)} to refuse such values, or {words().passing(_INEXACT)} to"
+            " accept this."
         )
         warn(OrderRounded(text))
 
 
 def _warn_if_hexadecimal(field: pyarrow.Field, wanted: pyarrow.DataType, column: Column) -> None:
     if is_bytes(_scalar(field.type)) and is_text(_scalar(wanted)):
+        key, value = (words().passing(Fix("", {part: "utf8"})) for part in ("key", "value"))
         text = (
             f"Column {column.name} is {column.type} and the frame's is binary, so 'abc' is stored"
-            " as '\\x616263'. To store the text, cast the column to a string, or pass key='utf8' or"
-            " value='utf8' to the input of a topic or queue. Pass exact=False to accept this."
+            f" as '\\x616263'. To store the text, cast the column to a string, or pass {key} or"
+            f" {value} to the input of a topic or queue. Pass {words().passing(_INEXACT)} to accept"
+            " this."
         )
         warn(BytesAsHex(text))
 
