@@ -10,7 +10,7 @@ from contextlib import closing
 
 import pytest
 
-from jdbc_sink.errors import BadValue
+from connectors.kafka.errors import BadRecord
 from tests.connectors.kafka.broker import SOON_S, Broker
 from tests.docs.blocks import DOCS, module_of
 from tests.servers import ask
@@ -143,7 +143,7 @@ def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
     assert mirrored() == sorted(source.rows.values())
 
     source.event("t", None)
-    with pytest.raises(BadValue, match="column id holds NULL"):
+    with pytest.raises(BadRecord, match="key is null"):
         mirrored()
 
 
