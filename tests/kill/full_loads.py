@@ -8,15 +8,11 @@ import argparse
 import contextlib
 import csv
 import ctypes
-import gc
 import multiprocessing
 import os
-import signal
 import sqlite3
 import sys
-import threading
 import time
-import traceback
 from collections import Counter
 from decimal import Decimal
 
@@ -30,21 +26,17 @@ from pyiceberg.catalog import load_catalog
 
 import lake_sink.delta.table
 import lake_sink.iceberg.catalog
-import lake_sink.iceberg.table  # noqa: F401 (like the next one, imported before the forks)
-import windowed_copy.command  # noqa: F401
+import lake_sink.iceberg.table  # noqa: F401 (imported before the forks)
 from tests import servers
-from tests.kill import moments, story
+from tests.kill import story
+from tests.kill.command import Command
 from tests.kill.forks import in_child
-from tests.kill.plain_gear import was_killed
 from tests.kill.source import Violation
-from windowed.commands.app import main
-from windowed.engine.loop import Loop
 from windowed.testing.services import PostgresService
 
 SOURCES = ("table", "files")
 TARGETS = ("postgresql", "sqlite", "duckdb", "delta", "iceberg")
 COLUMNS = ("id", "edition", "amount", "note")
-PHASES = ("before the write", "during the write", "after the commit")
 _SELECT = f"SELECT {', '.join(COLUMNS)} FROM orders"
 _PAUSE_S = 0.02
 
@@ -64,10 +56,8 @@ class FullLoads:
         self._edition = self._seen = 0
         if target == "iceberg":  # The reader and the driver would race to create the catalog.
             in_child(self._read_iceberg)
-        self._phase = multiprocessing.RawValue(ctypes.c_int)
+        self._copy = Command(root, rng, self._command())
         self._looks = multiprocessing.RawValue(ctypes.c_int)
-        # How long the last whole run took, from its start and from the start of its write.
-        self._took_s = multiprocessing.RawArray(ctypes.c_double, [0.5, 0.2])
 
     def kill(self, rounds):
         """Return the kills by when they came."""
@@ -77,12 +67,12 @@ class FullLoads:
             while kills.total() < rounds:
                 # A whole run measures the times, and gives later kills old rows to lose.
                 is_due = kills.total() > 1 and (not self._seen or self._rng.random() < 0.1)
-                if is_killed := self._is_killed(None if is_due else self._rng.choice([0, 1, 1])):
-                    kills[PHASES[self._phase.value]] += 1
+                if is_killed := self._copy.is_killed(spared=is_due):
+                    kills[self._copy.phase] += 1
                 self._check(finished=not is_killed)
                 if not is_killed or self._rng.random() < 0.6:
                     self._change_source()
-            assert not self._is_killed(None)
+            assert not self._copy.is_killed(spared=True)
             self._check(finished=True)
         print(f"The reader looked {self._looks.value} times, at {self._edition} editions.")
         return kills
@@ -127,41 +117,6 @@ class FullLoads:
         if self._target == "iceberg":
             target += [f"-tcatalog.{name}={value}" for name, value in self._catalog.items()]
         return ["copy", source[0], *target, *source[1:], "--replace"]
-
-    def _is_killed(self, clock):
-        """The kill comes at a random time after the run's start (0), or its write's (1)."""
-        self._phase.value = 0
-        delay_s = None if clock is None else self._rng.uniform(0, self._took_s[clock])
-        sys.stdout.flush()
-        if child := os.fork():
-            try:
-                return was_killed(child)
-            except AssertionError as error:
-                raise Violation((self._root / "output").read_text()) from error
-        try:
-            os._exit(self._drive(clock, delay_s))
-        finally:
-            traceback.print_exc()
-            os._exit(1)
-
-    def _drive(self, clock, delay_s):
-        def reach(phase):
-            self._phase.value = phase
-            if phase == clock and phase not in started:
-                threading.Timer(delay_s, os.kill, (os.getpid(), signal.SIGKILL)).start()
-            started.setdefault(phase, time.monotonic())
-
-        gc.freeze()
-        os.chdir(self._root)
-        sys.stdout = sys.stderr = (self._root / "output").open("w", buffering=1)
-        started = {}
-        moments.before(Loop, "_write", lambda *_: reach(1))
-        moments.after(Loop, "_hold", lambda *_: reach(2))
-        reach(0)
-        status = main(self._command())
-        if 1 in started:
-            self._took_s[:] = [time.monotonic() - started[phase] for phase in (0, 1)]
-        return status
 
     # ------------------------------------------------------------------------
     # Readers

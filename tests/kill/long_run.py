@@ -107,6 +107,7 @@ VARIANTS = {
         if kills[bool(prefix)]
     },
     "redo": Variant("tests.kill.redo --rounds {}", 300),
+    "keyed-topic": Variant("tests.kill.topics --rounds {}", 300),
     "outbox": Variant(f"{OUTBOX} sqlite", 980, 200),
     "outbox-kafka": Variant(f"{OUTBOX} kafka", 400, 200),
     "shared-delta": Variant("tests.kill.shared_lake delta library --rounds {}", 40),
