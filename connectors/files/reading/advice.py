@@ -145,7 +145,7 @@ class _Trials:
         wanted = TargetTypes(self.sampler.format, target).of(name)
         if wanted is None or is_text(wanted):
             return True
-        return target.follows and pyarrow.types.is_integer(wanted)
+        return (target.follows or target.adds) and pyarrow.types.is_integer(wanted)
 
     def encodings(self, offset: int) -> list[Fix]:
         """Offer the encodings that fit the file's head and the lines from this offset on."""

@@ -215,3 +215,8 @@ def test_empty_text_beside_null_is_pointed_out_once_or_kept(copy, last):
 @pytest.mark.parametrize("content", ['id,v\n1,""\n2,a\n', 'id,v\n1,""\n2,\n3,5\n'])
 def test_one_kind_of_empty_field_or_a_number_needs_no_warning(copy, content):
     assert copy.run(content)[0]["v"] is None
+
+
+def test_a_word_among_guessed_integers_is_read_as_text_for_a_target_that_only_adds(copy):
+    copy.into(adds=True).run("zip\n10115\n")
+    assert mended(copy.into("zip bigint", adds=True), "zip\nA1\n") == [{"zip": "A1"}]
