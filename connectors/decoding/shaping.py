@@ -145,7 +145,8 @@ class Shape:
         moved = first if len(one) > len(other) else second
         rename = {**self.rename, moved: f"{name}_2"}
         allowed = f"{first!r} and {second!r} would both become the column {name!r}. Rename one"
-        argument, value = ("rename", dict(self.rename)) if self.rename else ("flatten", "all")
+        is_renamed = not self.nested or name.lower() in map(str.lower, self.rename.values())
+        argument, value = ("rename", dict(self.rename)) if is_renamed else ("flatten", "all")
         return BadArgument(argument=argument, value=value, allowed=allowed).fixed_by(
             Fix(f"call one of them {name}_2", {"rename": rename})
         )

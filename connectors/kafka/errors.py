@@ -220,7 +220,7 @@ class KeyMoved(KitWarning):
 
 
 class NoRecordMatches(KitError):
-    """Input {input}: no record of window {window_id} in {source} has any of the columns: one has
+    """Input {input}: no record of window {window_id}{source} has any of the columns: one has
     {keys}. All their fields would be null, so the window was not written."""
 
     code = "KF24"

@@ -68,7 +68,7 @@ class FieldReports:
         raise NoRecordMatches(
             input=self._name,
             window_id=window_id,
-            source=f"topic {self._topic}" if self._topic else "its topics",
+            source=f" in topic {self._topic}" if self._topic else "",
             keys=unmatched_keys(document, decoding),
             choices=[(f"Pass {words().passing(fix)} to {fix.why}", "") for fix in ways],
         ).fixed_by(*ways)
