@@ -663,8 +663,9 @@ class KafkaInput(Input, ReadsBatches):
             self._client.commit(self._settings.group_id, self._offsets(self._position))
 
     def _release(self) -> None:
-        for holder in filter(None, (self._decoded, self._changes, self._windows)):
-            holder.release()
+        self._decoded.release()
+        if (windows := self._changes or self._windows) is not None:
+            windows.release()
 
     def group_offsets(self, end: Json) -> tuple[str, str, Offsets] | None:
         """Return the cluster, the group and its offsets at a plan's end, for KafkaSink."""

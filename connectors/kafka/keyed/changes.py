@@ -21,7 +21,7 @@ from windowlog.rows.row_numbers import filtered
 from windowlog.rows.schema import arrow_type
 
 if TYPE_CHECKING:
-    from connectors.kafka.reading.columns import Parsed
+    from connectors.kafka.reading.decode import Parsed
 
 # The reasons of deletes that are neither applied nor ignored. Sinks store them.
 TOMBSTONE, FLAGGED = f"value{NO_FIELDS}", "value has __deleted, so it deletes its row"

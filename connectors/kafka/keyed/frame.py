@@ -220,7 +220,7 @@ class KeyedFrame(TopicFrame):
         keeps = _DROPS not in state if keyed.keeps_deleted is None else keyed.keeps_deleted
         flag = spelled.get(shape.renamed(DELETED).lower())
         is_kept = keeps and _flag_of(decoding) is not None
-        return Layout(values, key, fields, flag and flag["name"], is_kept, keyed.required)
+        return Layout(values, key, fields, flag["name"] if flag else None, is_kept, keyed.required)
 
     # ------------------------------------------------------------------------
     # Rows
