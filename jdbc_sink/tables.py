@@ -568,7 +568,8 @@ class Tables:
                 continue
             rejects = [each for each in staged.rejects if each.table == str(target.name)]
             if rejects or _may_have_rows(connection, target):
-                reason = "all rows were rejected" if rejects else "the frame has no rows"
+                what = "source" if self._is_copy else "frame"
+                reason = "all rows were rejected" if rejects else f"the {what} has no rows"
                 effect = "write nothing" if mode.by else "empty the table"
                 remedy = f"Check the source. To {effect} in this case, pass allow_empty=True."
                 table = str(target.name)

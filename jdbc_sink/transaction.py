@@ -431,6 +431,9 @@ class Committer:
                 if all(mode.name == "append" for _, mode in self.tables.modes):
                     choices.append((f"Or leave them out with {words().ignore_conflicts}", ""))
         values = {"sink": sink, "window_id": window.id, "reason": one_line(reason)}
+        writers = self.tables.ready.writers.values()
+        if self._is_data_error(error) and any(each.target.has_source_key for each in writers):
+            values["outgrown"] = True
         refusal = NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
         return refusal.fixed_by(*self._fixes(reason) if refusal.refuses_rows else ())
 

@@ -113,6 +113,11 @@ class TargetTable:
     def _is_copied(self) -> bool:
         return self.is_copy and self.origin is Origin.COPY
 
+    @property
+    def has_source_key(self) -> bool:
+        """Whether any key of the table is one that its source had when a copy created it."""
+        return self._is_copied and self.mode.replaces_all
+
     def described(self, connection: Connection | None) -> TargetColumns:
         """Return what `Sink.target_columns` does. Without a connection, the table is missing."""
         if not self.mode.makes_table:

@@ -180,6 +180,19 @@ def test_a_bad_record_of_a_topic_can_be_set_aside(copy, broker):
     assert len(rows("orders_rejects", columns="*")) == 2
 
 
+def test_a_replaced_table_can_lose_the_key_that_its_source_has_lost(copy):
+    app = "sqlite:///app.db"
+    ask(app, "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)")
+    ask(app, "INSERT INTO orders VALUES (1, 'pen')")
+    copy(line := f"{app} {LITE} --table orders --replace")
+    ask(app, "DROP TABLE orders", "CREATE TABLE orders (id INTEGER, item TEXT)")
+    ask(app, "INSERT INTO orders VALUES (1, 'pen'), (1, 'ink')")
+    copy(line, 1)
+    assert copy.paste().endswith("--start-over")
+    copy.paste()
+    assert rows() == [(1, "ink"), (1, "pen")]
+
+
 def test_a_duplicate_key_can_be_left_out(copy):
     ask(LITE, "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)")
     copy(ORDERS)
