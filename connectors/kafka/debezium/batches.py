@@ -90,7 +90,8 @@ def _quick(schema: Any, kind: Any) -> _Quick | None:
     if not isinstance(kind, str):
         return None
     if name == DECIMAL and kind.startswith("decimal"):
-        return partial(_decimals, *map(int, re.findall(r"\d+", kind)))
+        digits, scale = map(int, re.findall(r"\d+", kind))
+        return partial(_decimals, digits, scale)
     if name in TIMES:
         return _dates if kind == "date" else partial(_local_times, _NANOS[TIMES[name][0]])
     if kind in _BITS:

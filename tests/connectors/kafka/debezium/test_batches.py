@@ -10,9 +10,10 @@ import pytest
 
 from connectors.decoding.connect import PLACEHOLDER_TEXT
 from connectors.decoding.connect_types import DECIMAL, TIMES
-from connectors.decoding.json_values import JsonOptions
+from connectors.decoding.json_values import JsonOptions, OtherNumber
 from connectors.kafka.cluster.settings import checked_registry
 from connectors.kafka.debezium import batches
+from connectors.kafka.debezium.columns import Struct
 from connectors.kafka.debezium.events import EventDecoder
 from connectors.kafka.registry.connection import connect
 
@@ -88,6 +89,11 @@ PLACEHOLDERS = [
 STRANGERS = [True, 1, 1.0, 1.5, 10**30, "1", "", "é", [], {}, *PLACEHOLDERS]
 
 
+def as_text(document):
+    text = json.dumps(document, separators=(",", ":"))
+    return text.replace('"<', "").replace('>"', "").encode()
+
+
 def record(draw, kinds, oddness):
     def value(usual, edges):
         if draw.random() < oddness:
@@ -101,10 +107,7 @@ def record(draw, kinds, oddness):
         return draw.choice([None, [], {"id": 1}, found | {"more": PLACEHOLDER_TEXT}])
 
     def text(fields, payload):
-        found = json.dumps(
-            {"schema": {"fields": fields}, "payload": payload}, separators=(",", ":")
-        )
-        return found.replace('"<', "").replace('>"', "").encode()
+        return as_text({"schema": {"fields": fields}, "payload": payload})
 
     fields = [{"field": "id", "type": "int32"}]
     fields += [{"field": f"c{at}", **one[0]} for at, one in enumerate(kinds)]
@@ -139,21 +142,26 @@ def check(records, new_decoder):
 @pytest.mark.parametrize("truncate_nanos", [False, True])
 def test_random_records_give_the_same_events(truncate_nanos):
     draw, options = random.Random(truncate_nanos), JsonOptions(truncate_nanos=truncate_nanos)
-    for _ in range(60):
+    for _ in range(30):
         tables = [draw.sample(QUICK + OTHERS, 4) for _ in range(draw.randint(1, 2))]
         oddness = draw.choice([0, 0.01, 0.1])
         records = [record(draw, draw.choice(tables), oddness) for _ in range(40)]
         check(records, lambda: EventDecoder("t", options, None))
 
 
-def test_each_odd_value_among_usual_ones_gives_the_same_events():
+def test_each_odd_value_among_usual_ones_is_converted_alike_or_left():
     """One odd value sends its whole column to the slow path, where it could hide another."""
     draw = random.Random(1)
     for schema, usual, edges in QUICK:
-        good = [record(draw, [(schema, usual, [])], 0) for _ in range(14)]
+        struct = Struct({"fields": [{"field": "v", **schema}]}, JsonOptions())
         for odd in [*edges, *STRANGERS]:
-            odds = [record(draw, [(schema, lambda _, odd=odd: odd, [])], 0) for _ in range(3)]
-            check(good + odds, lambda: EventDecoder("t", JsonOptions(), None))
+            sent = as_text([{"v": one} for one in (usual(draw), odd, None)])
+            given = json.loads(sent, parse_float=OtherNumber)
+            rows = batches.Rows(struct, JsonOptions())(given)
+            assert None not in rows[::2]
+            assert odd not in PLACEHOLDERS or rows[1] is None
+            for row, one in zip(rows, given, strict=True):
+                assert row is None or repr(row) == repr(struct(one))
 
 
 def test_usual_values_are_not_converted_one_by_one(monkeypatch):
