@@ -33,6 +33,8 @@ NAMES = (
     "end_to_end",
     "session_start",
     "kafka_arrival",
+    "kafka_keyed",
+    "kafka_debezium",
     "large_windows",
     "log_hdfs",
     "log_s3",

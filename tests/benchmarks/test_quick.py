@@ -20,7 +20,7 @@ from benchmarks.harness.table import show
 from benchmarks.jobs import batch_job, overwrite, stream_batches, stream_overhead
 from benchmarks.logs import log_hdfs, postgresql_log
 from benchmarks.pipelines import recording, session_start, state_windows
-from benchmarks.queues import kafka_arrival, rabbit_input
+from benchmarks.queues import kafka_arrival, kafka_debezium, kafka_keyed, rabbit_input
 from benchmarks.sql import (
     change_input,
     mariadb_append,
@@ -105,6 +105,21 @@ def test_kafka_arrival(spark, kafka, tmp_path, monkeypatch):
     sizes = kafka_arrival.Sizes(rounds=1, arrivals=2, warm_up=1, records=40, idle_s=0.1)
     _check(kafka_arrival.compare(kafka.bootstrap, sizes, tmp_path), tmp_path, monkeypatch)
     assert not spark.streams.active
+
+
+@pytest.mark.soak
+def test_kafka_debezium(kafka, tmp_path, monkeypatch):
+    """Both topics have given every id."""
+    found = kafka_debezium.compare(kafka.bootstrap, kafka_debezium.Sizes(200, 1), tmp_path)
+    _check(found, tmp_path, monkeypatch)
+
+
+@pytest.mark.soak
+def test_kafka_keyed(kafka, postgresql_url, tmp_path, monkeypatch):
+    """The copy and Connect have made the same table."""
+    sizes = kafka_keyed.Sizes(records=1000, rounds=1)
+    found = kafka_keyed.compare(kafka.bootstrap, postgresql_url, sizes, tmp_path)
+    _check(found, tmp_path, monkeypatch)
 
 
 def test_postgresql_log(postgresql_url, tmp_path, monkeypatch):
