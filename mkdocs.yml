@@ -53,6 +53,7 @@ nav:
       - Recipes: recipes.md
       - Streaming queries: existing_jobs.md
       - Batch jobs: batch_jobs.md
+      - Moving from Kafka Connect: from_connect.md
       - Why this kit exists: why.md
       - Guarantees: guarantees.md
   - Inputs:
