@@ -125,15 +125,15 @@ class InputWarnings:
             count = len(after.topics[topic].offsets)
             if count > max(len(old.offsets), self._partition_counts.get(topic, 0)):
                 risk = (
-                    "Timestamps decide their order, so the producers' clocks must agree"
+                    f"Without {words().order_by}, timestamps decide, so clocks must agree"
                     if self._settings.cuts_by_time
-                    else "Offsets no longer order them, so an upsert by offset or by arrival can"
-                    " lose updates. Appending is not affected"
+                    else "An upsert by arrival can lose them too, but appending is not affected"
                 )
                 text = (
                     f"Input {self._name}: topic {topic} now has {count} partitions instead of"
-                    f" {len(old.offsets)}, so a key's records may be in two of them. {risk}."
-                    f" A version field in {words().order_by} does not depend on partitions."
+                    f" {len(old.offsets)}, so a key's records may be in two of them, and an order"
+                    f" by offset loses updates. {risk}. A version field in {words().order_by} is"
+                    " safe."
                 )
                 warn(PartitionsAdded(text))
                 self._partition_counts[topic] = count
@@ -149,7 +149,8 @@ class InputWarnings:
             fix = Fix("continue from that group", source={"group_id": others[0]})
             advice = (
                 f"These groups have offsets: {', '.join(others[:_GROUPS_SHOWN])}. To continue from"
-                f" the first, begin a new {words().pipeline} with {words().passing(fix)}"
+                f" the first, begin a new {words().pipeline} with {words().passing(fix)}, since"
+                " only the first window asks a group"
             )
         text = (
             f"Input {self._name}: group {group} has no offsets for topic"
