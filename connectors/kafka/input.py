@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -21,7 +21,6 @@ from connectors.decoding.messages import (
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import (
     Offsets,
-    OpenTransaction,
     Position,
     Snapshot,
     count_named,
@@ -52,12 +51,10 @@ from connectors.kafka.debezium.settings import Tables, checked_tables
 from connectors.kafka.debezium.windows import ChangeWindows, with_columns_of
 from connectors.kafka.errors import (
     AccessDenied,
-    GroupUnknown,
-    NothingMatches,
-    PartitionsAdded,
+    TableUnknown,
     TopicMissing,
-    TransactionOpen,
 )
+from connectors.kafka.input_warnings import InputWarnings
 from connectors.kafka.keyed.settings import Keyed, checked_keyed, for_changes, value_formats
 from connectors.kafka.keyed.windows import TopicWindows, frames_at, without_waiting
 from connectors.kafka.reading.columns import TopicColumns
@@ -69,7 +66,7 @@ from connectors.kafka.reading.watching import Watcher
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
 from windowlog.contracts import REJECTS, Input, ReadsBatches
-from windowlog.errors import BadArgument, tell, warn
+from windowlog.errors import BadArgument, tell
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 from windowlog.words import Fix
@@ -82,84 +79,6 @@ if TYPE_CHECKING:
     from windowlog.contracts import Batches, Frame, InputContext
 
 logger = logging.getLogger(__name__)
-
-_GROUPS_SHOWN = 10
-
-
-class InputWarnings:
-    """The warnings of one open input. Each is issued once."""
-
-    def __init__(self, settings: Settings, name: str) -> None:
-        self._settings = settings
-        self._name = name
-        self._reported: set[tuple[str, int, int]] = set()
-        self._pattern_reported = self._group_reported = False
-        self._partition_counts: dict[str, int] = {}
-
-    def transactions(self, transactions: Iterable[OpenTransaction]) -> None:
-        """Warn about transactions that have been idle for `stall_timeout_s`."""
-        for one in transactions:
-            key = one.topic, one.partition, one.first
-            age_s = time.time() - one.last_ms / 1000
-            if age_s >= self._settings.stall_timeout_s and key not in self._reported:
-                self._reported.add(key)
-                text = one.warning_text(self._name)
-                warn(TransactionOpen(text))
-
-    def nothing_matches(self, position: Position, snapshot: Snapshot) -> None:
-        """Warn if no topic matches, because a mistyped pattern otherwise looks like no new data."""
-        pattern = self._settings.pattern
-        if pattern is None or position.topics or snapshot.topics or self._pattern_reported:
-            return
-        self._pattern_reported = True
-        text = (
-            f"Input {self._name}: no topic at {self._settings.where} matches the pattern"
-            f" {pattern.pattern!r} yet. If one should, correct the pattern:"
-            " it must match the whole topic name. The user also needs DESCRIBE on the topic."
-        )
-        warn(NothingMatches(text))
-
-    def partitions_added(self, before: Position, after: Position) -> None:
-        """Warn if a window is the first to know of more partitions."""
-        for topic, old in before.topics.items():
-            count = len(after.topics[topic].offsets)
-            if count > max(len(old.offsets), self._partition_counts.get(topic, 0)):
-                risk = (
-                    f"Without {words().order_by}, timestamps decide, so clocks must agree"
-                    if self._settings.cuts_by_time
-                    else "An upsert by arrival can lose them too, but appending is not affected"
-                )
-                text = (
-                    f"Input {self._name}: topic {topic} now has {count} partitions instead of"
-                    f" {len(old.offsets)}, so a key's records may be in two of them, and an order"
-                    f" by offset loses updates. {risk}. A version field in {words().order_by} is"
-                    " safe."
-                )
-                warn(PartitionsAdded(text))
-                self._partition_counts[topic] = count
-
-    def group_unknown(self, client: Client, topics: Collection[str]) -> None:
-        """Warn that the group of start="group" has no offsets for these topics."""
-        group, fallback = self._settings.group_id, self._settings.fallback
-        if not topics or group is None or self._group_reported:
-            return
-        others = client.groups_with_offsets(topics, like=group)
-        advice = "No other group was found that has any"
-        if others:
-            fix = Fix("continue from that group", source={"group_id": others[0]})
-            advice = (
-                f"These groups have offsets: {', '.join(others[:_GROUPS_SHOWN])}. To continue from"
-                f" the first, begin a new {words().pipeline} with {words().passing(fix)}, since"
-                " only the first window asks a group"
-            )
-        text = (
-            f"Input {self._name}: group {group} has no offsets for topic"
-            f" {', '.join(sorted(topics))}, so reading starts at the {fallback} offset. {advice}."
-            " Kafka Connect names its groups connect-CONNECTOR."
-        )
-        warn(GroupUnknown(text))
-        self._group_reported = True
-
 
 # A broker may answer from stale metadata, so a loss is checked again after this pause.
 RECHECK_PAUSE_S = 0.2
@@ -349,8 +268,6 @@ class KafkaInput(Input, ReadsBatches):
                 self._connection, decoding, target=context.target, is_copy=context.is_copy
             )
         self._decoded = Decoded(decoding, self._name, self._columns)
-        # Where the first window starts, while it waits for a record that gives the columns.
-        self._start: Position | None = None
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
         self._changes = ChangeWindows(self._tables, self._connection) if self._tables else None
@@ -436,8 +353,8 @@ class KafkaInput(Input, ReadsBatches):
             ready, frames = self._windows.plan(after, pieces, snapshot, self._measurer.take(pieces))
             if not ready and after is not None and frames == frames_at(after):
                 return Plan((), after, records=0)
-            if not self._windows.knows_columns(frames):
-                self._wait_at(position, after)
+            if after is None and not self._windows.knows_columns(frames):
+                self._refuse_moving_start(position)
             logged = self._end(without_waiting(end, pieces, ready), frames)
             count = sum(piece.length for piece in ready)
             size = size if len(ready) == len(pieces) else None
@@ -449,15 +366,31 @@ class KafkaInput(Input, ReadsBatches):
         state = self._columns.plan(
             after, pieces, snapshot, lambda: self._reading(plan, ()).batches()
         )
+        if state is None and after is None:
+            self._refuse_moving_start(position)
+            return Plan((), self._end(position, {}), records=0)
         if state is None:
-            self._wait_at(position, after)
-            return Plan((), self._end(position, {}) if after is None else after, records=0)
+            return Plan((), after, records=0)
         return replace(plan, end=self._end(end if pieces else position, state))
 
-    def _wait_at(self, position: Position, after: Json) -> None:
-        """No window is logged yet, so a start such as "latest" must not move on with each poll."""
-        if after is None and self._settings.start != "earliest":
-            self._start = position
+    def _refuse_moving_start(self, position: Position) -> None:
+        """Without columns no window is logged, so "latest" would skip what comes until then."""
+        settings, start = self._settings, self._settings.start
+        falls_back = settings.fallback == "latest" and (start == "group" or isinstance(start, dict))
+        if start != "latest" and not falls_back:
+            return
+        fix = Fix(
+            "read it from its first record", {"fallback" if falls_back else "start": "earliest"}
+        )
+        if settings.by_topic and len(settings.topics) > 1:
+            offsets = {"start": self._offsets(position), "fallback": "earliest"}
+            fix = Fix("start at the present offsets", offsets)
+        raise TableUnknown(
+            input=self._name,
+            topic=" or ".join(settings.topics) or settings.place.removeprefix("topics "),
+            reason="it has no value yet, and starting at the latest offset would skip its first",
+            choices=[(f"Pass {words().passing(fix)} to {fix.why}", "")],
+        ).fixed_by(fix)
 
     def _end(self, position: Position, state: Mapping[str, Any]) -> Json:
         end: Any = position_to_json(position)
@@ -484,8 +417,6 @@ class KafkaInput(Input, ReadsBatches):
         return Lag(records=count_unread(position, snapshot))
 
     def _first_position(self, snapshot: Snapshot) -> Position:
-        if self._start is not None:
-            return self._start
         start = self._settings.start
         asked: Offsets = {}
         if isinstance(start, datetime):

@@ -124,6 +124,7 @@ class KeyedFrame(TopicFrame):
         self._keys_of = cache(lambda _: RecordKeys(keyed, settings.decoding.json, registry))
         self._owner = f"Input {connection.name}"
         self._has_moved = False
+        self._told_lacking: set[str] = set()
 
     def _columns(self, **_: Any) -> TopicColumns:
         return super()._columns(optional=self._keyed.primary_key, reads_deleted=True)
@@ -259,6 +260,7 @@ class KeyedFrame(TopicFrame):
         order = [(piece.topic, piece.partition) for piece in pieces]
         table, seen = (pyarrow.Table.from_batches(one.batches_of(order)) for one in (rows, places))
         self._warn_of_moves(table, seen, layout.key)
+        self._tell_of_lacking_fields(pieces[0].topic)
         return changes.positioned(table, seen)
 
     def _warn_of_moves(
@@ -273,6 +275,17 @@ class KeyedFrame(TopicFrame):
             )
             warn(KeyMoved(text))
             self._has_moved = True
+
+    def _tell_of_lacking_fields(self, topic: str) -> None:
+        """Kafka Connect's sinks would keep the stored values, which a compacted topic has lost."""
+        if names := self.columns.lacking_fields() - self._told_lacking:
+            text = (
+                f"{self._owner}: the schema of some records of topic {topic} lacks"
+                f" {', '.join(sorted(names))}. A record is the whole row, so it also replaces any"
+                " value that an earlier record had there."
+            )
+            tell(text, logger, logging.WARNING)
+            self._told_lacking |= names
 
     def _all(self, snapshot: Snapshot) -> list[OffsetRange]:
         return [

@@ -178,6 +178,17 @@ class AvroInput:
                     )
                     self._warn(SchemaDiffers, text, ALIKE, role, path)
 
+    def lacking(self, columns: Columns, notes: Collection[Note]) -> set[str]:
+        """Return the value's fields that the schema of some decoded record does not have."""
+        found = set()
+        for _, subject, text in (note for note in notes if note[0] == WRITER):
+            with suppress(ColumnsUnknown):
+                writer = self._derive("value", int(text) if text.isdecimal() else text, subject)
+                found |= {
+                    path.removeprefix(f"{columns.path}.") for path in widened(writer, columns)[1]
+                }
+        return found
+
     def _is_missed(self, role: str, columns: Columns, subject: str, path: str) -> bool:
         """A declared or added field is expected to be absent from the records of other versions."""
         if path.endswith(f".{DELETED}"):

@@ -20,6 +20,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import MessageDecoder, Watch
+from connectors.decoding.connect_types import kind_of_schema, schema_below
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import DELETED, JsonOptions, Note
@@ -369,6 +370,22 @@ class TopicColumns:
                 with self.avro.explaining() if self.avro else nullcontext():
                     found = step(batch)
                 yield found
+
+    def lacking_fields(self) -> set[str]:
+        """Return the undeclared fields that a record's own schema lacked. It precedes `report`."""
+        if (decoder := self._unreported) is None or self._decoding.schema is not None:
+            return set()
+        parser, keys = decoder.parsers["value"], self._decoding.json.unwrap
+        if self.avro is not None and not isinstance(parser, MessageDecoder):
+            return self.avro.lacking(self.avro_columns["value"], parser.notes) - {DELETED}
+        assert isinstance(parser, MessageDecoder), "the value is JSON"
+        names = {one["name"] for one in decoder.decoding.schema["fields"]} - {DELETED}
+        found: set[str] = set()
+        for schema in parser.schemas:
+            inner = schema_below(schema, keys[1:] if keys[:1] == ("payload",) else keys)
+            if (kind := inner and kind_of_schema(inner)) and "fields" in kind:
+                found |= names - {one["name"] for one in kind["fields"]}
+        return found
 
     def report(
         self, window_id: str, gathered: Collection[Note] = (), *, is_whole: bool = True

@@ -121,6 +121,24 @@ def test_an_upsert_goes_on_with_its_log_its_flag_and_its_rejects(shop, confluent
     assert shop.rows('"offset"', "rejects") == [(3,)]
 
 
+@pytest.mark.parametrize("value", ["json", "avro"])
+def test_a_record_of_an_older_schema_is_the_whole_row_and_is_named(shop, confluent, capsys, value):  # noqa: F811
+    def send(**row):
+        fields = [{"field": name, "type": "string", "optional": True} for name in row]
+        sent = {"schema": {"type": "struct", "fields": fields}, "payload": row}
+        if value == "avro":
+            schema = record(**dict.fromkeys(row, (["null", "string"], None)))
+            sent = confluent.encode(shop.topic, schema, row)
+        shop.send((b"a", sent))
+        shop.run(value=value, schema_registry=confluent.url if value == "avro" else None)
+        return capsys.readouterr().err
+
+    confluent.encode(shop.topic, record(id=(["null", "string"], None)), {"id": "a"})
+    assert "lacks" not in send(id="a", coupon="autumn")
+    assert "lacks coupon" in send(id="a")
+    assert shop.rows() == [("a", None)]
+
+
 def test_only_a_delete_may_lack_a_required_field(shop):
     shop.send(order(1, "placed"), order(2, None))
     with pytest.raises(BadRecord, match=r"offset 1: value\.status is null"):

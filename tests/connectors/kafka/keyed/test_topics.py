@@ -2,7 +2,9 @@
 
 import pytest
 
+from connectors.kafka.errors import TableUnknown
 from connectors.kafka.keyed.frame import TopicFrame
+from jdbc_sink import apply_changes
 from tests.connectors.kafka.keyed.conftest import order
 
 
@@ -64,3 +66,22 @@ def test_a_transform_waits_for_the_columns_of_every_topic_and_then_gets_idle_one
         shop.run(**options)
         assert seen[-1] == {shop.topic: ["id", "status"], other: ["id", "name"]}
     assert shop.rows() == [(1, "paid")]
+
+
+@pytest.mark.parametrize("routes", [True, False])
+def test_a_start_at_the_latest_offset_skips_nothing_that_follows_the_first_run(shop, routes):
+    empty = shop.broker.create()
+    tables = dict.fromkeys((shop.topic, empty), apply_changes())
+    shop.target = shop.target | {"table": "{topic}"} if routes else {"tables": tables}
+    options = {"topics": list(tables), "by_topic": True, "start": "latest"}
+    shop.send(order(1, "old"))
+    if not routes:
+        with pytest.raises(TableUnknown, match="latest offset") as stop:
+            shop.run(**options)
+        options |= stop.value.fixes[0].source
+    shop.run(**options)
+    for topic in tables:
+        shop.send(order(2, "new"), topic=topic)
+    shop.run(**options)
+    names = map(table_of, tables) if routes else tables
+    assert [shop.rows(table=name) for name in names] == [[(2, "new")]] * 2

@@ -238,10 +238,12 @@ def test_a_topic_without_values_waits_and_then_loses_nothing(copy, capsys):
     assert copy.sql('SELECT value FROM t ORDER BY "offset"') == [(None,), (None,), ({"id": 1},)]
 
 
-def test_the_latest_offset_stays_the_start_while_the_input_waits(broker):
-    with running(broker, topic := broker.create(), **FLAT, start="latest") as run:
-        assert not run.input.knows_columns(run.plan())
-        broker.send(topic, *sent({"id": 1}))
+def test_a_start_at_the_latest_offset_needs_a_value_to_take_the_columns_from(broker):
+    refused = pytest.raises(TableUnknown, match="would skip its first")
+    with running(broker, topic := broker.create(), **FLAT, start="latest") as run, refused as stop:
+        run.plan()
+    broker.send(topic, *sent({"id": 1}))
+    with running(broker, topic, **FLAT, **stop.value.fixes[0].source) as run:
         assert run.window() == [{"id": 1}]
     with running(broker, topic, **FLAT, start="latest") as run:
         plan = run.plan()

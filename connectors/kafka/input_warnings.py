@@ -1,0 +1,91 @@
+"""What KafkaInput warns of while it looks at the brokers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable
+
+from connectors.kafka.cluster.client import Client
+from connectors.kafka.cluster.offsets import OpenTransaction, Position, Snapshot
+from connectors.kafka.cluster.settings import Settings
+from connectors.kafka.errors import GroupUnknown, NothingMatches, PartitionsAdded, TransactionOpen
+from windowlog.caller import words
+from windowlog.errors import warn
+from windowlog.words import Fix
+
+_GROUPS_SHOWN = 10
+
+
+class InputWarnings:
+    """The warnings of one open input. Each is issued once."""
+
+    def __init__(self, settings: Settings, name: str) -> None:
+        self._settings = settings
+        self._name = name
+        self._reported: set[tuple[str, int, int]] = set()
+        self._pattern_reported = self._group_reported = False
+        self._partition_counts: dict[str, int] = {}
+
+    def transactions(self, transactions: Iterable[OpenTransaction]) -> None:
+        """Warn about transactions that have been idle for `stall_timeout_s`."""
+        for one in transactions:
+            key = one.topic, one.partition, one.first
+            age_s = time.time() - one.last_ms / 1000
+            if age_s >= self._settings.stall_timeout_s and key not in self._reported:
+                self._reported.add(key)
+                text = one.warning_text(self._name)
+                warn(TransactionOpen(text))
+
+    def nothing_matches(self, position: Position, snapshot: Snapshot) -> None:
+        """Warn if no topic matches, because a mistyped pattern otherwise looks like no new data."""
+        pattern = self._settings.pattern
+        if pattern is None or position.topics or snapshot.topics or self._pattern_reported:
+            return
+        self._pattern_reported = True
+        text = (
+            f"Input {self._name}: no topic at {self._settings.where} matches the pattern"
+            f" {pattern.pattern!r} yet. If one should, correct the pattern:"
+            " it must match the whole topic name. The user also needs DESCRIBE on the topic."
+        )
+        warn(NothingMatches(text))
+
+    def partitions_added(self, before: Position, after: Position) -> None:
+        """Warn if a window is the first to know of more partitions."""
+        for topic, old in before.topics.items():
+            count = len(after.topics[topic].offsets)
+            if count > max(len(old.offsets), self._partition_counts.get(topic, 0)):
+                risk = (
+                    f"Without {words().order_by}, timestamps decide, so clocks must agree"
+                    if self._settings.cuts_by_time
+                    else "An upsert by arrival can lose them too, but appending is not affected"
+                )
+                text = (
+                    f"Input {self._name}: topic {topic} now has {count} partitions instead of"
+                    f" {len(old.offsets)}, so a key's records may be in two of them, and an order"
+                    f" by offset loses updates. {risk}. A version field in {words().order_by} is"
+                    " safe."
+                )
+                warn(PartitionsAdded(text))
+                self._partition_counts[topic] = count
+
+    def group_unknown(self, client: Client, topics: Collection[str]) -> None:
+        """Warn that the group of start="group" has no offsets for these topics."""
+        group, fallback = self._settings.group_id, self._settings.fallback
+        if not topics or group is None or self._group_reported:
+            return
+        others = client.groups_with_offsets(topics, like=group)
+        advice = "No other group was found that has any"
+        if others:
+            fix = Fix("continue from that group", source={"group_id": others[0]})
+            advice = (
+                f"These groups have offsets: {', '.join(others[:_GROUPS_SHOWN])}. To continue from"
+                f" the first, begin a new {words().pipeline} with {words().passing(fix)}, since"
+                " only the first window asks a group"
+            )
+        text = (
+            f"Input {self._name}: group {group} has no offsets for topic"
+            f" {', '.join(sorted(topics))}, so reading starts at the {fallback} offset. {advice}."
+            " Kafka Connect names its groups connect-CONNECTOR."
+        )
+        warn(GroupUnknown(text))
+        self._group_reported = True
