@@ -105,5 +105,7 @@ def warn_of_rows(filled_tables: Iterable[tuple[str, TargetTable]]) -> None:
         effect = "If they came from the same source, they may be repeated"
         if target.mode.replaces_all:
             effect = "They are replaced"
+        elif target.mode.name in ("upsert", "apply_changes"):
+            effect = "Rows with the same key are replaced"
         text = f"Table {target.name} already has rows, and now gets those of {frame}. {effect}."
         warn(TargetNotEmpty(text))
