@@ -71,8 +71,8 @@ def compare(bootstrap: str, sizes: Sizes, folder: Path) -> Result:
         [Grid("CPU time for each record", ("", "median µs", "least µs", "most µs"), grid)],
         [
             (
-                f"Rows have eight columns, and topics {PARTITIONS} partitions. The time is that of a"
-                " whole run, which fetches, decodes and orders the records, and sums up their ids."
+                f"Rows have eight columns, and topics {PARTITIONS} partitions. The time is that of"
+                " a whole run, which fetches, decodes and orders the records, and sums up the ids."
             )
         ],
     )
