@@ -9,6 +9,7 @@ import pytest
 from connectors import KafkaInput
 from jdbc_sink import JdbcSink
 from tests.connectors.kafka.broker import SOON_S
+from tests.connectors.kafka.registries import confluent, registry  # noqa: F401 (fixtures)
 from windowed import Pipeline
 
 

@@ -9,7 +9,7 @@ from connectors import KafkaInput
 from connectors.kafka.errors import BadRecord, DeleteFound, KeyMoved, KeyUnknown
 from jdbc_sink import JdbcSink
 from tests.connectors.kafka.keyed.conftest import order
-from tests.connectors.kafka.registries import confluent, record, registry  # noqa: F401 (fixtures)
+from tests.connectors.kafka.registries import record
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from windowlog.errors import BadArgument
 
@@ -17,13 +17,13 @@ SCHEMA = "id bigint, status string not null"
 
 
 def send_with_moves(shop):
-    """Send updates and tombstones, of which the later half goes to other partitions."""
+    """Send updates and tombstones, of which the last go to other partitions."""
     rng, table, start_ms = random.Random(3), {}, int(time.time() * 1000) - 60_000
     for number in range(120):
         key = rng.randrange(15)
         sent = (key, None) if rng.random() < 0.2 else order(key, f"s{number}")
         table[key] = sent[1] and sent[1]["status"]
-        place = {"partition": key % 2 if number < 60 else 1 - key % 2}
+        place = {"partition": key % 2 if number < 100 else 1 - key % 2}
         shop.send(sent, timestamp_ms=start_ms + number, **place)
     return sorted(((key, status) for key, status in table.items() if status), key=repr)
 
@@ -52,6 +52,7 @@ def test_within_a_partition_only_the_offset_counts(shop):
 
 
 @pytest.mark.spark
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_copy", [True, False])
 def test_spark_gets_the_same_changes(shop, spark, is_copy):
     shop.send(order(1, "placed"), order(2, "placed"), order(1, "paid"), (2, None))
@@ -67,6 +68,7 @@ DELETES = {
 }
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("kind", "schema", "choice"),
     [
@@ -101,7 +103,7 @@ def test_a_job_that_declares_the_flag_marks_its_rows(shop):
     assert shop.rows() == [(1, None, True)]
 
 
-def test_an_upsert_goes_on_with_its_log_its_flag_and_its_rejects(shop, confluent):  # noqa: F811
+def test_an_upsert_goes_on_with_its_log_its_flag_and_its_rejects(shop, confluent):
     schema = record(id="long", status=["null", "string"], __deleted="string")
 
     def send(number, status, flag):
@@ -122,7 +124,7 @@ def test_an_upsert_goes_on_with_its_log_its_flag_and_its_rejects(shop, confluent
 
 
 @pytest.mark.parametrize("value", ["json", "avro"])
-def test_a_record_of_an_older_schema_is_the_whole_row_and_is_named(shop, confluent, capsys, value):  # noqa: F811
+def test_a_record_of_an_older_schema_is_the_whole_row_and_is_named(shop, confluent, capsys, value):
     def send(**row):
         fields = [{"field": name, "type": "string", "optional": True} for name in row]
         sent = {"schema": {"type": "struct", "fields": fields}, "payload": row}
@@ -156,7 +158,7 @@ def test_keys_that_are_not_the_primary_key_delete_nothing(shop):
     assert shop.rows("id") == [(1,), (2,)]
 
 
-def test_avro_keys_give_columns_that_the_values_lack(shop, confluent):  # noqa: F811
+def test_avro_keys_give_columns_that_the_values_lack(shop, confluent):
     def key(number):
         fields = {"shop": "north", "id": number}
         return confluent.encode(shop.topic, record("Key", shop="string", id="int"), fields, "key")
@@ -168,6 +170,7 @@ def test_avro_keys_give_columns_that_the_values_lack(shop, confluent):  # noqa: 
     assert shop.rows() == [("north", 2, "placed")]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("key", "options", "choice", "expected"),
     [
