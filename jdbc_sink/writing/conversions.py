@@ -173,7 +173,8 @@ def for_columns(
     """
     general = for_database(schema, database, policy, mode)
     kinds, _ = database.column_types(converted_schema(schema, general))
-    conversions, keyed = {}, replace(mode, key=(*mode.key, *unique))
+    conversions: dict[str, Conversion] = {}
+    keyed = replace(mode, key=(*mode.key, *unique))
     for field in schema:
         kind, there = kinds.get(field.name), stored.get(fold(field.name))
         if not kind or there is None:
