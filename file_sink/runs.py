@@ -63,7 +63,7 @@ from windowlog.errors import (
 )
 from windowlog.findings import Findings
 from windowlog.rows.conversion import lacks_type, normalized
-from windowlog.rows.declared import without_declarations
+from windowlog.rows.declared import tell_of_decimals_as_text, without_declarations
 from windowlog.spark.sessions import session_setting
 from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
 from windowlog.words import Fix
@@ -336,6 +336,7 @@ class SinkRun:
         import pyarrow
 
         schema = self._prepared
+        declared = frame.schema if isinstance(frame, pyarrow.Table) and len(frame) else None
         if isinstance(frame, pyarrow.Table):
             # Parquet would store a source's key, and a later copy of the files would enforce it.
             schema = without_declarations(frame.schema)
@@ -344,6 +345,9 @@ class SinkRun:
         before = self._columns_to_keep(schema)
         with self._conforming.converted(frame, schema, before.schema) as (rows, after):
             staged = self._staging.stage(rows, window, before.options)
+        if declared is not None and self._settings.format not in ("csv", "text"):
+            known = [] if before.schema is None else before.schema.names
+            tell_of_decimals_as_text(self._places.path, declared, known)
         if self._settings.overwrites:
             try:
                 staged = self._as_overwrite(window, staged)

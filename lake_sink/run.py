@@ -48,6 +48,7 @@ from windowlog.errors import (
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import Changed, normalized
+from windowlog.rows.declared import tell_of_decimals_as_text
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
@@ -191,6 +192,7 @@ class Run:
         table, given = self.table, schema
         schema = self._load_for(given)
         stored = table.mode.stored(schema)
+        known = [] if table.columns is None else table.columns.names
         if table.columns is None:
             self._refuse_unfit(schema, None)
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
@@ -213,6 +215,7 @@ class Run:
             self._tell_of_columns(before, table.columns)
         self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
+        tell_of_decimals_as_text(self._where, given, known)
 
     def target_columns(self) -> TargetColumns:
         """Implement `Sink.target_columns`."""

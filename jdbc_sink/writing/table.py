@@ -586,7 +586,7 @@ class TargetTable:
 
     def _tell_of_numbers_as_text(self, column: str, kind: str) -> None:
         declared = self.declared.get(column)
-        is_number = declared is not None and declared.type.startswith(("numeric", "decimal"))
+        is_number = declared is not None and declared.is_decimal
         if self.planned is None and is_number and kind in ("VARCHAR", "TEXT", "LONGTEXT"):
             text = (
                 f"Column {column} of table {self.name} is text, because no type of this database"

@@ -55,6 +55,15 @@ def test_numbers_that_fit_no_type_of_the_target_are_named(copy):
     assert rows("t", SHOP, "id, amount") == [(1, "9.5")]
 
 
+@pytest.mark.parametrize("target", ["out/", "delta:out"])
+def test_numbers_that_become_text_in_files_are_named_once(copy, target):
+    ask(APP, "CREATE TABLE t (id integer PRIMARY KEY, amount numeric)")
+    for times in (1, 0):
+        ask(APP, "INSERT INTO t (amount) VALUES (9.5)")
+        copy(f"{APP} {target} --table t --cursor id")
+        assert copy.said.count("Column amount of ") == times
+
+
 def test_bytes_reach_a_csv_file_as_base64(copy):
     ask(APP, "CREATE TABLE t (data blob)", "INSERT INTO t VALUES (x'00ff')")
     copy(f"{APP} out.csv --table t --replace")

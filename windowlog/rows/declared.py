@@ -6,9 +6,12 @@ them, and a sink that creates a table gives the column that type again.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 import pyarrow
+
+from windowlog.errors import tell
 
 _TYPE = b"windowed.type"
 _KEY = b"windowed.key"
@@ -31,6 +34,11 @@ class Declared:
 
     database: str
     type: str
+
+    @property
+    def is_decimal(self) -> bool:
+        """Whether the values are exact numbers, which travel as text if they may be too long."""
+        return self.type.startswith(("numeric", "decimal"))
 
 
 def with_declared(field: pyarrow.Field, declared: Declared) -> pyarrow.Field:
@@ -74,6 +82,16 @@ def with_declarations(schema: pyarrow.Schema, source: pyarrow.Schema) -> pyarrow
 def without_declarations(schema: pyarrow.Schema) -> pyarrow.Schema:
     """Return the schema without its source's types and key."""
     return with_declarations(schema, pyarrow.schema([]))
+
+
+def tell_of_decimals_as_text(where: str, schema: pyarrow.Schema, known: Collection[str]) -> None:
+    """Name the new columns that files with typed columns store as text, though they are numbers."""
+    new = (field for field in schema if field.type == "string" and field.name not in known)
+    if names := [f.name for f in new if (declared := declared_type(f)) and declared.is_decimal]:
+        tell(
+            f"Column {', '.join(names)} of {where} is text, because no type of this format holds"
+            " every number that its source allows. Cast it to compare or add it."
+        )
 
 
 def _with(field: pyarrow.Field, name: bytes, value: str) -> pyarrow.Field:
