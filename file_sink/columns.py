@@ -420,8 +420,9 @@ class Conforming:
 
     def _refused(self, findings: list[str]) -> FrameUnsuitable:
         are_new = all(words().passing(_ADD) in finding for finding in findings)
-        place = {"sink": self._sink, "path": self._path}
-        error = FrameUnsuitable(findings="; ".join(findings), outgrown=not are_new, **place)
+        error = FrameUnsuitable(
+            sink=self._sink, path=self._path, findings="; ".join(findings), outgrown=not are_new
+        )
         if are_new:
             return error.fixed_by(_ADD)
         return error if self._settings.single_file else error.fixed_by(_ANY)
