@@ -6,7 +6,7 @@ tables are the sink's, although its identity has only the template.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
@@ -51,11 +51,13 @@ class Template:
         targets: Mapping[str, TargetTable],
         new: Sequence[str],
     ) -> None:
-        """Raise TableShared if the table of a new frame has another use in this pipeline."""
+        """Raise TableShared if the table of a new frame has another use."""
         any_target = targets[new[0]]
         database, users = any_target.database, dict[str, str]()
         home = database.default_schema(connection)
         others = [(name, "the sink itself") for name in self.reserved]
+        chosen = [targets[frame] for frame in new if frame not in self.own_names]
+        others += [*_appended_by_others(connection, ledger, chosen)]
         for name, user in [*others, *ledger.tables_beside(connection)]:
             if fold(name.schema or home) == fold(self.name.schema or home):
                 users[fold(name.name)] = user
@@ -80,6 +82,17 @@ class Template:
             other=users[_folded(first)],
             names=repr(names),
         ).fixed_by(Fix(f"give {clashes[0]} a table of its own", target={"table_names": names}))
+
+
+def _appended_by_others(
+    connection: Connection, ledger: Ledger, targets: Iterable[TargetTable]
+) -> Iterator[tuple[TableName, str]]:
+    """Yield the tables that another job has filled, most likely with the rows that would follow."""
+    for target in targets:
+        if target.mode.name == "append" and target.exists(connection):
+            for user, window_id, name in [*ledger.other_tables(connection, target.name.name)]:
+                if window_id:
+                    yield name, user
 
 
 def _folded(target: TargetTable) -> str:

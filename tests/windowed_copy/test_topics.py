@@ -109,6 +109,16 @@ def test_only_other_topics_are_offered_a_second_copy(copy, shop):
     assert [rows(shop.table(name)) for name in "abcd"] == [FIRST[:1]] * 4
 
 
+def test_a_topic_that_has_its_own_copy_is_not_appended_again_with_others(copy, shop):
+    shop.send("a", PEN)
+    shop.send("b", INK)
+    copy(f"{shop.url('a')} {LITE} --table {shop.table('a')}")
+    assert "of pipeline copy-" in copy(f"{shop.url('a', 'b')} {LITE}", 1)
+    copy.paste()
+    assert rows(shop.table("a")) == rows(shop.table("a_2")) == [(1, "pen")]
+    assert rows(shop.table("b")) == [(2, "ink")]
+
+
 def test_columns_are_flattened_renamed_and_ordered(copy, shop):
     shop.send("a", *({"id": 1, "v": v, "thing": {"name": f"n{v}"}} for v in (2, 1)))
     flags = "--flatten --rename thing_name=item,v=version --key id --order-by version"
