@@ -9,6 +9,7 @@ from typing import Any
 from windowed_copy.endpoints import Endpoint, bare, identifier, is_pattern
 from windowed_copy.job_file import Call
 from windowed_copy.line import Line, listed
+from windowlog.rows.changes import RESERVED
 
 _DECODED = ("json", "avro")
 
@@ -51,6 +52,8 @@ def _keeps_latest(line: Line, options: dict[str, Any], target: Endpoint) -> bool
     """Tell whether --key makes the records changes. Options of an upsert keep them rows."""
     modes = ("apply_changes",) if line.order_by else ("apply_changes", "history")
     is_upsert = target.options.keys() & {"delete", "insert_only"} or not options["flatten"]
+    # Changes cannot have these columns, but the copies of earlier versions may.
+    is_upsert = is_upsert or set(RESERVED) & set(re.findall(r"\w+", str(options.get("schema"))))
     return bool(line.key) and not is_upsert and target.options.get("mode", modes[0]) in modes
 
 

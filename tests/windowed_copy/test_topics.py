@@ -119,6 +119,12 @@ def test_a_topic_that_has_its_own_copy_is_not_appended_again_with_others(copy, s
     assert rows(shop.table("b")) == [(2, "ink")]
 
 
+def test_a_declared_column_with_a_name_of_the_changes_is_still_upserted(copy, shop):
+    shop.send("a", {"id": 1, "_op": "c"})
+    copy(f"{shop.url('a')} {LITE} --table t --key id --schema 'id bigint, _op string'")
+    assert rows("t", LITE, "*") == [(1, "c")]
+
+
 def test_columns_are_flattened_renamed_and_ordered(copy, shop):
     shop.send("a", *({"id": 1, "v": v, "thing": {"name": f"n{v}"}} for v in (2, 1)))
     flags = "--flatten --rename thing_name=item,v=version --key id --order-by version"
