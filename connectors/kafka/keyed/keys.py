@@ -84,6 +84,8 @@ class RecordKeys:
             return None
         if texts := self._avro_schema(records):
             return columns_of(texts, ()).kind
+        if form is None and _are_integers(records["key"].to_pylist()):
+            return "long"
         with suppress(ValueError, LookupError, TypeError, RecursionError):
             return _json_kind(records["key"].to_pylist(), is_declared=form == JSON)
         if _printable(records["key"]).null_count:
@@ -129,7 +131,7 @@ class RecordKeys:
         """Return the form in which most keys equal their values, or else in which most are read."""
         seen, values = _evidence(records, samples)
         scores = {}
-        for form in self._forms(seen, kinds):
+        for form in self._forms(seen, kinds, has_values=bool(values)):
             columns, reasons = self._decoded(form, seen, kinds)
             equal = (arrow.equal(*pair) for pair in zip(columns, values, strict=bool(values)))
             is_right = reduce(arrow.and_, equal, reasons.is_null())
@@ -145,17 +147,20 @@ class RecordKeys:
             raise Unclear("the records' keys can be digits or binary integers", UTF8, INT)
         return best
 
-    def _forms(self, records: pyarrow.RecordBatch, kinds: Kinds) -> Iterator[_Form]:
+    def _forms(
+        self, records: pyarrow.RecordBatch, kinds: Kinds, *, has_values: bool
+    ) -> Iterator[_Form]:
+        """`key` is given for all topics at once, so the values of one may prove another form."""
+        asked = self._keyed.form
         is_possible = {
             AVRO: self._avro_schema(records) is not None,
             # A bare number is the same as text, which is quicker to read.
             JSON: arrow.match_substring_regex(records["key"], '["{]').true_count > 0,
             INT: all(pyarrow.types.is_integer(arrow_type(one)) for one in kinds.values()),
         }
-        for form in _FORMS:
-            is_asked = form.name == self._keyed.form
-            may_be = self._keyed.form is None and is_possible.get(form.name, True)
-            if (is_asked or may_be) and (form.has_fields or len(kinds) == 1):
+        for form in sorted(_FORMS, key=lambda one: one.name != asked):
+            may_be = (asked is None or has_values) and is_possible.get(form.name, True)
+            if (form.name == asked or may_be) and (form.has_fields or len(kinds) == 1):
                 yield form
 
     def _decoded(
@@ -261,6 +266,12 @@ def _evidence(records: pyarrow.RecordBatch, samples: Iterable[Sample]) -> Sample
 def _printable(keys: pyarrow.Array) -> pyarrow.Array:
     texts, _ = as_texts(keys)
     return arrow.if_else(arrow.match_substring_regex(texts, _CONTROL), None, texts)
+
+
+def _are_integers(keys: list[bytes]) -> bool:
+    """Tell whether these can only be binary integers: no text, float or Avro is this small."""
+    has_one_width = {len(key) for key in keys} in ({4}, {8})
+    return has_one_width and any(0 < int.from_bytes(key) < 2**24 for key in keys)
 
 
 def _json_kind(keys: list[bytes], *, is_declared: bool) -> Any:

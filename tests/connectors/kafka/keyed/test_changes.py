@@ -174,7 +174,7 @@ def test_avro_keys_give_columns_that_the_values_lack(shop, confluent):
 @pytest.mark.parametrize(
     ("key", "options", "choice", "expected"),
     [
-        (bytes([0, 0, 1, 2]), {}, 0, (258, "placed")),
+        (bytes([1, 0, 0, 2]), {}, 0, (2**24 + 2, "placed")),
         (b"1234", {"schema": SCHEMA}, 0, (1234, "placed")),
         (b"1234", {"schema": SCHEMA}, 1, (0x31323334, "placed")),
         (b"abcd", {"schema": SCHEMA}, 0, (0x61626364, "placed")),

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from connectors.decoding.json_values import JsonOptions
-from connectors.kafka.keyed.keys import RecordKeys
+from connectors.kafka.keyed.keys import RecordKeys, Unclear
 from connectors.kafka.keyed.settings import Keyed
 
 DAY = {"type": "int32", "name": "org.apache.kafka.connect.data.Date"}
@@ -51,11 +51,13 @@ FORMS = [
 ]
 
 
+@pytest.mark.parametrize("declared", [None, "int"])
 @pytest.mark.parametrize(("write", "kind", "known", "deleted"), FORMS)
-def test_a_record_with_a_value_shows_how_keys_are_written(write, kind, known, deleted):
+def test_a_record_with_a_value_shows_how_keys_are_written(write, kind, known, deleted, declared):
+    """`key` may have been declared for another topic."""
     value = pyarrow.array([known], pyarrow.int32() if kind == "integer" else None)
     sample = records([write(known)]), [value]
-    [found], why = reader().read(records([write(deleted), None]), {"id": kind}, [sample])
+    [found], why = reader(declared).read(records([write(deleted), None]), {"id": kind}, [sample])
     assert (found.to_pylist(), why.to_pylist()) == ([deleted, None], [None, " is null"])
 
 
@@ -81,6 +83,8 @@ def test_without_values_only_plain_keys_are_read(keys, kind, expected):
     [
         (b"007", "string"),
         (b"7", "string"),
+        (struct.pack(">i", 7), "long"),
+        (struct.pack(">q", 0x313233), "long"),
         (as_json({"id": 7}), "long"),
         (as_json({"id": 2**63}), "string"),
         (b'{"id": 1.10}', "string"),
@@ -91,6 +95,12 @@ def test_without_values_only_plain_keys_are_read(keys, kind, expected):
 def test_the_type_of_a_key_keeps_its_value(key, expected):
     kind = reader().kind_in(records([None, key]))
     assert (kind if isinstance(kind, str) else kind["fields"][0]["type"]) == expected
+
+
+@pytest.mark.parametrize("key", [struct.pack(">f", 2), struct.pack(">d", 2), b"\0\0\0\0\1\4ab"])
+def test_floats_and_avro_are_not_taken_for_integers(key):
+    with pytest.raises(Unclear):
+        reader().kind_in(records([key]))
 
 
 def integer_in(key, form):

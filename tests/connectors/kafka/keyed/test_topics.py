@@ -33,6 +33,18 @@ def test_a_topic_that_is_empty_or_comes_later_needs_no_repair(shop, is_pattern):
     assert found == [[(1, "paid")], [(6, "Ada")], [("b", 4)]]
 
 
+@pytest.mark.parametrize("options", [{}, {"key": "int"}])
+def test_each_topic_has_its_own_form_of_keys(shop, options):
+    topics = [shop.topic, shop.broker.create()]
+    shop.target["table"] = "{topic}"
+    shop.send(order(1, "placed"), order(2, "placed"), (1, None))
+    one, two = (1).to_bytes(4), (2).to_bytes(4)
+    shop.send((one, {"name": "Ada"}), (two, {"name": "Bob"}), (one, None), topic=topics[1])
+    shop.run(topics=topics, by_topic=True, deletes="apply", **options)
+    found = [shop.rows(table=table_of(topic)) for topic in topics]
+    assert found == [[(2, "placed")], [(2, "Bob")]]
+
+
 def test_rejects_of_all_topics_share_a_frame_and_idle_topics_are_not_read(shop, monkeypatch):
     topics = [shop.topic, shop.broker.create()]
     shop.target = {"table": "{topic}"}
