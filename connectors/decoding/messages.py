@@ -115,6 +115,8 @@ MAX_BYTES_PER_WINDOW = 2**28
 
 # How many rejects an error lists: enough to see whether they have the same cause.
 SHOWN = 3
+# Phrases of the reasons for text that no option converts to its field's type.
+WRONG_TEXTS = ("is not a moment", "is not a date", "is a string, not")
 # Remedies by a phrase of the reason. They are not part of it, because sinks store reasons.
 _REMEDIES = {
     "is a number, not timestamp": "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
@@ -123,10 +125,7 @@ _REMEDIES = {
     "more exact than microseconds": "Set truncate_nanos=True, or declare the field as string",
     "by a clock change": "Declare the field as timestamp_ntz, and convert it in the transform",
     "is a number, not date": "Declare the field as bigint, and convert it in the transform",
-    **dict.fromkeys(
-        ("is not a moment", "is not a date", "is a string, not"),
-        "Declare the field as string, and parse it in the transform",
-    ),
+    **dict.fromkeys(WRONG_TEXTS, "Declare the field as string, and parse it in the transform"),
     "schema registry": (
         "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
         " decode it in the transform"

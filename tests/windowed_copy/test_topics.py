@@ -98,6 +98,15 @@ def test_bad_records_of_several_topics_are_set_aside_with_one_option(copy, shop,
     assert found == [(f"{shop.prefix}a", b"{"), (f"{shop.prefix}b", b"[")]
 
 
+def test_text_in_a_field_of_numbers_is_offered_to_be_set_aside(copy, shop):
+    shop.send("a", PEN | {"count": 1})
+    copy(line := f"{shop.url('a')} {LITE} --table t --key id")
+    shop.send("a", PAD | {"count": "many"}, INK)
+    assert "value.count is a string, not bigint" in copy(line, 1)
+    assert copy.paste().endswith("-s on_bad_record=set_aside")
+    assert rows("t") == FIRST
+
+
 def test_only_other_topics_are_offered_a_second_copy(copy, shop):
     for name in "abcd":
         shop.send(name, PEN)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.messages import remedies_for
+from connectors.decoding.messages import WRONG_TEXTS, remedies_for
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.errors import (
     BadRecord,
@@ -194,6 +194,7 @@ def bad_record(
     remedies = remedies_for(reason, is_debezium=is_debezium)
     may_be_kept = may_be_kept and not is_debezium
     # Where an option would read the record, setting it aside is not the first thing to try.
+    has_option = bool(remedies) and not any(phrase in reason for phrase in WRONG_TEXTS)
     aside = Fix("keep such records in a table of their own", source={"on_bad_record": "set_aside"})
     return BadRecord(
         input=name,
@@ -207,4 +208,4 @@ def bad_record(
             *([(correct, ""), (keep, "")] if may_be_kept else []),
             ("Skip this record", skip),
         ],
-    ).fixed_by(*([aside] if may_be_kept and not remedies else []))
+    ).fixed_by(*([aside] if may_be_kept and not has_option else []))
