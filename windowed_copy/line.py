@@ -130,7 +130,9 @@ class Line:
     def fixed(self, fix: Fix) -> Line:
         """Return the line that gives the connectors these arguments, by flags where it can."""
         line, source, target = self, dict(fix.source), dict(fix.target)
-        if target.get("mode") in ("overwrite", "upsert") or "by" in target:
+        if source.get("primary_key", ()) is None:
+            del source["primary_key"]  # The target's mode decides whether --key is one.
+        elif target.get("mode") in ("overwrite", "upsert") or "by" in target:
             # The flags for a mode also say how files are read.
             source.pop("scope", None)
             source.pop("on_change", None)

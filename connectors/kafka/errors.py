@@ -215,6 +215,10 @@ class KeyUnknown(KitError):
     code = "KF23"
 
 
+class DeletesExpired(KitWarning):
+    """Compaction may have removed tombstones before they were read, so that their rows stay."""
+
+
 class KeyMoved(KitWarning):
     """A key has records in two partitions, so that only their timestamps order them."""
 

@@ -4,6 +4,7 @@ Besides what `reading/columns.py` logs, the frame's state has:
 
     key_fields     The field and the type of each column that only the records' keys have.
     drops_deleted  Present if a `__deleted` in the records is not a column of the changes.
+    planned_at     When the previous window with records was planned, and when this one, in ms.
 """
 
 from __future__ import annotations
@@ -19,8 +20,11 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.decoding.connect import MessageDecoder
+from connectors.decoding.connect_types import struct_of
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.json_values import DELETED
+from connectors.decoding.messages import JSON
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import place_of
@@ -28,8 +32,9 @@ from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.errors import KeyMoved, KeyUnknown
 from connectors.kafka.keyed import changes
 from connectors.kafka.keyed.changes import Layout, RecordChanges
+from connectors.kafka.keyed.expiry import Expiry, now_ms
 from connectors.kafka.keyed.keys import RecordKeys, Unclear
-from connectors.kafka.keyed.settings import INT, Keyed
+from connectors.kafka.keyed.settings import IGNORE, INT, Keyed
 from connectors.kafka.reading.columns import UNREADABLE, Records, State, TopicColumns, state_at
 from connectors.kafka.reading.decode import BatchDecoder, Parsed
 from connectors.kafka.reading.decoded import InOrder
@@ -46,18 +51,19 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("connectors.kafka.input")
 
-_KEY_FIELDS, _DROPS = "key_fields", "drops_deleted"
+_KEY_FIELDS, _DROPS, _PLANNED = _OWN = "key_fields", "drops_deleted", "planned_at"
 # How much is read to learn the form of keys, if a window does not show it.
 _EARLIER_RECORDS, _EARLIER_PARTITIONS = 1000, 3
 # After so many batches without a key, a topic counts as having none.
 _SEARCHED_BATCHES = 50
 # A column this similar to another is taken for a typing error. "id" and "paid" are less so.
 _SIMILAR = 0.8
+_NOTHING = pyarrow.table({})
 
 
 def frame_state_at(position: Any) -> State:
     """Return the state of the only frame, which is part of the position itself."""
-    own = {key: position[key] for key in (_KEY_FIELDS, _DROPS) if key in (position or {})}
+    own = {key: position[key] for key in _OWN if key in (position or {})}
     return state_at(position) | own
 
 
@@ -123,6 +129,7 @@ class KeyedFrame(TopicFrame):
         registry = connect(keyed.registry, settings.stall_timeout_s) if keyed.registry else None
         self._keys_of = cache(lambda _: RecordKeys(keyed, settings.decoding.json, registry))
         self._owner = f"Input {connection.name}"
+        self._expiry = Expiry(connection)
         self._has_moved = False
         self._told_lacking: set[str] = set()
 
@@ -147,6 +154,8 @@ class KeyedFrame(TopicFrame):
         is_new = before is None or not self.columns.knows(before)
         if _flag_of(decoding) is None or (is_new and DELETED not in self._target().types):
             state[_DROPS] = True
+        if pieces:
+            state[_PLANNED] = [state.get(_PLANNED, [None])[-1], now_ms()]
         return self._with_key_fields(state, decoding, pieces, self._all(snapshot))
 
     def knows(self, state: State | None) -> bool:
@@ -171,12 +180,34 @@ class KeyedFrame(TopicFrame):
         if records is None and not self._keyed.key_schema:
             return None
         topic = self._connection.settings.place if records is None else place_of(records, 0)[0]
+        if not (self._keyed.form or self._keyed.key_schema):
+            self._refuse_if_in_values(names, decoding, records, topic)
         with self._explaining(topic):
             kind = self._keyed.key_schema or self._keys_of(topic).kind_in(records)
         fields = self._fields_in(kind, names, decoding, topic)
         message = f"{self._owner}: {', '.join(names)} comes from the records' keys ({topic})."
         tell(message, logger)
         return state | {_KEY_FIELDS: state.get(_KEY_FIELDS, {}) | fields}
+
+    def _refuse_if_in_values(
+        self, names: list[str], decoding: Decoding, records: pyarrow.RecordBatch, topic: str
+    ) -> None:
+        """Stop if the values have the key after all. The records' keys may be something else."""
+        own = {one["name"] for one in decoding.schema["fields"]}
+        if self._connection.settings.decoding.schema is None:
+            if own >= {"op", "source"} and own & {"before", "after"}:
+                reason = "its records are Debezium's events, which have the row inside"
+                fixes = [Fix("read the row of each event", {"unwrap": "after"})]
+                raise self._unknown(topic, reason, fixes)
+        elif decoding.value == JSON and not decoding.adds_columns:
+            sources = {new: old for old, new in decoding.shape.rename.items()}
+            kind = struct_of({sources.get(name, name): "json" for name in names})
+            parse = MessageDecoder(kind, pairs=True, options=decoding.json, is_inferred=True)
+            for data in records["value"].drop_null()[:_EARLIER_RECORDS].to_pylist():
+                for name in (name for name, one in (parse(data)[0] or {}).items() if one):
+                    reason = f"its values have {name}, but {words().schema} lacks it"
+                    fixes = [Fix("read the values' other fields too", {"evolve": "add_columns"})]
+                    raise self._unknown(topic, reason, fixes)
 
     def _fields_in(
         self, kind: Any, names: list[str], decoding: Decoding, topic: str
@@ -213,7 +244,11 @@ class KeyedFrame(TopicFrame):
             rename = {"rename": {**shape.rename, name: f"source{name}"}}
             allowed = f"Frames of changes use the name {name}. Rename that field"
             error = BadArgument(argument="primary_key", value=key, allowed=allowed)
-            raise error.fixed_by(Fix(f"call the field source{name}", rename))
+            fixes = [Fix(f"call the field source{name}", rename)]
+            if keyed.deletes is None:
+                why = "keep its name, and stop at deletes and repeated keys"
+                fixes.append(Fix(why, {"primary_key": None}, {"mode": "upsert"}))
+            raise error.fixed_by(*fixes)
         sources = {new: old for old, new in shape.rename.items()}
         own = {one["name"]: one["type"] for one in decoding.shaped("value")["fields"]}
         fields = {n: (sources.get(n, n), own[n]) for n in key if isinstance(own.get(n), str)}
@@ -255,6 +290,9 @@ class KeyedFrame(TopicFrame):
                 if reasons.null_count < len(reasons):
                     bad = parsed.records.append_column("reason", reasons).select(REJECTS.names)
                     rejects.add(place, bad.filter(reasons.is_valid()).cast(REJECTS))
+        since_ms = state.get(_PLANNED, [None])[0]
+        if since_ms is not None and self._keyed.deletes != IGNORE:
+            self._expiry.check(pieces, places.table() if places.row_count else _NOTHING, since_ms)
         if not rows.row_count:
             return layout.changes(layout.columns.empty_table(), [], [])
         order = [(piece.topic, piece.partition) for piece in pieces]

@@ -2,12 +2,14 @@
 
 import random
 import time
+import warnings
 
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.errors import BadRecord, DeleteFound, KeyMoved, KeyUnknown
+from connectors.kafka.errors import BadRecord, DeleteFound, DeletesExpired, KeyMoved, KeyUnknown
 from jdbc_sink import JdbcSink
+from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.keyed.conftest import order
 from tests.connectors.kafka.registries import record
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
@@ -189,6 +191,44 @@ def test_an_unclear_key_stops_the_run_and_each_fix_goes_on(shop, key, options, c
         shop.run(**options)
     shop.run(**options | stop.value.fixes[choice].source)
     assert shop.rows() == [expected]
+
+
+@pytest.mark.parametrize(
+    ("value", "options"),
+    [
+        ({"before": None, "after": {"id": 1, "status": "new"}, "source": {"db": 1}, "op": "c"}, {}),
+        ({"id": 1, "status": "new"}, {"schema": "status string"}),
+    ],
+)
+def test_a_key_that_the_values_have_is_not_taken_from_the_records_keys(shop, value, options):
+    shop.send((b"customer", value))
+    with pytest.raises(KeyUnknown) as stop:
+        shop.run(**options)
+    shop.run(**options | stop.value.fixes[0].source)
+    assert shop.rows("id, status") == [(1, "new")]
+
+
+def test_a_tombstone_that_compaction_has_removed_unread_is_warned_of(shop):
+    quick = {"segment_ms": "50", "min_cleanable_dirty_ratio": "0", "delete_retention_ms": "0"}
+    topic = shop.topic = shop.broker.create(cleanup_policy="compact", **quick)
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DeletesExpired)
+        for number in 1, 2:
+            shop.send(order(number, "placed"))
+            shop.run(deletes="apply")
+    shop.send((1, None))
+    sent = [3]
+
+    def is_removed():
+        shop.send(order(sent[-1], "placed"))
+        sent.append(sent[-1] + 1)
+        time.sleep(0.1)
+        return len(shop.broker.records(topic, 0, len(sent) + 2)) == len(sent)
+
+    until(is_removed)
+    with pytest.warns(DeletesExpired, match=topic):
+        shop.run(deletes="apply")
+    assert (1, "placed") in shop.rows()
 
 
 def test_renamed_and_chosen_columns_keep_the_key_and_the_deletes(shop):
