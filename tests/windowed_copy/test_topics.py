@@ -12,6 +12,7 @@ from tests.windowed_copy.gear import FIRST, LITE, rows
 from windowed_copy.endpoints import endpoints
 from windowed_copy.line import Line
 from windowed_copy.topics import pattern_of
+from windowlog.errors import TargetNotEmpty
 from windowlog.words import Fix
 
 NOWHERE = "kafka://127.0.0.1:1"
@@ -132,6 +133,21 @@ def test_a_declared_column_with_a_name_of_the_changes_is_still_upserted(copy, sh
     shop.send("a", {"id": 1, "_op": "c"})
     copy(f"{shop.url('a')} {LITE} --table t --key id --schema 'id bigint, _op string'")
     assert rows("t", LITE, "*") == [(1, "c")]
+
+
+def test_an_undeclared_column_with_a_name_of_the_changes_can_keep_it(copy, shop):
+    shop.send("a", {"id": 1, "_op": "c"})
+    copy(f"{shop.url('a')} {LITE} --table t --key id", 1)
+    copy.paste(1)
+    assert rows("t", LITE, "*") == [(1, "c")]
+
+
+def test_a_key_in_another_case_replaces_the_rows_that_a_table_had(copy, shop):
+    copy(f"landing/ {LITE} --table t --key id --name files")
+    shop.send("a", PAD)
+    with pytest.warns(TargetNotEmpty, match="key of a change are replaced"):
+        copy(f"{shop.url('a')} {LITE} --table t --key ID --log other")
+    assert rows("t") == [(1, "pad"), (2, "ink")]
 
 
 def test_columns_are_flattened_renamed_and_ordered(copy, shop):

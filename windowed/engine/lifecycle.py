@@ -142,6 +142,9 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
         warn(TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced."))
         return
+    if all(sink.identity.mode.startswith("apply_changes by ") for sink in filled):
+        warn(TargetNotEmpty(f"{found}. Those with the key of a change are replaced or deleted."))
+        return
     if words().has_flags:
         advice = "If they came from the same source, they are repeated; see --start-over."
         warn(TargetNotEmpty(f"{found}, to which this first run adds the whole source. {advice}"))

@@ -91,7 +91,9 @@ def key_of(schema: pyarrow.Schema) -> tuple[str, ...]:
 
 def checked_key(schema: pyarrow.Schema, key: Sequence[str]) -> tuple[str, ...]:
     """Return the given key, or else the source's. Raises BadChanges if the frame lacks columns."""
-    found = tuple(key) or key_of(schema)
+    spelled = {name.lower(): name for name in schema.names}
+    given = (name if name in schema.names else spelled.get(name.lower(), name) for name in key)
+    found = tuple(given) or key_of(schema)
     needed = (OPERATION, POSITION, UNCHANGED, *found)
     findings = [f"the frame has no column {name}" for name in needed if name not in schema.names]
     if not found:
