@@ -47,28 +47,33 @@ class Rows:
         }
 
     def __call__(self, given: Sequence[Any]) -> list[dict[str, Any] | None]:
-        """Return None for each row that has other fields, a bad value or the placeholder."""
-        names = self._columns.keys()
-        fits = [type(one) is dict and one.keys() == names for one in given]
+        """Return None for a row with a bad value, the placeholder, or other or reordered fields."""
+        names = list(self._columns)
+        fits = [type(one) is dict and list(one) == names for one in given]
         rows = [one for one, is_fit in zip(given, fits, strict=True) if is_fit]
         doubts: set[int] = set()
-        columns = [self._column(name, [one[name] for one in rows], doubts) for name in names]
-        found = (
-            None if at in doubts else dict(zip(names, values, strict=True))
-            for at, values in enumerate(zip(*columns, strict=True))
-        )
-        return [next(found, None) if is_fit else None for is_fit in fits]
+        # Copying a row and replacing some values is much quicker than building it.
+        found = [one.copy() for one in rows]
+        for name in names:
+            sent = [one[name] for one in rows]
+            if (values := self._column(name, sent, doubts)) is not sent:
+                for row, value in zip(found, values, strict=True):
+                    row[name] = value
+        rest = (None if at in doubts else row for at, row in enumerate(found))
+        return [next(rest) if is_fit else None for is_fit in fits]
 
     def _column(self, name: str, given: list[Any], doubts: set[int]) -> list[Any]:
         quick, struct = self._columns[name]
         values = [one for one in given if one is not None]
         if quick is not None and values:
             types = set(map(type, values))
-            if types == {Logical}:
+            if is_wrapped := types == {Logical}:
                 values = [one.stored for one in values]
                 types = set(map(type, values))
             with suppress(ValueError, OverflowError):
                 found = quick(values, types)
+                if found is values and not is_wrapped:
+                    return given
                 if len(found) == len(given):
                     return found
                 rest = iter(found)

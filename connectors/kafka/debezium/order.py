@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any, Literal
 
@@ -99,7 +99,7 @@ class Progress:
         return True
 
 
-@dataclass(slots=True)
+@dataclass
 class Seen:
     """What one partition has delivered. Positions keep these attributes.
 
@@ -123,26 +123,42 @@ class Seen:
     deleted: str | None = None
     committed_us: int = 0
 
+    def __post_init__(self) -> None:
+        # The last change that was kept, until `changes` has it. Few digests are ever needed.
+        self._pending: Event | None = None
+
+    def state(self) -> dict[str, Any]:
+        """Return the attributes."""
+        self._settle()
+        return asdict(self)
+
+    def _settle(self) -> None:
+        if self._pending is not None:
+            self.changes, self._pending = [*self.changes, _change(self._pending)], None
+
     def is_new(self, event: Event) -> bool:
         """Note an event. Return False for a repeat, and for the tombstone after a delete."""
         if event.offset != self.offset:
             self.first = self.last = None
-        key, deleted = digest(event.key), self.deleted
-        self.offset, self.deleted = event.offset + 1, key if event.operation == "delete" else None
-        if event.operation == TOMBSTONE and key == deleted:
+        self.offset, deleted = event.offset + 1, self.deleted
+        self.deleted = digest(event.key) if event.operation == "delete" else None
+        if event.operation == TOMBSTONE and digest(event.key) == deleted:
             return False
         if event.place is None:
             self.first = self.last = None
             return True
-        change, place = f"{event.operation} {key}", list(event.place)
-        if self._is_repeat(event.place, change):
+        if self._is_repeat(event, event.place):
             return False
-        self.changes = [*self.changes, change] if place == self.last else [change]
+        if (place := list(event.place)) == self.last:
+            self._settle()
+        else:
+            self.changes = []
+        self._pending = event
         self.first, self.last = self.first or place, place
         self.committed_us = max(self.committed_us, event.committed_us)
         return True
 
-    def _is_repeat(self, place: Place, change: str) -> bool:
+    def _is_repeat(self, event: Event, place: Place) -> bool:
         if self.first is None or self.last is None:
             return False
         if place.after_lsn >= self.last[0] and place.lsn > self.last[1]:  # as nearly all are
@@ -151,6 +167,12 @@ class Seen:
         if place < Place(*self.first) or place.database != last.database:
             return False
         if (place.transaction, place.committed_us) == (last.transaction, last.committed_us):
-            return place.lsn < last.lsn or (place.lsn == last.lsn and change in self.changes)
+            self._settle()
+            is_known = place.lsn == last.lsn and _change(event) in self.changes
+            return place.lsn < last.lsn or is_known
         # A restored or upgraded server uses earlier places again, but at a later time.
         return place.after_lsn < last.after_lsn and place.committed_us <= self.committed_us
+
+
+def _change(event: Event) -> str:
+    return f"{event.operation} {digest(event.key)}"

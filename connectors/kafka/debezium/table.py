@@ -119,7 +119,7 @@ class TableChanges:
             "columns": list(map(list, self._kinds.items())),
             "key": self._key,
             "position": self._position + offsets,
-            "seen": {str(at): asdict(one) for at, one in self._seen.items()},
+            "seen": {str(at): one.state() for at, one in self._seen.items()},
             "names": self._names,
             "in_snapshot": self._in_snapshot,
             "times_us": [self.newest_us, self._truncated_us],

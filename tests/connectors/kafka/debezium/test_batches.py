@@ -104,7 +104,9 @@ def record(draw, kinds, oddness):
         found = {"id": 1} | {f"c{at}": value(*one[1:]) for at, one in enumerate(kinds)}
         if draw.random() >= oddness:
             return found
-        return draw.choice([None, [], {"id": 1}, found | {"more": PLACEHOLDER_TEXT}])
+        return draw.choice(
+            [None, [], {"id": 1}, found | {"more": PLACEHOLDER_TEXT}, dict(reversed(found.items()))]
+        )
 
     def text(fields, payload):
         return as_text({"schema": {"fields": fields}, "payload": payload})
