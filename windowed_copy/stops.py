@@ -14,7 +14,7 @@ from windowed_copy.job_file import JobFile
 from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
 from windowed_copy.shell import Shell
-from windowed_copy.topics import pattern_of
+from windowed_copy.topics import may_share_topics
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
 from windowlog.redaction import redacted
 from windowlog.words import Fix, Words
@@ -197,9 +197,8 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
 
 def _may_overlap(source: Endpoint, error: InputChanged) -> bool:
     """Tell whether the earlier source may have had one of these topics, whose rows would repeat."""
-    earlier = re.findall(r"[\w.-]+", str(error.values["changes"]).partition(", but is now")[0])
-    has_pattern = "like" in earlier or pattern_of(source) is not None
-    return source.kind == "topic" and (has_pattern or not set(earlier).isdisjoint(source.tables))
+    earlier = str(error.values["changes"]).partition(", but is now")[0]
+    return source.kind == "topic" and may_share_topics(source, earlier)
 
 
 def _has_rows(error: Refused) -> bool:

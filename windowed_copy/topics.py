@@ -74,6 +74,26 @@ def _expression(globs: Sequence[str]) -> str:
     )
 
 
+def may_share_topics(source: Endpoint, other: str) -> bool:
+    """Tell whether the source may have a topic of the input that the text `other` describes."""
+    own, theirs = pattern_of(source), other.partition(" topics like ")[2]
+    if own and theirs:
+        shorter, longer = sorted(map(_beginning, (own, theirs)), key=len)
+        return longer.startswith(shorter)
+    names = source.tables if theirs else re.findall(r"[\w.-]+", other)
+    try:
+        pattern = re.compile(own or theirs or _expression(source.tables))
+    except re.error:
+        return True
+    return any(map(pattern.fullmatch, names))
+
+
+def _beginning(pattern: str) -> str:
+    """Return a text with which every match of this regular expression begins."""
+    found = re.match(r"(?:(?:[\w-]|\\[.-])(?![*?{]))+", pattern)
+    return found[0].replace("\\", "") if found and "|" not in pattern else ""
+
+
 def reads_own_target(line: Line, source: Endpoint, target: Endpoint) -> bool:
     """Tell whether the source's pattern matches the topic that the copy writes."""
     if not (source.kind == target.kind == "topic" and source.is_at(target.place)):

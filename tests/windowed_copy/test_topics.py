@@ -11,7 +11,7 @@ from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
 from windowed_copy.endpoints import endpoints
 from windowed_copy.line import Line
-from windowed_copy.topics import pattern_of
+from windowed_copy.topics import may_share_topics, pattern_of
 from windowlog.errors import TargetNotEmpty
 from windowlog.words import Fix
 
@@ -106,6 +106,34 @@ def test_text_in_a_field_of_numbers_is_offered_to_be_set_aside(copy, shop):
     assert "value.count is a string, not bigint" in copy(line, 1)
     assert copy.paste().endswith("-s on_bad_record=set_aside")
     assert rows("t") == FIRST
+
+
+def test_a_pattern_of_other_topics_is_offered_a_second_copy(copy, shop):
+    for name in ("a", "b", "c1"):
+        shop.send(name, PEN)
+    copy(f"{shop.url('a', 'b')} {LITE}")
+    copy(f"'{shop.url('c*')}' {LITE}", 1)
+    assert "--name" in copy.paste()
+    assert [rows(shop.table(name)) for name in ("a", "b", "c1")] == [FIRST[:1]] * 3
+
+
+@pytest.mark.parametrize(
+    ("topics", "earlier", "expected"),
+    [
+        ("a,b", r"like shop\..*", False),
+        ("a,shop.b", r"like shop\..*", True),
+        ("crm.*", r"like shop\..*", False),
+        ("shop.eu.*", r"like shop\..*", True),
+        ("sh*", r"like shop\..*", True),
+        ("*.eu", r"like shop\..*", True),
+        ("crm.*", r"like shop\..*|crm\.a", True),
+        ("crm.*", r"like x?crm\..*", True),
+        ("crm.*", "a, crm.b", True),
+    ],
+)
+def test_patterns_overlap_unless_their_texts_rule_it_out(topics, earlier, expected):
+    source, _ = endpoints(Line(f"{NOWHERE}/{topics}", LITE))
+    assert may_share_topics(source, f"input topics read kafka topics {earlier}") == expected
 
 
 def test_only_other_topics_are_offered_a_second_copy(copy, shop):
