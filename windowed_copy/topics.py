@@ -53,8 +53,9 @@ def _keeps_latest(line: Line, options: dict[str, Any], target: Endpoint) -> bool
     modes = ("apply_changes",) if line.order_by else ("apply_changes", "history")
     is_upsert = target.options.keys() & {"delete", "insert_only"} or not options["flatten"]
     # Changes cannot have these columns, but the copies of earlier versions may.
-    is_upsert = is_upsert or set(RESERVED) & set(re.findall(r"\w+", str(options.get("schema"))))
-    return bool(line.key) and not is_upsert and target.options.get("mode", modes[0]) in modes
+    if is_upsert or set(RESERVED) & set(re.findall(r"\w+", str(options.get("schema")))):
+        return False
+    return bool(line.key) and target.options.get("mode", modes[0]) in modes
 
 
 def pattern_of(source: Endpoint, excluded: Sequence[str] = ()) -> str | None:
