@@ -4,6 +4,7 @@ import json
 import re
 import secrets
 import warnings
+from decimal import Decimal
 
 import pytest
 
@@ -176,6 +177,18 @@ def test_a_key_in_another_case_replaces_the_rows_that_a_table_had(copy, shop):
     with pytest.warns(TargetNotEmpty, match="key of a change are replaced"):
         copy(f"{shop.url('a')} {LITE} --table t --key ID --log other")
     assert rows("t") == [(1, "pad"), (2, "ink")]
+
+
+def test_a_decimal_of_connect_without_a_precision_gains_places(copy, shop, postgresql_url):
+    for number, scale in (1, 2), (2, 4), (3, 2):
+        price = {"field": "price", "type": "bytes", "parameters": {"scale": str(scale)}}
+        price["name"] = "org.apache.kafka.connect.data.Decimal"
+        schema = {"type": "struct", "fields": [{"field": "id", "type": "int32"}, price]}
+        record = {"schema": schema, "payload": {"id": number, "price": "MDk="}}  # 12345
+        shop.send("a", json.dumps(record).encode())
+        copy(f"{shop.url('a')} {postgresql_url} --table t --key id")
+    prices = [(1, Decimal("123.45")), (2, Decimal("1.2345")), (3, Decimal("123.45"))]
+    assert rows("t", postgresql_url, "id, price") == prices
 
 
 def test_columns_are_flattened_renamed_and_ordered(copy, shop):
