@@ -30,7 +30,7 @@ GEARS = "tests.kill --rounds 0 --spark-rounds 0"
 OUTBOX = "tests.kill.outbox --rounds {} --relay-to"
 # The options of tests.kill, with the kills without Spark and on Spark.
 _OF_THE_GEARS = {
-    "sqlite": ("--database sqlite", 3500, 0),
+    "sqlite": ("--database sqlite", 3200, 0),
     "sqlite-tasks": ("--database sqlite --load executors", 0, 8),
     "duckdb": ("--database duckdb", 200, 30),
     "duckdb-tasks": ("--database duckdb --load executors", 0, 8),

@@ -33,7 +33,7 @@ def test_a_change_of_the_state_keeps_the_order_and_finds_distant_duplicates(seed
 def test_dropped_changes_are_counted_across_pieces():
     changes = pyarrow.table({OPERATION: ["insert", "delete"] * 500, POSITION: range(1000)})
     output = changes.take([n for n in reversed(range(1000)) if n not in (1, 2, 501, 999)])
-    sink = SimpleNamespace(tables=(), applies_changes=lambda _: True)
+    sink = SimpleNamespace(tables=(), routes=False, applies_changes=lambda _: True)
     with pytest.warns(ChangesDropped, match="dropped 3 change"):
         DroppedChanges({"out": sink}).check({"in": changes}, {"out": output}, {})
 
