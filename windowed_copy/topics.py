@@ -12,6 +12,8 @@ from windowed_copy.line import Line, listed
 from windowlog.rows.changes import RESERVED
 
 _DECODED = ("json", "avro")
+# A key is written once in each window, so a backlog in larger windows costs the target less.
+_KEYED_WINDOW_BYTES = 2**30
 
 
 def topic_input(line: Line, source: Endpoint, target: Endpoint) -> Call:
@@ -25,7 +27,7 @@ def topic_input(line: Line, source: Endpoint, target: Endpoint) -> Call:
         own |= {"evolve": "add_columns"} if line.evolve else {}
         options |= {"flatten": "all"} if line.flatten else {}
     if line.deletes or (own["value"] in _DECODED and _keeps_latest(line, own | options, target)):
-        own["primary_key"] = listed(line.key)
+        own |= {"primary_key": listed(line.key), "max_bytes_per_window": _KEYED_WINDOW_BYTES}
     if target.routes and own["value"] != "debezium":
         own["by_topic"] = True
     if pattern := pattern_of(source, line.exclude):
