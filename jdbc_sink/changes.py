@@ -20,7 +20,7 @@ from windowlog.errors import HistoryInDoubt, warn
 from windowlog.rows import changes, history
 from windowlog.rows.changes import DELETED, BadChanges
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
-from windowlog.rows.pieces import by_key, map_slices
+from windowlog.rows.pieces import by_key, in_key_order, map_slices
 from windowlog.rows.row_numbers import filtered, integers, numbered, taken
 from windowlog.rows.spill import Spill
 
@@ -126,6 +126,8 @@ class Changes:
         if len(deletes):
             rows = filtered(rows, lambda some: compute.invert(some[DELETED]))
         rows = rows.drop_columns(DELETED)
+        if self._are_records:
+            rows = in_key_order(mode.key, rows)  # The index then takes them sooner.
         return _in_mode(writer.only(rows.column_names), delete=None).write(connection, rows, window)
 
     def _unchanged(

@@ -125,6 +125,14 @@ def by_key(
             yield pieces
 
 
+def in_key_order(key: Sequence[str], rows: pyarrow.Table) -> pyarrow.Table:
+    """Sort the rows by those columns of the key that Arrow can sort."""
+    key = [name for name in key if _is_sortable(rows.schema.field(name).type)]
+    if not key or len(rows) < 2:
+        return rows
+    return spill.Spill(some.take(_order(_keys(some, key))) for (some,) in by_key(key, rows)).table()
+
+
 def distinct(rows: pyarrow.Table) -> pyarrow.Table:
     """Return each row once."""
 
