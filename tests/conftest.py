@@ -63,7 +63,9 @@ speed.tune_python()
 speed.tune_spark()
 
 # Groups of tests that stay on one worker, longest first. All other tests are grouped by file.
-_GROUPS = ("spark", "kafka", "hdfs", "start_lake_spark", "cluster", "rabbitmq", "secured")
+_GROUPS = (
+    "spark", "kafka", "hdfs", "start_lake_spark", "cluster", "rabbitmq", "secured", "architecture",
+)  # fmt: skip
 # The fixture of each database server, and the words that stand for it in the ids of tests.
 _SERVERS = {"postgresql": ("postgres",), "mariadb": ("mariadb", "mysql")}
 
@@ -129,8 +131,9 @@ def _uses(item: pytest.Item, server: str) -> bool:
 
 
 def _group(item: pytest.Item) -> str:
-    if item.path.parent.name == "secured":
-        return "secured"
+    # The tests of one of these folders share a server, or the parsed source.
+    if item.path.parent.name in ("secured", "architecture"):
+        return item.path.parent.name
     fixtures = tiers.fixtures_of(item)
     if {"spark_cluster", "spark_connect"} & fixtures:
         return "cluster"
