@@ -291,7 +291,7 @@ def test_a_transaction_that_is_open_for_long_is_reported_once(
                 warnings.simplefilter("error")
                 assert values(run.drain()) == [b"before"]
             later = SimpleNamespace(time=lambda: time.time() + 600)
-            monkeypatch.setattr("connectors.kafka.input.time", later)
+            monkeypatch.setattr("connectors.kafka.input_warnings.time", later)
             expected = rf"topic {topic}, partition 0: .* open since offset 1,"
             with pytest.warns(TransactionOpen, match=expected):
                 run.plan()
