@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.utils.config import Config
+from sqlalchemy import Engine, event
 
 from lake_sink.iceberg.files import ARROW_IO
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
@@ -60,6 +61,23 @@ def open_catalog(settings: Mapping[str, str]) -> Catalog:
         if not (re.match("abfs|wasb|az:|$", warehouse) and find_spec("adlfs")):
             known.setdefault("py-io-impl", ARROW_IO)
     return load_catalog(name, **known)
+
+
+def undoing_failed_commits(catalog: Catalog) -> Catalog:
+    """Have a SQL catalog roll each connection back before it is used again.
+
+    SQLite keeps a transaction open if a reader has blocked its COMMIT. That connection would show
+    the new ledger entry, and the sink would take the window for committed.
+    """
+    engine = getattr(catalog, "engine", None)
+    if isinstance(engine, Engine) and not event.contains(engine, "checkin", _roll_back):
+        event.listen(engine, "checkin", _roll_back)
+    return catalog
+
+
+def _roll_back(connection: Any, _: object) -> None:
+    if getattr(connection, "in_transaction", False) is True:
+        connection.rollback()
 
 
 def _for_warehouse(warehouse: str, known: Mapping[str, object]) -> dict[str, str]:

@@ -28,6 +28,7 @@ from pyiceberg.table.snapshots import Snapshot
 
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg import history
+from lake_sink.iceberg.catalog import undoing_failed_commits
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.rows import StoredRows
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
@@ -108,7 +109,8 @@ class Iceberg(Table):
         super().__init__(context, mode)
         self._settings = settings
         self._name = f"Iceberg table {settings.table}"
-        self._connect, self._owns_catalog = connect, owns_catalog
+        self._connect = lambda: undoing_failed_commits(connect())
+        self._owns_catalog = owns_catalog
         self._catalog: Catalog | None = None
         self._table: pyiceberg.table.Table | None = None
         # All file writers share these properties, so that a repeated write has the renewed keys.

@@ -1,11 +1,16 @@
 """Other programs commit to the table, change it or roll it back, and replies get lost."""
 
+import sqlite3
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from threading import Barrier
 
 import pyarrow
 import pytest
+from pyiceberg.catalog import load_catalog
 
+from lake_sink import IcebergSink
 from lake_sink.delta.table import Delta
 from lake_sink.errors import TableRolledBack
 from lake_sink.iceberg.table import Iceberg
@@ -233,3 +238,26 @@ def test_an_outcome_that_cannot_be_read_stops_the_sink_and_keeps_the_files(
         story.sink.stage(window, pyarrow.table({"word": ["b"], "n": [2]}))
     story.sink.close()
     assert lake.rows() == [("a", 1), ("b", 2)]
+
+
+def test_a_commit_that_a_reader_of_sqlites_catalog_has_blocked_does_not_count(tmp_path):
+    """The connection of the failed COMMIT still saw its own update, and the rows were lost."""
+    path = tmp_path / "catalog.db"
+    catalog = {"uri": f"sqlite:///{path}?timeout=0.05", "warehouse": tmp_path.as_uri()}
+
+    def write(run):
+        sink = IcebergSink(catalog=catalog | {"name": "lake"}, table="shop.orders")
+        write_once(frame(("a", run)), "job", run=run, sinks={"out": sink})
+
+    write(1)
+    with closing(sqlite3.connect(path, check_same_thread=False)) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM iceberg_tables").fetchall()
+        (ending := threading.Timer(1.5, reader.rollback)).start()
+        try:
+            write(2)
+        finally:
+            ending.join()
+    with load_catalog("lake", **catalog) as found:
+        rows = found.load_table("shop.orders").scan().to_arrow()
+    assert sorted(rows["n"].to_pylist()) == [1, 2]
