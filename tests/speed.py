@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import gc
 import os
 import shlex
 import shutil
@@ -26,8 +25,7 @@ QUICK_PYTHON_WORKERS = {
 
 
 def tune_python() -> None:
-    """Cache bytecode, here and in child processes, and look for garbage less often."""
-    gc.set_threshold(50_000)  # tests/isolation.py collects after each test.
+    """Cache bytecode, here and in child processes."""
     # Many container images turn bytecode off. Each child process would compile the project again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     sys.dont_write_bytecode = False
