@@ -109,7 +109,7 @@ class Iceberg(Table):
         super().__init__(context, mode)
         self._settings = settings
         self._name = f"Iceberg table {settings.table}"
-        self._connect = lambda: undoing_failed_commits(connect())
+        self._connect: Callable[[], Catalog] = lambda: undoing_failed_commits(connect())
         self._owns_catalog = owns_catalog
         self._catalog: Catalog | None = None
         self._table: pyiceberg.table.Table | None = None
