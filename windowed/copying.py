@@ -210,22 +210,31 @@ def needs_idle_frames(parts: Parts) -> bool:
     return not (parts.is_copy and all(sink.routes for sink in others))
 
 
+def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list[str | None]:
+    """Return a sink's tables to which a copy writes this frame of input `name`."""
+    source, sink = parts.inputs[name], parts.sinks[sink_name]
+    if sink.routes:
+        return [frame] if source.named_frames or source.frames_vary else []
+    own, frames = source.named_frames or [name], [*frame_names(parts.inputs), rejects_of(name)]
+    sole = own[0] if len(parts.inputs) == len(own) == 1 else None
+    return [
+        table
+        for table in _tables(sink)
+        if (_frame_named(table or sink_name, frames) or sole) == frame
+    ]
+
+
 def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:
     """Return what the open sinks that get input `name`, or one of its frames, agree on."""
     source = parts.inputs[name]
     own = source.named_frames or [name]
     if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
         return TargetColumns()
-    frame, frames = frame or own[0], [*frame_names(parts.inputs), rejects_of(name)]
-    sole = own[0] if len(parts.inputs) == len(own) == 1 else None
     found = [
         sink.target_columns(table)
         for sink_name, sink in parts.sinks.items()
-        for table in _tables(sink)
-        if not sink.routes and (_frame_named(table or sink_name, frames) or sole) == frame
+        for table in tables_of_frame(parts, name, frame or own[0], sink_name)
     ]
-    if source.named_frames or source.frames_vary:
-        found += [sink.target_columns(frame) for sink in parts.sinks.values() if sink.routes]
     if not found:
         return TargetColumns()
     types = {

@@ -53,11 +53,13 @@ ABILITIES = [
         ["cannot_replace", "redo_number", "stored_rows", "replace_rows"],
     ),
     (Sink, contracts.MirrorsChanges, ["mirrored"]),
+    (Sink, contracts.FollowsSource, ["follows_migrations", "announce"]),
     (Sink, contracts.StagesBatches, ["stage_batches"]),
     (Sink, contracts.RollsUp, ["roll_up"]),
     (Sink, contracts.KnowsColumns, ["target_columns"]),
     (Sink, contracts.StartsOver, ["clearing"]),
     (Input, contracts.ReadsBatches, ["read_batches"]),
+    (Input, contracts.ReportsNews, ["news"]),
     (Input, contracts.InfersSchema, ["schema_at", "change_schema"]),
 ]
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from windowed.components import Parts
 from windowed.copying import needs_idle_frames, overwrites_all, target_columns
+from windowed.engine.announcing import follows_migrations, keeps_history
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
@@ -230,6 +231,8 @@ def open_inputs(
                 is_copy=parts.is_copy,
                 target=partial(target, name),
                 target_of=partial(target, name),
+                follows_migrations=partial(follows_migrations, parts, name),
+                keeps_history=keeps_history(parts),
                 needs_idle_frames=needs_idle_frames(parts),
                 replays_exactly=len(parts.sinks) > 1 or parts.store is not None or parts.keep > 0,
             )

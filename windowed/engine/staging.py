@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from windowed.engine.announcing import news_for
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
@@ -54,6 +55,7 @@ class Staging:
         self, window: Window, sinks: Mapping[str, Sink], compute: Compute, phases: TwoPhases | None
     ) -> None:
         """Stage the window in these sinks and the state. Calls `compute` only if it is needed."""
+        self._announce(window, sinks)
         if phases is not None:
             self._stage_made(window, sinks, self._recorded(window, sinks, compute, phases))
         elif not self._stage_batches(window):
@@ -61,6 +63,12 @@ class Staging:
             with self._timing.step("stage"):
                 made = made.with_shared_rows(self._parts.pipeline)
             self._stage_made(window, sinks, made)
+
+    def _announce(self, window: Window, sinks: Mapping[str, Sink]) -> None:
+        for name, news in news_for(self._parts, window, sinks):
+            sinks[name].announce(window, news)
+            if any(each.migration for each in news.tables.values()):
+                self._stager.forget(name)
 
     def _recorded(
         self, window: Window, sinks: Mapping[str, Sink], compute: Compute, phases: TwoPhases

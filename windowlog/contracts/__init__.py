@@ -7,12 +7,14 @@ class for each interface and ability.
 """
 
 from windowlog.contracts.abilities import (
+    FollowsSource,
     InfersSchema,
     KnowsColumns,
     MirrorsChanges,
     ReadsBatches,
     RedoesRuns,
     ReplacesWindows,
+    ReportsNews,
     RollsUp,
     StagesBatches,
     StartsOver,
@@ -24,11 +26,13 @@ from windowlog.contracts.sink import (
     SinkContext,
     bypassed_hold,
     has_fitting_preflight,
+    stages_as_given,
     takes_input_rows,
 )
 from windowlog.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
+from windowlog.news import FrameNews, Migration, SinkNews, TableCopy
 from windowlog.sink_place import SinkPlace
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
@@ -47,7 +51,9 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Bounds",
     "Checkpoint",
     "Findings",
+    "FollowsSource",
     "Frame",
+    "FrameNews",
     "Held",
     "InfersSchema",
     "Input",
@@ -57,6 +63,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "KnowsColumns",
     "Lag",
     "Memory",
+    "Migration",
     "MirrorsChanges",
     "Original",
     "Output",
@@ -66,6 +73,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Recorder",
     "RedoesRuns",
     "ReplacesWindows",
+    "ReportsNews",
     "RollUp",
     "RollsUp",
     "RowCounts",
@@ -75,6 +83,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Sink",
     "SinkContext",
     "SinkIdentity",
+    "SinkNews",
     "SinkPlace",
     "Skip",
     "Staged",
@@ -84,11 +93,13 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "StateStore",
     "Storage",
     "StoredRows",
+    "TableCopy",
     "TargetColumns",
     "TargetState",
     "Window",
     "bypassed_hold",
     "has_fitting_preflight",
     "required",
+    "stages_as_given",
     "takes_input_rows",
 ]

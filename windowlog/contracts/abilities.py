@@ -7,11 +7,12 @@ The kit calls the methods and never asks for the class, so wrappers keep a conne
 from __future__ import annotations
 
 from abc import ABC
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from windowlog.contracts.base import Batches, RollUp, required, required_methods
 from windowlog.contracts.defaults import InputDefaults, SinkDefaults
+from windowlog.news import FrameNews, SinkNews
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns
@@ -99,6 +100,25 @@ class MirrorsChanges(Ability):
         """
 
 
+class FollowsSource(Ability):
+    """A sink that follows the copies and migrations of an input that `ReportsNews`."""
+
+    @required
+    def follows_migrations(self, table: str | None) -> bool:
+        """Tell whether one of `tables`, or the sole table, needs no new copy after a `Migration`.
+
+        It may still refuse one that its settings forbid. Changes nothing.
+        """
+
+    @required
+    def announce(self, window: Window, news: SinkNews) -> None:
+        """Learn the news of a window, before each attempt to stage it. Changes nothing visible.
+
+        After a migration, `prepare` follows even if the columns are the same. The `truncate` row of
+        a copy need not empty the table, if the copy's end removes the keys that it has not seen.
+        """
+
+
 class StagesBatches(Ability):
     """A sink that can write rows while an input that `ReadsBatches` fetches them."""
 
@@ -150,6 +170,18 @@ class ReadsBatches(Ability):
 
         A copy without Spark asks for them, unless the input `sets_aside`. Their order may vary.
         The iterator does nothing until it is used, and may be closed early; `read` then follows.
+        """
+
+
+class ReportsNews(Ability):
+    """An input of changes that logs its copies and migrations, for a sink that `FollowsSource`."""
+
+    @required
+    def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
+        """Return the news of the frames that have any, from the plan alone. May precede `read`.
+
+        A frame with a migration, or whose copy begins or ends, is never left out as idle, and has
+        the columns of the plan's time. A copy whose rows are skipped must not be named.
         """
 
 

@@ -6,10 +6,11 @@ A subclass may override any of them without naming the ability, and may call `su
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from windowlog.contracts.base import Batches, RollUp
+from windowlog.news import FrameNews, SinkNews
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns
@@ -49,6 +50,13 @@ class SinkDefaults:
         """Offer no rows to compare. See `MirrorsChanges`."""
         return None
 
+    def follows_migrations(self, table: str | None) -> bool:
+        """Ask for a new copy instead. See `FollowsSource`."""
+        return False
+
+    def announce(self, window: Window, news: SinkNews) -> None:
+        """Do nothing, since the rows alone are right: a later copy begins with a truncation."""
+
     def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
         """Ask for the whole window. See `StagesBatches`."""
         return False
@@ -72,6 +80,10 @@ class InputDefaults:
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer no batches. See `ReadsBatches`."""
         return None
+
+    def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
+        """Report no copies or migrations. See `ReportsNews`."""
+        return {}
 
     def schema_at(self, position: Json) -> str | None:
         """Report no inferred schema. See `InfersSchema`."""

@@ -35,7 +35,7 @@ class Input(InputDefaults, Interface):
     for one window is `bounds`, `plan`, `read`, `verify`, `committed`.
 
     Define the methods from `identity` to `close`. The others are optional, as are the abilities
-    `ReadsBatches` and `InfersSchema`.
+    `ReadsBatches`, `ReportsNews` and `InfersSchema`.
 
     Attributes:
         remembers: True if the position is more than a plan's `end`. The input then keeps the rest
@@ -402,6 +402,9 @@ class InputContext:
         target: `target()` describes where a copy writes this input's rows, and may ask a database.
             With a transform, it knows nothing.
         target_of: `target_of(frame)` is the same for one of several frames.
+        follows_migrations: `follows_migrations(frame)` is True if a `Migration` of that frame needs
+            no new copy, because no transform comes between and all of its sinks follow it.
+        keeps_history: True if some sink has the mode `history`.
         needs_idle_frames: False in a copy that names its tables after the frames. Frames without
             rows then cost time and are not needed, and neither are their columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
@@ -423,6 +426,8 @@ class InputContext:
     target_of: Callable[[str], TargetColumns] = field(
         default=lambda _: TargetColumns(), kw_only=True
     )
+    follows_migrations: Callable[[str], bool] = field(default=lambda _: False, kw_only=True)
+    keeps_history: bool = field(default=False, kw_only=True)
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
 

@@ -33,8 +33,8 @@ class Sink(SinkDefaults, Interface):
     `abandon`. `committed` follows when all sinks hold the window.
 
     Define the methods from `identity` to `close`. The others are optional, as are the abilities
-    `RedoesRuns`, `ReplacesWindows`, `MirrorsChanges`, `StagesBatches`, `RollsUp`, `KnowsColumns`
-    and `StartsOver`.
+    `RedoesRuns`, `ReplacesWindows`, `MirrorsChanges`, `FollowsSource`, `StagesBatches`, `RollsUp`,
+    `KnowsColumns` and `StartsOver`.
 
     Attributes:
         tables: The names of the tables, if the sink fills several. `prepare` and `stage` then get a
@@ -217,6 +217,12 @@ def takes_input_rows(sink: Sink) -> bool:
     An inherited `takes_arrow` is not enough, since the subclass's `stage` may need a DataFrame.
     """
     return sink.takes_arrow and not bypasses(own_class(sink), "takes_arrow", ("stage",))
+
+
+@known_arguments
+def stages_as_given(sink: Sink) -> bool:
+    """Tell whether the frames arrive as `announce` says, which a subclass's `stage` may change."""
+    return not bypasses(own_class(sink), "announce", ("prepare", "stage"))
 
 
 @known_arguments

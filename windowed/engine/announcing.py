@@ -1,0 +1,59 @@
+"""Tells the sinks of the copies and migrations in a window, before they stage it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from windowed.copying import tables_of_frame
+from windowlog.contracts import stages_as_given
+from windowlog.news import FrameNews, SinkNews
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowlog.contracts import Sink
+    from windowlog.window import Window
+
+# The mode in a sink's identity, alone or after a table's name.
+_HISTORY = re.compile(r"(?:^|: )history(?:$|[ ;,])")
+
+
+def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
+    """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
+    return parts.is_copy and all(
+        stages_as_given(sink) and sink.follows_migrations(table)
+        for sink_name, sink in parts.sinks.items()
+        for table in tables_of_frame(parts, name, frame, sink_name)
+    )
+
+
+def keeps_history(parts: Parts) -> bool:
+    """Tell whether some sink keeps every version of its rows."""
+    return any(_HISTORY.search(sink.identity().mode) for sink in parts.sinks.values())
+
+
+def news_for(
+    parts: Parts, window: Window, sinks: Mapping[str, Sink]
+) -> Iterator[tuple[str, SinkNews]]:
+    """Yield the news of a window for each of these sinks."""
+    frames = [
+        (name, frame, news)
+        for name, source in parts.inputs.items()
+        if name in window.plans
+        for frame, news in source.news(window.plans[name], window.skips).items()
+    ]
+    copies = [news.copy for _, _, news in frames if news.copy is not None]
+    for sink_name, sink in sinks.items():
+        is_exact = parts.is_copy and stages_as_given(sink)
+        tables = {
+            table: news if is_exact else _as_hint(news)
+            for name, frame, news in frames
+            for table in tables_of_frame(parts, name, frame, sink_name)
+        }
+        yield sink_name, SinkNews(tables, copies, is_exact)
+
+
+def _as_hint(news: FrameNews) -> FrameNews:
+    return replace(news, migration=news.migration and replace(news.migration, is_exact=False))
