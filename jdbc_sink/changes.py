@@ -17,8 +17,8 @@ from jdbc_sink.modes import Mode, Upsert
 from jdbc_sink.values import per_second
 from jdbc_sink.writing.stored_rows import StoredRows
 from windowlog.errors import HistoryInDoubt, warn
-from windowlog.rows import changes, history
-from windowlog.rows.changes import DELETED, BadChanges
+from windowlog.rows import changes, history, keyless
+from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
 from windowlog.rows.pieces import by_key, in_key_order, map_slices
 from windowlog.rows.row_numbers import filtered, integers, numbered, taken
@@ -97,7 +97,22 @@ class Changes:
         if not rows.column_names:
             return rows
         with self._refusing():
+            where = f"Sink {self._sink}, table {self._table}" if writer.target.is_copy else None
+            equal = partial(self._equal_rows, writer, transact, rows.schema)
+            rows = keyless.numbered(rows, self._mode.key, equal, where)
             return self._derive(rows, writer, partial(self._unchanged, writer, transact))
+
+    def _equal_rows(
+        self, writer: Writer, transact: Transact, frame: pyarrow.Schema, digests: pyarrow.Table
+    ) -> pyarrow.Table:
+        """Return the keys of the current rows with these digests. The key's index finds them."""
+        schema, end = pyarrow.schema({ROW_NUMBER: pyarrow.int64()}), self._end(writer, frame)
+        places, found = transact(lambda c: StoredRows(c, writer.target).find(digests, schema, end))
+        return found.append_column(ROW_DIGEST, taken(digests, places)[0])
+
+    def _end(self, writer: Writer, frame: pyarrow.Schema) -> pyarrow.Scalar | None:
+        """Return the valid_to of the current rows, if the table also keeps others."""
+        return None
 
     def _derive(self, rows: pyarrow.Table, writer: Writer, stored: changes.Stored) -> pyarrow.Table:
         mode, self._are_records = writer.target.mode, changes.are_records(rows)
@@ -184,9 +199,13 @@ class History(Changes):
         mode = Upsert("upsert", key, VALID_FROM, DELETED)
         return mode, columns.append(pyarrow.field(DIGEST, pyarrow.string()))
 
+    def _end(self, writer: Writer, frame: pyarrow.Schema) -> pyarrow.Scalar:
+        empty = history.versions_schema(frame, self._mode).empty_table()
+        return pyarrow.scalar(None, _converted(writer, empty.select([VALID_FROM]))[0].type)
+
     def _derive(self, rows: pyarrow.Table, writer: Writer, stored: changes.Stored) -> pyarrow.Table:
         empty = history.versions_schema(rows.schema, self._mode).empty_table()
-        kind = _converted(writer, empty.select([VALID_FROM]))[0].type
+        kind = self._end(writer, rows.schema).type
         types = [writer.target.stored[name].type.removesuffix(" NOT NULL") for name in TIMES]
         if len(set(types)) > 1 or not history.is_time(kind):
             finding = f"columns {', '.join(TIMES)} are {', '.join(types)}"

@@ -21,8 +21,8 @@ from lake_sink.rows.modes import Mode, matches, without
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, Table
 from windowlog.caller import words
-from windowlog.rows import changes, history
-from windowlog.rows.changes import DELETED
+from windowlog.rows import changes, history, keyless
+from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_KEY
 from windowlog.rows.history import VALID_FROM, VALID_TO
 from windowlog.rows.modes import WriteMode
 from windowlog.rows.pieces import ROW_BYTES, by_key, distinct, map_slices, piece_bytes
@@ -64,7 +64,20 @@ class Derived(ABC):
         if not len(rows):
             return Change()
         changes.warn_of_key(rows, self._key, sink, self._where.partition(" table ")[2])
-        return Change(derive=partial(self._change, rows), row_count=len(rows))
+        return Change(derive=partial(self._numbered_change, rows), row_count=len(rows))
+
+    def _numbered_change(self, rows: pyarrow.Table, table: Table) -> Change:
+        ends = [VALID_TO] * (VALID_FROM in self.upsert.key)
+
+        @cache
+        def stored() -> _Stored:
+            return _Stored(table, [*ROW_KEY, *ends], rows, [ROW_DIGEST])
+
+        def equal_rows(digests: pyarrow.Table) -> pyarrow.Table:
+            found = stored().of(digests)
+            return filtered(found, lambda some: some[VALID_TO].is_null()) if ends else found
+
+        return self._change(keyless.numbered(rows, self._key, equal_rows), table)
 
     @abstractmethod
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:

@@ -20,6 +20,8 @@ UNCHANGED, KEY = "_unchanged", "_key"
 # The column by which the net rows delete their keys.
 DELETED = "_deleted"
 RESERVED = (OPERATION, POSITION, COMMITTED_AT, UNCHANGED, KEY, DELETED)
+# The key that the changes of a table without one have; see keyless.py.
+ROW_KEY = ROW_DIGEST, ROW_NUMBER = "_row_digest", "_row_number"
 # A record of a keyed topic does not say whether its key is new, so it is an "upsert".
 OPERATIONS = ("copy", "insert", "update", "upsert", "delete", "truncate")
 _RECORDS = Declared("kafka", "record")
@@ -107,7 +109,8 @@ def checked_key(schema: pyarrow.Schema, key: Sequence[str]) -> tuple[str, ...]:
 def warn_of_key(rows: pyarrow.Table, key: Sequence[str], sink: str, table: str) -> None:
     """Warn of a key that an update could change unnoticed, which would leave the old row behind."""
     names = key_of(rows.schema)
-    if not names or set(names) <= set(key):
+    # Without a key in the source, every update is a delete and an insert.
+    if not names or set(names) <= set(key) or names == ROW_KEY:
         return
     for at, name in enumerate(names):
         if not any(
