@@ -11,7 +11,7 @@ UNCHANGED: Any = object()
 Values = list[str | None]
 
 # PostgreSQL counts its microseconds from the year 2000.
-_EPOCH_US = 946_684_800 * 10**6
+EPOCH_US = 946_684_800 * 10**6
 _BEGIN, _COMMIT = struct.Struct(">QqI"), struct.Struct(">BQQ")
 _COUNT, _NUMBER = struct.Struct(">H").unpack_from, struct.Struct(">I").unpack_from
 _TEXT, _NULL, _NEW = b"tnN"
@@ -61,7 +61,7 @@ def parsed(messages: Iterable[bytes]) -> Iterator[Begin | Commit | Relation | Ch
             yield Change(_NUMBER(data, 1)[0], operation, old, new)
         elif kind == b"B":
             commit_lsn, time_us, xid = _BEGIN.unpack_from(data, 1)
-            yield Begin(commit_lsn, time_us + _EPOCH_US, xid)
+            yield Begin(commit_lsn, time_us + EPOCH_US, xid)
         elif kind == b"C":
             yield Commit(_COMMIT.unpack_from(data, 1)[2])
         elif kind == b"R":
