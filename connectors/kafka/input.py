@@ -68,7 +68,7 @@ from windowlog.caller import words
 from windowlog.contracts import REJECTS, Input, ReadsBatches
 from windowlog.errors import BadArgument, tell
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
-from windowlog.wiring import InputIdentity
+from windowlog.wiring import InputIdentity, TargetColumns
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -250,7 +250,7 @@ class KafkaInput(Input, ReadsBatches):
             self.named_frames = tuple(tables.topics)
         self.frames_vary = settings.by_topic and settings.pattern is not None
         check_options(self._settings)
-        self.sets_aside = self._settings.decoding.sets_aside
+        self.sets_aside = self.frames_have_rejects = self._settings.decoding.sets_aside
         self._context: InputContext | None = None
         self._reset_state()
 
@@ -262,11 +262,9 @@ class KafkaInput(Input, ReadsBatches):
         self._warnings = InputWarnings(self._settings, self._name)
         decoding = self._settings.decoding
         self._connection = Connection(self._settings, self._name)
-        self._columns = TopicColumns(self._connection, decoding)
-        if (context := self._context) is not None:
-            self._columns = TopicColumns(
-                self._connection, decoding, target=context.target, is_copy=context.is_copy
-            )
+        context = self._context
+        target, is_copy = (context.target, context.is_copy) if context else (TargetColumns, False)
+        self._columns = TopicColumns(self._connection, decoding, target=target, is_copy=is_copy)
         self._decoded = Decoded(decoding, self._name, self._columns)
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)

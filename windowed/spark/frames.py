@@ -43,12 +43,17 @@ def rejects_of(name: str) -> str:
     return f"{name}{_REJECTS}"
 
 
+def _has_rejects(source: Input) -> bool:
+    """Without `frames_have_rejects`, an input's `named_frames` are all that it has."""
+    return source.sets_aside and (source.frames_have_rejects or not source.named_frames)
+
+
 def frame_names(inputs: Mapping[str, Input]) -> list[str]:
     """Return the names of a window's frames, in the order of the inputs."""
     return [
         frame
         for name, source in inputs.items()
-        for frame in [*(source.named_frames or [name]), *[rejects_of(name)] * source.sets_aside]
+        for frame in [*(source.named_frames or [name]), *[rejects_of(name)] * _has_rejects(source)]
     ]
 
 
@@ -62,7 +67,7 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Any]:
         plan = window.plans.get(name, Plan((), None))
         if source.named_frames or source.frames_vary:
             own = dict(source.read_frames(plan, window.skips))
-            rejects = {rejects_of(name): own.pop(REJECTS)} if source.sets_aside else {}
+            rejects = {rejects_of(name): own.pop(REJECTS)} if _has_rejects(source) else {}
             frames |= ({name: own} if source.frames_vary else own) | rejects
         elif source.sets_aside:
             frames[name], frames[rejects_of(name)] = source.read_aside(plan, window.skips)

@@ -57,6 +57,7 @@ class Input(InputDefaults, Interface):
             `read_frames` is then called in place of `read`.
         frames_vary: True, in place of `named_frames`, if each window names its own frames. A
             transform gets what `read_frames` returns as one dict, under the input's name.
+        frames_have_rejects: True if `sets_aside` also adds rejects to the `named_frames`.
     """
 
     remembers: bool = False
@@ -68,6 +69,7 @@ class Input(InputDefaults, Interface):
     plans_afresh: bool = False
     named_frames: Sequence[str] = ()
     frames_vary: bool = False
+    frames_have_rejects: bool = False
 
     @required
     def identity(self) -> InputIdentity:
@@ -227,7 +229,8 @@ class Input(InputDefaults, Interface):
         """Return a frame for each of `named_frames`, under the rules of `read`.
 
         Frames without rows may be left out if `frames_vary`, or without the context's
-        `needs_idle_frames`. If it `sets_aside`, the key REJECTS always has the rejected records.
+        `needs_idle_frames`. If it `sets_aside`, and `frames_vary` or `frames_have_rejects`, the key
+        REJECTS always has the rejected records.
         """
         raise NotImplementedError(f"{self!r} has named_frames, so it must define read_frames().")
 

@@ -74,6 +74,21 @@ def test_what_an_input_sets_aside_is_a_frame_of_the_same_window() -> None:
     assert (words(good), words(bad)) == (["a"], ["b", "c"])
 
 
+def test_named_frames_get_no_frame_of_rejects_unasked() -> None:
+    """Such an input has named the frame of its rejects itself."""
+
+    class Named(Sorting):
+        named_frames = ("good", "bad")
+
+        def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> dict[str, Frame]:
+            return dict(zip(self.named_frames, self.read_aside(plan, skips), strict=True))
+
+    source = Named([[("a", 1), ("b", 2)]], schema="word string, count long")
+    made: Any = two(inputs={"lines": source}, transform=None)
+    made.run(None, progress=False)
+    assert (words(made.sinks["good"]), words(made.sinks["bad"])) == (["a"], ["b"])
+
+
 def test_a_preview_and_a_kept_window_have_it_too() -> None:
     """And an own loop."""
     made = two()
