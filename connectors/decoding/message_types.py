@@ -41,7 +41,8 @@ from connectors.decoding.survey import Path, fields_in, paths_in
 from connectors.decoding.text.converter import DECIMAL, Converter, Notation, merge_types
 from connectors.decoding.text.times import TIMESTAMP
 from windowlog.rows.conversion import is_number, is_text
-from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type, parse_ddl, to_ddl
+from windowlog.rows.schema import arrow_type, parse_ddl, to_ddl
+from windowlog.rows.widening import decimal_for_both
 from windowlog.wiring import TargetColumns
 
 # So many of a window's bad records are tried alone for a wider type. Each takes milliseconds.
@@ -173,9 +174,7 @@ def wider_kind(known: Any, found: Any) -> Any:
         one, other = arrow_type(known), arrow_type(found)
         if types.is_decimal(one) and types.is_decimal(other):
             # Connect's decimals often have no precision. A value that is too large stays refused.
-            places = max(one.scale, other.scale)
-            whole = max(one.precision - one.scale, other.precision - other.scale)
-            return f"decimal({min(whole + places, DECIMAL_DIGITS_MAX)},{places})"
+            return _kind(decimal_for_both(one, other))
         if may_widen(one, other) or may_widen(other, one):
             wider = merge_types(one, other)
             return _kind(wider_declared(one, other) if is_text(wider) else wider)

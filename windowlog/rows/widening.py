@@ -42,8 +42,12 @@ def covering(given: pyarrow.DataType, stored: pyarrow.DataType) -> pyarrow.DataT
     if not (arrow.is_decimal(given) and (arrow.is_decimal(stored) or arrow.is_integer(stored))):
         return given
     (digits, places), (room, scale) = digits_of(given), digits_of(stored)
-    if places <= scale and digits <= room:
-        return given
+    return given if places <= scale and digits <= room else decimal_for_both(given, stored)
+
+
+def decimal_for_both(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+    """Return a decimal with the places of both, and as many of their other digits as fit."""
+    (digits, places), (room, scale) = digits_of(one), digits_of(other)
     places = max(places, scale)
     return pyarrow.decimal128(min(max(digits, room) + places, DIGITS_MAX), places)
 
