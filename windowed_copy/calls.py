@@ -127,7 +127,7 @@ def _sink(line: Line, target: Endpoint, source: Call) -> Call:
         return _folder_sink(line, target)
     place = (target.place,)
     options = mode_of(line) | given(evolve=line.evolve and "widen") | target.options
-    if "primary_key" in source.options and "mode" not in target.options:
+    if "primary_key" in source.options and options.get("mode") in (None, "upsert"):
         options["mode"] = "apply_changes"
     if target.kind == "database" and "tables" in source.options:
         if not line.replaces and options.get("mode") not in ("apply_changes", "history", "append"):

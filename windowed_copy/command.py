@@ -17,8 +17,9 @@ from windowed_copy.job_file import JobFile
 from windowed_copy.line import Line
 from windowed_copy.shell import Shell
 from windowed_copy.stops import Advisor, Flags
+from windowed_copy.topics import with_plain_rows
 from windowlog.caller import calling
-from windowlog.errors import tell
+from windowlog.errors import BadArgument, tell
 
 Many = list[str] | None
 
@@ -155,7 +156,10 @@ def copy(
     advisor = Advisor(line, Shell(context.find_root().info_name or "windowed", dict(os.environ)))
     try:
         with calling(words=Flags(line)):
-            _copy(line, advisor)
+            try:
+                _copy(line, advisor)
+            except BadArgument as error:
+                _copy(with_plain_rows(advisor.line, error), advisor)
     except typer.Exit:
         raise
     except Exception as error:

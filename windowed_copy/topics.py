@@ -8,10 +8,12 @@ from typing import Any
 
 from windowed_copy.endpoints import Endpoint, bare, identifier, is_pattern
 from windowed_copy.job_file import Call
-from windowed_copy.line import Line, listed
+from windowed_copy.line import Line, Mistake, listed
+from windowlog.errors import BadArgument, tell
 from windowlog.rows.changes import RESERVED
 
 _DECODED = ("json", "avro")
+_OF_AN_UPSERT = {"delete", "insert_only"}
 # A key is written once in each window, so a backlog in larger windows costs the target less.
 _KEYED_WINDOW_BYTES = 2**30
 
@@ -26,7 +28,11 @@ def topic_input(line: Line, source: Endpoint, target: Endpoint) -> Call:
         own["flatten"] = True
         own |= {"evolve": "add_columns"} if line.evolve else {}
         options |= {"flatten": "all"} if line.flatten else {}
-    if line.deletes or (own["value"] in _DECODED and _keeps_latest(line, own | options, target)):
+    if line.deletes:
+        _check_mode_for_deletes(line, target)
+    if options.get("primary_key") == "None":  # An option that may be a secret is always text.
+        del options["primary_key"]
+    elif line.deletes or (own["value"] in _DECODED and _keeps_latest(line, own | options, target)):
         own |= {"primary_key": listed(line.key), "max_bytes_per_window": _KEYED_WINDOW_BYTES}
     if target.routes and own["value"] != "debezium":
         own["by_topic"] = True
@@ -50,10 +56,40 @@ def _value_of(line: Line, options: dict[str, Any], target: Endpoint) -> Any:
     return next(filter(implied.get, implied)) if line.changes or not named else named
 
 
+def _check_mode_for_deletes(line: Line, target: Endpoint) -> None:
+    """Another mode would store a delete as a row. An upsert with deletes is `apply_changes`."""
+    names = sorted(target.options.keys() & _OF_AN_UPSERT)
+    if target.options.get("mode", "upsert") not in ("upsert", "apply_changes", "history"):
+        names.append("mode")
+    if names:
+        raise Mistake(
+            f"--deletes keeps the latest record of each key, and takes no such -t {names[0]}.",
+            ("keep the latest record of each key", line.without(*names)),
+            ("stop at a tombstone instead", line.without("deletes")),
+        )
+
+
+def with_plain_rows(line: Line, error: BadArgument) -> Line:
+    """Return the line for Avro whose field has a name that changes use. Raise any other error.
+
+    Earlier versions wrote such a topic with --key, and only the registry knows its fields.
+    """
+    options = line.source_options
+    may_be_rows = any(fix.source.get("primary_key", ()) is None for fix in error.fixes)
+    if not may_be_rows or "schema_registry" not in options or "primary_key" in options:
+        raise error
+    tell(
+        f"Warning: a field of the topic has one of the names {', '.join(RESERVED)}, so its records"
+        " are written as plain rows, and a tombstone or a repeated key can stop the copy. Give that"
+        " field another name with --rename, or pass -t mode=upsert to keep it."
+    )
+    return line.but(source_option=(*line.source_option, "primary_key=None"))
+
+
 def _keeps_latest(line: Line, options: dict[str, Any], target: Endpoint) -> bool:
     """Tell whether --key makes the records changes. Options of an upsert keep them rows."""
     modes = ("apply_changes",) if line.order_by else ("apply_changes", "history")
-    is_upsert = target.options.keys() & {"delete", "insert_only"} or not options["flatten"]
+    is_upsert = target.options.keys() & _OF_AN_UPSERT or not options["flatten"]
     # Changes cannot have these columns, but the copies of earlier versions may.
     if is_upsert or set(RESERVED) & set(re.findall(r"\w+", str(options.get("schema")))):
         return False

@@ -8,6 +8,7 @@ from decimal import Decimal
 
 import pytest
 
+from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
 from windowed_copy.endpoints import endpoints
@@ -171,6 +172,24 @@ def test_an_undeclared_column_with_a_name_of_the_changes_can_keep_it(copy, shop)
     assert rows("t", LITE, "*") == [(1, "c")]
 
 
+def test_avro_with_a_name_of_the_changes_is_upserted_unasked(copy, broker):
+    topic, schema = broker.create(), record(id="int", _op="string")
+    with LoopbackRegistry() as registry, Confluent(registry.url) as client:
+        line = f"kafka://{broker.bootstrap}/{topic} {LITE} --table t --key id"
+        line += f" -s schema_registry={registry.url}"
+        for operation, more in ("c", ""), ("u", ""), ("r", "-t mode=upsert"):
+            broker.send(topic, client.encode(topic, schema, {"id": 1, "_op": operation}))
+            copy(f"{line} {more}")
+            assert ("written as plain rows" in copy.said) == (not more)
+            assert rows("t", LITE, "*") == [(1, operation)]
+
+
+def test_an_upsert_applies_deletes(copy, shop):
+    shop.send("a", PEN, INK, 2, PAD)
+    copy(f"{shop.url('a')} {LITE} --table t --key id --deletes apply -t mode=upsert")
+    assert rows("t", LITE, "*") == [(1, "pad")]
+
+
 def test_a_key_in_another_case_replaces_the_rows_that_a_table_had(copy, shop):
     copy(f"landing/ {LITE} --table t --key id --name files")
     shop.send("a", PAD)
@@ -220,6 +239,8 @@ def test_a_pattern_without_topics_warns_without_python(copy, shop):
         (f"{NOWHERE}/a,b {LITE} --table a --changes", "of its own", "'{topic}' --changes"),
         (f"{NOWHERE}/a {LITE} --deletes apply", "with --key", LITE),
         (f"{NOWHERE}/a {LITE} --key id --deletes yes", "--deletes", None),
+        (f"{NOWHERE}/a {LITE} --key id --deletes apply -t mode=accumulate", "-t mode", "apply"),
+        (f"{NOWHERE}/a {LITE} --key id --deletes apply -t delete=gone", "-t delete", "apply"),
         (f"{NOWHERE}/a {LITE} --rename a", "OLD=NEW", None),
         (f"{NOWHERE}/a {LITE} --rename a=b,a=c", "two names", None),
         (f"{NOWHERE}/a,,b {LITE}", "with commas", None),
