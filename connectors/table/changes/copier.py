@@ -49,7 +49,9 @@ class Copier(PostgreSql):
             for each in table.schema
         }
         self._order = self._primary_key = list(table.definition.key)
-        self._relation = self.relation(table.schema.names)
+        own = self.relation(table.schema.names)
+        # A table that inherits from this one has changes of its own.
+        self._relation = sql.select(own).with_hint(own, "ONLY", "postgresql").subquery("own")
 
     def earlier_writer(self) -> str | None:
         """Name a transaction that was already writing at the first call, while there is one.
