@@ -341,7 +341,9 @@ def postgresql(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresSer
     from windowed.testing.services import PostgresService
 
     folder = tmp_path_factory.mktemp("postgresql")
-    yield from _serving(PostgresService(folder, settings=servers.QUICK_POSTGRESQL))
+    for service in _serving(PostgresService(folder, settings=servers.QUICK_POSTGRESQL)):
+        speed.log_in_quickly(service)
+        yield service
 
 
 @pytest.fixture(scope="session")

@@ -8,12 +8,18 @@ import shlex
 import shutil
 import sys
 import tempfile
+import time
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
+from tests import servers
 from windowed.spark.class_archive import find_archive
 from windowed.spark.session import SHORT_LIVED, quoted
+
+if TYPE_CHECKING:
+    from windowed.testing.services import PostgresService
 
 _TESTS = Path(__file__).parent
 _MEMORY = Path("/dev/shm")
@@ -40,6 +46,30 @@ def reuse_unverified_tls(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         Connection, "_create_ssl_ctx", lambda own, tls: create(own, tls) if tls else unverified
     )
+
+
+def log_in_quickly(server: PostgresService) -> None:
+    """Let the server's own user log in by MD5, because SCRAM is most of a connection's cost."""
+    rules = server.data / "pg_hba.conf"
+    # With this method, other users still log in by SCRAM.
+    rules.write_text(rules.read_text().replace("scram-sha-256", "md5"))
+    with servers.connect(server.url) as connection:
+        connection.execute("SET password_encryption = md5")
+        connection.execute(f"ALTER ROLE {server.user} PASSWORD '{server.password}'")
+        connection.execute("SELECT pg_reload_conf()")
+        # The server answers before it has read the rules again.
+        while not _logs_in(server.url):
+            time.sleep(0.01)
+
+
+def _logs_in(url: str) -> bool:
+    from psycopg import OperationalError
+
+    try:
+        servers.connect(url).close()
+    except OperationalError:
+        return False
+    return True
 
 
 def tune_spark() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import functools
 import subprocess
 from dataclasses import dataclass
@@ -33,7 +34,13 @@ class Source:
     @functools.cached_property
     def tree(self) -> ast.Module:
         """Parsed at its first use, because every worker lists the files while it collects."""
-        return ast.parse(self.text)
+        # The garbage collector would go through all trees again and again.
+        gc.disable()
+        try:
+            return ast.parse(self.text)
+        finally:
+            gc.freeze()
+            gc.enable()
 
     @property
     def package(self) -> str:

@@ -89,9 +89,10 @@ def test_dev_installs_every_package_that_is_imported():
     declared = installed_with("dev")
     # test_firebird.py installs that driver for a process of its own. Python 3.14 has annotationlib.
     known = {*sys.stdlib_module_names, *PACKAGES, "pytest_windowed", "firebird", "annotationlib"}
-    for module, names in metadata.packages_distributions().items():
-        if declared.intersection(map(canonicalize_name, names)):
-            known.add(module)
+    # `packages_distributions` takes most of a minute for this.
+    for name in declared:
+        files = metadata.distribution(name).read_text("RECORD")
+        known.update(re.findall(r"^\w+", files, re.MULTILINE))
     none_of([f"{s.path}: {module}" for s in sources() for module in set(imported(s)) - known])
 
 

@@ -86,6 +86,7 @@ def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     assert re.search(r"\.(hen|egg) -> \.(egg|hen)", done.stdout)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("package", PRODUCT)
 def test_importing_a_package_loads_no_client(package: str) -> None:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests import servers
+from tests import servers, speed
 from tests.connectors.changes.gear import Mirror
 from tests.connectors.table.gear import ask
 from tests.windowed.worlds import command
@@ -19,6 +19,7 @@ def logical(postgresql, tmp_path_factory):
     """The fixture `postgresql` skips these tests on a machine that cannot run a server."""
     settings = servers.QUICK_POSTGRESQL | {"wal_level": "logical", "timezone": "Asia/Kolkata"}
     with PostgresService(tmp_path_factory.mktemp("logical"), settings=settings) as service:
+        speed.log_in_quickly(service)
         yield service
 
 

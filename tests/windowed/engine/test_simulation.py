@@ -217,6 +217,8 @@ class Life(RuleBasedStateMachine):
             transform=lambda numbers: numbers,
             log=WindowLog(storage if storage is not None else self.storage),
             keep=2,
+            # Otherwise each refusal searches all modules of the test run for a variable.
+            locator="life:pipeline",
         )
 
     def _run_well(self, take: int) -> None:
