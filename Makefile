@@ -86,6 +86,8 @@ warm: .venv/ready
 test: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory --sample $(PARALLEL) $(TIMES) -m "not soak and not (server or slow)"
 
+# These wait even more.
+test-rest: WORKERS = 4
 test-rest: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory --sample $(PARALLEL) $(TIMES) -m "not soak and (server or slow)"
 

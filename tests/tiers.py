@@ -20,8 +20,8 @@ _SERVERS = {
 }  # fmt: skip
 # A test runs all its variants on the first of these that has them. The cheapest come first.
 _DATABASES = ("sqlite", "postgresql", "duckdb", "mariadb")
-# On each other database, it runs one variant in so many, and at least one.
-_ONE_IN = 4
+# On each other database, it runs one variant in so many. Its name decides how that is rounded.
+_ONE_IN = 3
 _UNDECLARED = (
     "This test starts a server, which `make test` must not do. Use the server's fixture, give a"
     " parameter its name, or use the fixture `outside`."
@@ -89,7 +89,8 @@ def _repeated_on_databases(variants: list[pytest.Item]) -> Iterator[pytest.Item]
             if set(_words(item)).intersection(_DATABASES) == {database}
         }
         repeated = [item for variant, item in here.items() if variant in seen]
-        yield from _beyond(repeated, max(1, len(repeated) // _ONE_IN))
+        rounding = zlib.crc32(f"{variants[0].originalname} {database}".encode()) % _ONE_IN
+        yield from _beyond(repeated, (len(repeated) + rounding) // _ONE_IN)
         seen.update(here)
 
 

@@ -30,6 +30,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.sample(4)
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [0, 63, 64, 8191, 8192, 2**20, 2**27, 2**34])
 def test_an_order_is_the_same_in_json_and_in_avro(number):

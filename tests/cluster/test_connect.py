@@ -55,6 +55,7 @@ def test_the_word_count_sample_equals_an_independent_count(run, tmp_path, postgr
     assert world.words_in_parquet(tmp_path / "counts") == expected
 
 
+@pytest.mark.soak
 def test_what_tasks_notice_in_a_topic_becomes_a_warning(run, kafka):
     with closing(Broker(kafka.bootstrap)) as broker:
         topic = broker.create()
@@ -83,6 +84,7 @@ def test_a_pipeline_counts_its_lines_and_writes_to_every_sink(run, tmp_path, ass
     assert_written(lines)
 
 
+@pytest.mark.soak
 def test_a_repeated_batch_job_writes_nothing(run, tmp_path, assert_written):
     lines = world.write_lines(tmp_path / "in" / "monday", 50)
     lines += world.write_lines(tmp_path / "in" / "tuesday", 50)
@@ -105,6 +107,7 @@ def test_recorded_outputs_reach_every_sink(run, tmp_path, postgresql_url, assert
     assert_written(list(written))
 
 
+@pytest.mark.soak
 def test_a_replayed_batch_is_skipped_and_rebuilds_sparks_state(run, tmp_path, assert_written):
     checkpoint = tmp_path / "checkpoint"
     lines = world.write_lines(tmp_path / "in" / "a.txt", 50)
@@ -132,6 +135,7 @@ def test_a_stream_that_adds_up_running_totals_is_warned(run, tmp_path):
     assert "counts rows twice" in run("totals")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("kind", "refusal"),
     [("one name", "only once for each name"), ("write_once", "Inside foreachBatch")],

@@ -40,7 +40,7 @@ def written(postgresql_url):
     return read
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("recorded", [False, True])
 @pytest.mark.parametrize("splits", [False, True])
 def test_a_batch_job_computes_its_frame_once(run, written, splits, recorded):
@@ -61,6 +61,7 @@ def test_recorded_outputs_warn_if_each_must_read_the_source(run):
     assert run("batch", rows_max=8, recorded=True, splits=True) == ["NotDeterministic"]
 
 
+@pytest.mark.soak
 def test_a_stream_keeps_its_state_and_computes_each_batch_once(run, written, tmp_path):
     (tmp_path / "in").mkdir()
     for name, text in {"first": "a\nb\na\n", "second": "b\nc\n"}.items():

@@ -78,6 +78,7 @@ def world(tmp_path: Path, on_hdfs: str) -> Callable[..., HdfsWorld]:
     return make
 
 
+@pytest.mark.soak
 @variants((True, 37), after=[False, True], step=[37, 1])
 def test_a_driver_may_die_at_every_step_on_hdfs(
     world: Callable[..., HdfsWorld], after: bool, step: int

@@ -41,6 +41,7 @@ def cut(fake: PoweredOs, last: int) -> None:
     fake.before = before
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @variants(
     ("windows", "nothing unsynced stays", 9),

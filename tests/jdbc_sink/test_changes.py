@@ -73,6 +73,7 @@ def test_the_net_effect_equals_the_changes_one_by_one(steps, rng, size_bytes):
     assert found == after
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("frame", "error", "said"),
     [

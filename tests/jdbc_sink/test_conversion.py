@@ -35,6 +35,7 @@ def test_null_of_any_type_fits_every_column(tmp_path, database, kind):
     assert bench.ask("SELECT * FROM words") == [(None,) * 4]
 
 
+@pytest.mark.sample(11)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "declared", "good", "stored", "bad"),

@@ -58,6 +58,7 @@ def try_case(folder, url, case, snapshot):
     assert error in texts(findings) if error else findings.ok, findings
 
 
+@pytest.mark.sample(9)
 @pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 @pytest.mark.parametrize("dialect", ["sqlite", "duckdb"])
@@ -65,6 +66,7 @@ def test_check_and_run_agree_in_a_file(tmp_path, dialect, case):
     try_case(tmp_path, f"{dialect}:///{tmp_path}/shop.db", case, lambda: files(tmp_path))
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("case", CASES)
 def test_check_and_run_agree_on_a_server(tmp_path, server_url, case):
     try_case(tmp_path, server_url, case, lambda: (files(tmp_path), dump(server_url)))

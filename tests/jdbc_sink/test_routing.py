@@ -112,6 +112,7 @@ def test_a_crash_between_creating_and_noting_a_table_is_replayed(shop, monkeypat
     assert len([line for line in shop.pipeline().start_over() if "Drop table" in line]) == 2
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize("second", ["a-b", "A_B"])
 def test_two_frames_never_share_a_table(shop, second, together):

@@ -39,6 +39,7 @@ def test_a_new_run_leaves_the_rows_of_a_lost_ledger(job):
     assert job.ask(DAYS) == [(1,), (2,), (3,), (4,)]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize("other", [["1st"], ["1st", "4th"]])
@@ -124,7 +125,7 @@ def delete_under(job, etl, kind, *policies):
     job.write(1 if kind == "redo" else 2, rows, mode=mode, url=etl, redo=kind == "redo")
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(2)
 @on("postgresql")
 @pytest.mark.parametrize("kind", DELETES)
 @pytest.mark.parametrize(

@@ -38,6 +38,7 @@ LIST = pyarrow.list_(INT32)
 MOMENT = naive(2024, 1, 2, 3, 4, 5)
 
 
+@pytest.mark.sample(17)
 @pytest.mark.parametrize(
     ("kind", "value", "declared", "stored"),
     [

@@ -46,6 +46,7 @@ def stored(bench: Bench) -> list[Any]:
     return bench.ask("SELECT word, ts, n FROM words ORDER BY word")
 
 
+@pytest.mark.sample(20)
 @pytest.mark.slow
 @with_statement_sizes(1, soaked=[2, 3])
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def topic(broker):  # noqa: F811
     return name
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.parametrize(
     "how", ["native", "kafka-python", pytest.param("spark", marks=pytest.mark.spark)]
 )

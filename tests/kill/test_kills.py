@@ -37,7 +37,7 @@ def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> 
     assert tally.interrupted > 0
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_rows_that_wait_on_disk_survive_kills_and_leave_no_files(tmp_path, monkeypatch):
     monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 256)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))

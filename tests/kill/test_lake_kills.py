@@ -99,7 +99,7 @@ def _soak(*words):
     return pytest.param(*words, marks=pytest.mark.soak)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("sink", "mode"),
     [
@@ -119,7 +119,7 @@ def test_kills_around_the_commit_of_an_iceberg_merge_leave_exact_counts(run):
     run(_kill_around_the_commit, "iceberg", "accumulate")
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.parametrize(("sink", "mode"), [("delta", "append"), ("iceberg", "accumulate")])
 def test_a_driver_waits_for_a_killed_server_and_leaves_exact_counts(run, sink, mode):
     run(_kill_the_server, sink, mode)

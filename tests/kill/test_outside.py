@@ -13,7 +13,7 @@ from tests.kill.outside_reader import check
 WHOLE = [(1, 0, 2), (1, 1, 2)]
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.kill
 def test_outside_readers_see_whole_windows_while_the_driver_is_killed(quick_folder: Path) -> None:
     """DuckDB and pyarrow, all the time; Spark in `make soak`, during 200 windows."""

@@ -29,6 +29,7 @@ VALUES = {
 }
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "options", [{}, {"mode": "upsert", "key": ["id"]}], ids=["append", "upsert"]
 )

@@ -28,6 +28,7 @@ def test_its_own_table_gets_new_columns_and_says_so_once(lake, tmp_path, capsys)
     assert line.endswith("follows its source: column note is new.")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("options", [{}, {"mode": "upsert", "key": "id", "evolve": "widen"}])
 def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_budget):
     # The first value, the second, and what the first becomes.

@@ -20,6 +20,7 @@ from tests.lake_sink.lakes import DeltaLake
 from windowed import write_once
 
 pytestmark = [
+    pytest.mark.soak,
     pytest.mark.usefixtures("outside"),
     pytest.mark.spark,
     pytest.mark.filterwarnings("ignore::windowed.errors.TargetNotEmpty"),

@@ -449,7 +449,7 @@ def test_files_with_deletes_are_not_joined_and_equality_deletes_need_spark(icebe
     assert [number for number, _ in words(iceberg)] == [1, 3, *range(5, 12)]
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.parametrize("seed", [*range(3), *map(soak, range(3, 40))])
 def test_an_iceberg_upsert_gives_what_sparks_merge_gives(iceberg, seed):
     chance, twin = random.Random(seed), f"{iceberg.name}_twin"
@@ -477,6 +477,7 @@ def assert_continues_once(lake, mode, before):
     assert words(lake) == [*before, (99, "next")]
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", [MODES[0], soak(UPSERT, id="upsert")])
 def test_the_sink_continues_after_optimize_vacuum_and_a_checkpoint(delta, mode):
     rows = [(1, "a"), (2, "b"), (3, "c")]
@@ -522,7 +523,7 @@ def test_a_running_sink_continues_after_a_commit_by_spark(lake):
     assert_continues_once(lake, {}, [(0, "spark"), (1, "a")])
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_windows_that_spark_rolled_back_are_written_again(lake):
     lake.write(WORDS, [(1, "a")])
     version = lake.version()

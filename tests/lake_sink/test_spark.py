@@ -27,6 +27,7 @@ WALL = MOMENT.replace(microsecond=0, tzinfo=None)
 REST = Decimal("1.25"), date(2026, 12, 24), MOMENT, WALL, [{"a": 1}], [("k", None)]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.slow
 @pytest.mark.parametrize(("load", "files"), [("driver", 1), ("executors", 3)])
 def test_both_loads_store_the_same_values(spark, lake, load, files):

@@ -33,7 +33,7 @@ pipeline.run(None, listeners=[Stall()])
 """
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.kill
 @pytest.mark.parametrize("database", ["duckdb", "postgresql"])

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 TEXT = "one\n\n  two three \nna\u00efve \u212a\n,\"'\\\n" * 500 + "the last\n"
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.kill
 def test_after_each_kill_the_output_is_a_beginning_of_the_input(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

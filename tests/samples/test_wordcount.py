@@ -299,7 +299,7 @@ def test_follow_counts_what_comes_until_it_is_told_to_stop(place: Place) -> None
     assert words_in_database(place.database) == words_in_files(place.texts)
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.spark
 def test_a_signal_for_the_whole_group_lets_the_window_finish(
     place: Place, one_session: None

@@ -152,6 +152,7 @@ def differences(results):
     return [one for one in compared if one[0] != one[1]]
 
 
+@pytest.mark.sample(8)
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "values"), AVRO, ids=lambda one: str(one)[:60])
 def test_avro(kind, values):
@@ -173,6 +174,7 @@ def test_avro(kind, values):
     assert not differences(results), str(differences(results))
 
 
+@pytest.mark.sample(8)
 @pytest.mark.slow
 @pytest.mark.parametrize("ddl", COLUMNS)
 def test_json(ddl):

@@ -205,6 +205,7 @@ def any_size(monkeypatch):
     monkeypatch.setattr(messages, "NATIVE_RECORDS_MIN", 2)
 
 
+@pytest.mark.sample(7)
 @pytest.mark.slow
 @pytest.mark.usefixtures("any_size")
 @pytest.mark.parametrize(("kind", "usual"), [(k, one) for k in USUAL for one in USUAL[k]])

@@ -59,6 +59,7 @@ class Job:
             ]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("kind", JOBS)
 @pytest.mark.parametrize("night", ["1,mon,sent", "1,mon,open"], ids=["new", "as committed"])
 def test_the_next_run_gets_past_an_export_that_changed_after_a_failed_one(tmp_path, kind, night):

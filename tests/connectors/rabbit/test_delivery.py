@@ -294,6 +294,7 @@ def test_a_lost_recording_is_an_error(world):
         world.run()
 
 
+@pytest.mark.soak
 def test_forever_outlasts_a_killed_broker(rabbitmq, settled_worlds):
     in_window, killed = threading.Barrier(3), threading.Event()
 

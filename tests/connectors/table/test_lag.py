@@ -68,6 +68,7 @@ def test_a_cursor_that_the_application_sets_is_held_back(
     assert len(heard) == 1
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     ("name", "kind", "more", "is_assumed"),
     [

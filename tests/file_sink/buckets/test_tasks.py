@@ -33,6 +33,7 @@ def write(out, rows, **arguments):
     write_once(rows, "job", run=1, sinks={"out": out.sink(layout="files", **arguments)})
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("name", "query", "arguments"),
     [
@@ -56,6 +57,7 @@ def test_lines_have_the_same_names_and_bytes(spark, out, name, query, arguments)
     assert out.leftovers() == []
 
 
+@pytest.mark.sample(1)
 @variants("parquet", name=("parquet", "orc"))
 def test_spark_reads_the_same_types_and_values(spark, out, name):
     rows = spark.sql(NESTED)

@@ -91,6 +91,7 @@ def test_a_session_with_dynamic_overwrites_must_choose(request, spark, tmp_path,
     assert out.rows() == left
 
 
+@pytest.mark.soak
 def test_spark_overwrites_its_source_on_hdfs(spark, hdfs, on_hdfs, tmp_path):
     out = OnHdfs(tmp_path, on_hdfs)
     out.path = out.path.replace("hdfs://cluster", hdfs.hdfs_url)

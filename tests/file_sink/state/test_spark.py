@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.spark
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_totals_go_on_over_several_runs(tmp_path: Path, spark: SparkSession) -> None:
     """Each window's totals as counted by hand; a clean end is saved; two checkpoints stay."""

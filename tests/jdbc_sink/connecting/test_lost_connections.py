@@ -27,7 +27,7 @@ from windowed.testing.sink_story import SCHEMA, hold
 from windowlog.errors import CommitUnknown, NotHeld, PreviousFailure
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.parametrize("cut", [Proxy.cut_before, Proxy.cut_after])
 def test_a_run_survives_a_cut_at_each_of_its_steps(server_url, proxy, pipeline_on, cut):
     def at_commit_of(statement):

@@ -34,6 +34,7 @@ def insert(connection, rows, window):
         connection.execute(sqlalchemy.text("INSERT INTO words VALUES (:word, :n)"), row)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("mode", "expected"),
     [

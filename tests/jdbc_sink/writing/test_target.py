@@ -32,6 +32,7 @@ UNSUITABLE = [
 
 
 # SQLite has test_target_sqlite.py.
+@pytest.mark.sample(8)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "statement", "mode", "findings"),

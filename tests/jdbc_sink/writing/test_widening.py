@@ -29,6 +29,7 @@ def numbers(values):
     return [None if each is None else Decimal(str(each)) for each in values]
 
 
+@pytest.mark.sample(5)
 @pytest.mark.slow
 @everywhere
 @pytest.mark.parametrize(("first", "later"), STEPS.values(), ids=STEPS)

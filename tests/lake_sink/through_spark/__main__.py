@@ -13,11 +13,8 @@ from tests.spark_versions import run_tests
 
 HERE = os.path.dirname(__file__)
 ON_CONNECT = "second_driver or paused or own_insert or clean_up or stream or merge_as_in or flag"
-# A test takes about ten seconds. These have each mode, fencing, replays and a change of back end.
-SELECTION = """
-merge_as_in widest_decimals overwrite_by_groups every_kind_of_change late_version paused
-stream_that_repeats goes_on_through_spark large_merge rollback_stops
-"""
+# A test takes about ten seconds. These have a merge, changes and fencing in both formats.
+SELECTION = "merge_as_in every_kind_of_change paused"
 
 
 def passes(kind, arguments):

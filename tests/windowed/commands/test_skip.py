@@ -88,6 +88,7 @@ def test_a_sink_adopted_behind_a_skip_knows_of_it(world: FileWorld) -> None:
     assert world.sql(row) == [(2, 1)]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("words", "why"),
     [

@@ -202,6 +202,7 @@ def test_a_paused_driver_adds_no_row_after_a_start_over():
         world.run().has("one", "two", "three")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("starts_over", [False, True])
 @pytest.mark.slow
 def test_a_paused_start_over_loses_no_row_of_another_driver(starts_over):
@@ -398,6 +399,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_the_command_starts_over_from_any_state(folder, damage, capsys):
     job().run()
@@ -426,6 +428,7 @@ CORRECTIONS = {
 }
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("correction", CORRECTIONS)
 def test_a_corrected_first_run_works_and_says_so(folder, correction, capsys):
     before, after, expected = CORRECTIONS[correction]

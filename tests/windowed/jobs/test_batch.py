@@ -96,6 +96,7 @@ def test_bad_arguments_are_named(argument, value):
         write_once(**{**good, argument: value})
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [False, True])
 def test_a_crash_at_any_call_of_a_sink_is_completed(after, tmp_path):

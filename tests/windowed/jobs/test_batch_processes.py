@@ -26,7 +26,7 @@ def test_processes_that_start_together_write_each_run_once(kind, size, request):
     program("race", place_of(kind, request), *size)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.parametrize("step", [4, pytest.param(1, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("story", ["first", "redo", pytest.param("empty", marks=pytest.mark.soak)])

@@ -10,6 +10,7 @@ from windowed.testing import ListSink
 pytestmark = pytest.mark.spark
 
 
+@pytest.mark.sample(1)
 def test_another_run_leaves_a_staging_table_alone(spark, postgresql_url):
     slow = sink_at(postgresql_url, load="executors")
     holds = before_first(slow, "hold", lambda: write(postgresql_url, "quick", [9]))

@@ -28,6 +28,7 @@ def run(query, function, *given):
     query.start(function).awaitTermination()
 
 
+@pytest.mark.soak
 def test_state_survives_a_function_that_only_peeks(counting):
     sinks = {"all": ListSink(), "one": ListSink()}
     write, counting.trigger = counting.writer(sinks=sinks), CONTINUOUSLY
@@ -105,6 +106,7 @@ def test_an_error_that_is_lost_in_another_thread_stops_the_query(query, caplog):
     assert "caught the error of batch 0" in caplog.text
 
 
+@pytest.mark.sample(1)
 def test_a_query_without_a_lasting_checkpoint_is_told_to_set_one(query, spark):
     def start():
         writer = query.stream().writeStream.foreachBatch(query.writer())

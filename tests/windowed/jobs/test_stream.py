@@ -101,6 +101,7 @@ def test_a_sink_that_is_added_holds_up_the_others_until_it_is_adopted(query):
     assert (query.stored(), query.stored("second")) == ([1, 2], [2])
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("restored", "kind", "sink_at", "checkpoint_at", "adopted"),
     [

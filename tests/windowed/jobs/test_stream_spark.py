@@ -46,6 +46,7 @@ def counts(query):
     return dict(query.ask("SELECT n, max(count) FROM out GROUP BY n"))
 
 
+@pytest.mark.sample(1)
 def test_every_kind_of_sink_gets_each_batch_once(query, tmp_path, postgresql_url):
     sinks = {
         "server": JdbcSink(postgresql_url, table="orders"),
@@ -140,7 +141,7 @@ def process(running, *, batches):
         running.processAllAvailable()
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_state_survives_batches_that_are_adopted_or_skipped(counting):
     counting.run(lambda frame, _: frame.collect(), *range(8))
     counting.refused(errors.NotAdopted, *range(8))
@@ -151,6 +152,7 @@ def test_state_survives_batches_that_are_adopted_or_skipped(counting):
     assert counting.ask("SELECT count, count(*) FROM out GROUP BY 1") == [(3, 8), (4, 8)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_state_survives_batches_that_are_partly_used(counting, spark):
     uses = [
@@ -356,6 +358,7 @@ def test_a_checkpoint_on_hdfs(query, hdfs, has_jvm, monkeypatch):
     assert query.stored() == [1, 2]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_a_checkpoint_is_found_under_any_name_and_asked_for_without_a_jvm(query, monkeypatch):
     query.checkpoint = query.folder / "_state 100% é"

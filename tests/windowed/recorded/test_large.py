@@ -48,6 +48,7 @@ def test_sinks_get_the_rows_from_disk_at_first_and_in_a_replay(spark, tmp_path, 
     assert sinks["b"].allocated_bytes - before < first.size_bytes // 4
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_rows_go_back_to_spark_in_parts_and_keep_their_order(spark, tmp_path, monkeypatch):
     def typed(rows):

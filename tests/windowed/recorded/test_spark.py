@@ -47,6 +47,7 @@ def published(spark, folder):
     return sorted(spark.read.parquet(str(folder)).drop("window_id").collect())
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_files_from_a_recording_equal_those_written_directly(spark, tmp_path):
     def typed(rows):

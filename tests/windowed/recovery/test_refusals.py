@@ -49,6 +49,7 @@ def test_every_row_that_refuses_has_a_case() -> None:
     assert {case.row for case in CASES} == {row.letter for row in TABLE if row.refusal is not None}
 
 
+@pytest.mark.sample(8)
 @pytest.mark.slow
 @pytest.mark.parametrize(("case", "dialect"), [each for case in CASES for each in _variants(case)])
 def test_run_show_and_verify_report_a_refusal_and_change_nothing(
@@ -108,6 +109,7 @@ def test_a_damaged_memory_whose_plans_are_purged_is_not_to_be_removed(quick_fold
     assert "Delete" not in str(_refused(world))
 
 
+@pytest.mark.sample(16)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "words", "dialect"),

@@ -66,6 +66,7 @@ def job(tmp_path):
     return Job(tmp_path)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("form", ["sink", "table"])
 @pytest.mark.parametrize("earlier", [[], [1]])
 def test_a_stuck_copy_goes_on_with_its_bad_record(job, form, earlier):

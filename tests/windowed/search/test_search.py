@@ -87,7 +87,7 @@ def test_two_drivers_and_an_input_that_remembers(
     _holds("two drivers, memory", search.explore(), capsys)
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_two_drivers_after_a_power_cut(capsys: pytest.CaptureFixture[str]) -> None:
     """They start from all that a first driver can have left, torn plans among it."""
     first = Search(Setting(2, LEDGER), [Driver("Z", 1, 2)], power=True)
@@ -96,7 +96,7 @@ def test_two_drivers_after_a_power_cut(capsys: pytest.CaptureFixture[str]) -> No
     _holds("after the power cut", then.explore(first.worlds_after_power_cuts()), capsys)
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_a_backup_restored_under_a_paused_driver(capsys: pytest.CaptureFixture[str]) -> None:
     """The log and the database of any earlier moment; rows stay right, a refusal may follow."""
     search = Search(Setting(3, LEDGER), TWO_DRIVERS, rows_only=True)

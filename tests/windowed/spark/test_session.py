@@ -149,7 +149,7 @@ def test_nothing_is_added_for_a_spark_that_is_not_local(start, monkeypatch, sett
 
 
 @pytest.mark.spark
-@pytest.mark.slow
+@pytest.mark.soak
 def test_a_new_session_is_quiet_and_starts_from_the_archive(run):
     find_archive().write(wait=True)
     # With this option, Java fails unless it can use the archive.

@@ -32,7 +32,7 @@ def _disturbed(world: World, fault: Fault, every: int) -> None:
         world.run(every, log=WindowLog(fault.over(world.log)), state=faulty)
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.parametrize(
     "every", [1, pytest.param(2, marks=pytest.mark.soak), pytest.param(3, marks=pytest.mark.soak)]
 )

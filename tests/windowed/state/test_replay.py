@@ -25,6 +25,7 @@ def _sink_dies(world: HeardWorld, sink: str, at: int, every: int) -> None:
     world.hold_fails = {}
 
 
+@pytest.mark.sample(16)
 @pytest.mark.parametrize("every", [1, 2, 3, 10])
 @pytest.mark.parametrize("at", range(1, 9))
 def test_a_crash_between_two_sinks_is_healed(at: int, every: int) -> None:

@@ -214,6 +214,7 @@ def stored(table):
     return sorted(zip(rows["id"], plain(rows["v"]), strict=True))
 
 
+@pytest.mark.sample(13)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("make", "kind"),
@@ -247,6 +248,7 @@ def test_names_match_in_any_case_and_order(tmp_path, make):
     assert stored(table) == [(0, "0.5"), (1, "3.0")]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.spark
 @pytest.mark.usefixtures("either_ansi_mode")

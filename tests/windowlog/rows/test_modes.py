@@ -43,6 +43,7 @@ def hold_one_window_each(sinks):
         sink.close()
 
 
+@pytest.mark.sample(5)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [Database, DeltaLake, IcebergLake])
 @pytest.mark.parametrize(

@@ -50,6 +50,7 @@ def fetched(frame, consume=list):
     return pyarrow.Table.from_batches(consume_batches(frame, schema, consume), schema)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("large_types", ["false", "true"])
 def test_types_values_and_order_are_those_of_to_arrow(session, either_way, large_types):
@@ -60,6 +61,7 @@ def test_types_values_and_order_are_those_of_to_arrow(session, either_way, large
     assert fetched(frame).equals(to_arrow(frame), check_metadata=True)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 def test_tasks_get_the_settings_of_the_session_and_report_to_an_observation(session, either_way):
     session.conf.set("spark.sql.mapKeyDedupPolicy", "LAST_WIN")
@@ -92,6 +94,7 @@ def newest_block(session, partition):
     return session._jvm.org.apache.spark.storage.RDDBlockId(number, partition)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 def test_after_a_lost_block_all_rows_are_consumed_again(session, either_way):
     attempts = []

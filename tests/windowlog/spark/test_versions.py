@@ -99,6 +99,7 @@ def test_nested_lists_may_all_be_null(spark, tmp_path, load, options):
         assert database.sql("FROM t").fetchall() == [(None,), (None,)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_tasks_load_a_frame_while_another_session_is_active(spark, tmp_path):
     own, sessions = spark.newSession(), spark._jvm.org.apache.spark.sql.SparkSession
@@ -151,6 +152,7 @@ def test_map_in_arrow_needs_no_pandas(spark, monkeypatch):
     assert map_in_arrow(spark.range(2), lambda each: each, "id long").collect() == [(0,), (1,)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_rows_that_tasks_read_are_not_taken_for_a_small_table(spark, tmp_path):
     """Spark would broadcast such a window in a join, however large it is."""

@@ -79,6 +79,7 @@ def test_a_power_cut_before_any_system_call_breaks_no_promise(
     assert cuts > 80
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("choice", CASES)
 def test_a_kill_and_later_a_power_cut_break_no_promise(quick_folder: Path, choice: str) -> None:

@@ -162,7 +162,7 @@ class _Listener(BaseHTTPRequestHandler):
         """Say nothing."""
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.spark
 def test_a_token_is_nowhere_to_be_seen(
     spark: SparkSession, capfd: pytest.CaptureFixture[str]

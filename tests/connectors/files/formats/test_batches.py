@@ -40,6 +40,7 @@ def decoded(name, data):
     return reader.decode(reading(data), "a", 0, len(data))
 
 
+@pytest.mark.sample(6)
 @pytest.mark.parametrize(("name", "values", "kind", "options"), FILES.values(), ids=FILES)
 def test_long_values_after_short_ones_come_in_small_batches(
     monkeypatch, name, values, kind, options

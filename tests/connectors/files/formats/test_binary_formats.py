@@ -63,6 +63,7 @@ def reading(data):
     return lambda length, at: data[at : at + length]
 
 
+@pytest.mark.sample(3)
 @each_format
 @pytest.mark.parametrize("schema", [SCHEMA, None])
 def test_files_are_read_once_and_columns_are_matched_by_name(make_world, name, schema):

@@ -124,6 +124,7 @@ def test_a_whole_file_that_grows_is_refused_until_a_reset(make_world, to, expect
     assert values(world.run.start().drain()) == expected
 
 
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.parametrize("reader", ["driver", "executors"])
 def test_both_readers_return_the_formats_rows_and_columns(make_world, spark, reader):

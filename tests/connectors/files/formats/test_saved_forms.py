@@ -151,6 +151,7 @@ def typed(rows):
     return [{name.lower(): (type(cell), cell) for name, cell in row.items()} for row in rows]
 
 
+@pytest.mark.sample(48)
 @pytest.mark.slow
 @each_form
 def test_each_form_gives_the_clean_rows_without_a_schema(make_world, kind, form):
@@ -159,6 +160,7 @@ def test_each_form_gives_the_clean_rows_without_a_schema(make_world, kind, form)
     assert typed(world.run.drain()) == typed(ROWS)
 
 
+@pytest.mark.sample(41)
 @pytest.mark.slow
 @each_form
 def test_the_rows_do_not_depend_on_where_windows_end(make_world, kind, form):

@@ -75,6 +75,7 @@ def test_an_edit_in_the_middle_stops_the_run_and_its_fixes_load_it(make_world, e
         assert world.run.drain() == edited
 
 
+@pytest.mark.sample(6)
 @pytest.mark.parametrize(
     ("encode", "restart"), [(csv, "crash"), (csv, None), *((each, "stop") for each in KINDS)]
 )

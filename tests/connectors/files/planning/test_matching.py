@@ -50,6 +50,7 @@ def test_small_files_restored_without_their_times_are_continued_with_a_warning(w
         assert world.values() == []
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("back", [os.rename, shutil.copy2])
 @pytest.mark.parametrize("text", ["one\n", BANNER], ids=["small", "large"])
 def test_a_file_that_was_away_for_long_is_remembered(any_world, back, text):

@@ -37,6 +37,7 @@ def mended(copy, content, **arguments):
     return copy.run_with(stop_at(copy, content, **arguments).fixes[0], **arguments)
 
 
+@pytest.mark.sample(8)
 @pytest.mark.parametrize(
     ("encoding", "text"),
     [

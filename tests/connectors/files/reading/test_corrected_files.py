@@ -96,6 +96,7 @@ def refusal(result):
     return f"{result.exception} {result.output}"
 
 
+@pytest.mark.sample(8)
 @pytest.mark.slow
 @pytest.mark.parametrize("bad", ["10", "30", "49"], ids=["first", "middle", "last window"])
 @pytest.mark.parametrize("typo", ["x", "xx", "xxxx"])

@@ -38,6 +38,7 @@ def run(sink, spark=None, listeners=(), **arguments):
     return made.run(spark, progress=False, listeners=listeners)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "where",
     ["driver", *(pytest.param(name, marks=IN_SPARK) for name in ("tasks", *CONNECT))],

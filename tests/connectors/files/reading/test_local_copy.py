@@ -97,6 +97,7 @@ def test_the_cores_share_one_file(spark, world, monkeypatch, encoding):
     assert sum(row["task"] for row in sink.rows) == pytest.approx(500, abs=1)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
 def test_no_row_group_is_a_huge_object_for_the_jvm(spark, world, scratch, encoding):
@@ -131,6 +132,7 @@ def collect_until(spark, scratch, files):
         time.sleep(0.3)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_a_copy_stays_as_long_as_something_can_read_it(session, world, scratch):
     kept = []

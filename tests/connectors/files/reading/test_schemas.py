@@ -299,7 +299,7 @@ def test_a_key_that_appears_in_a_growing_file_is_added(job):
     assert job.run() == [{"to": {"zip": "7", "floor": 2}, "paid": True}]
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_an_added_column_stays_wherever_the_driver_crashes(job):
     job.write("a.csv", "id,n\n1,2\n")
     job.write("b.csv", "id\n3\n")

@@ -73,6 +73,7 @@ def test_other_columns_get_all_digits_and_leave_rounding_to_the_sink(copy, colum
     assert (found, type(found)) == (expected, type(expected))
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("column", "text", "meanings"),
     [

@@ -126,6 +126,7 @@ def test_a_wrong_argument_is_refused_with_a_remedy(arguments, message):
         FileInput("in", **{"format": "csv"} | arguments)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_rows_and_rejects_come_with_their_places(job, session):
     job.write("Day=2026-12-24/a.csv", FAULTY)
@@ -198,6 +199,7 @@ def test_a_folder_without_a_usable_value_is_refused(job, folder):
         job.run(schema=f"{SCHEMA}, day date not null", on_bad_record="set_aside")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 def test_an_ambiguous_file_is_read_once_an_option_decides(job, session):
     job.write("a.csv", "id,day\n1,01/02/2026\n")
@@ -233,6 +235,7 @@ def test_the_faulty_rest_of_a_growing_file_can_be_skipped(job):
     assert job.ids() == [1, 3]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.usefixtures("logged_first")
 def test_one_bad_record_of_a_logged_window_can_be_skipped(job, session):
@@ -361,6 +364,7 @@ def test_spark_gets_the_declared_types_in_any_session_zone(job, spark, reader):
     assert "InMemory" not in rows.limit(1)._jdf.queryExecution().toString()
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "rows",
     [

@@ -82,6 +82,7 @@ def test_a_broker_that_is_down_at_the_start_is_an_error() -> None:
     source.close()
 
 
+@pytest.mark.soak
 def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
     own: KafkaService, mine: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -118,6 +119,7 @@ def test_a_broker_killed_while_it_is_read_from_gives_the_same_rows(
         run.hold(window)
 
 
+@pytest.mark.soak
 def test_a_stalled_read_is_an_error(own: KafkaService, mine: Broker) -> None:
     """The broker hangs: partition, position and end are named; the next run replays."""
     topic = mine.create()

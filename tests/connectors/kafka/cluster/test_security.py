@@ -76,6 +76,7 @@ def read(broker: Broker, kafka: KafkaService, topic: str) -> Reads:
 
 
 # Executors log in with the driver's code; Spark's source needs each option translated.
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("how", "listener", "mechanism"),
     [
@@ -175,6 +176,7 @@ def test_tasks_need_no_files(
         assert len(frame.collect()) == len(rows)
 
 
+@pytest.mark.soak
 @pytest.mark.spark
 @pytest.mark.parametrize(
     "form",

@@ -197,6 +197,7 @@ def test_altered_columns_reach_the_sink_with_warnings(shop, topics, is_avro):
     assert topics.rows("altered", "amount, old, note") == [(1, "a", None), (5 * 10**9, None, "b")]
 
 
+@pytest.mark.sample(3)
 @formats
 @pytest.mark.parametrize(
     ("table", "warning", "columns", "values"),

@@ -316,6 +316,7 @@ def test_a_failing_registry_makes_no_bad_record(broker, troubled, status, error,
         assert values(run.replay()) == [{"id": 1}]
 
 
+@pytest.mark.soak
 @pytest.mark.spark
 def test_a_failure_in_a_task_is_explained(broker, troubled, spark):
     registry, topic, options = troubled

@@ -260,6 +260,7 @@ def test_a_topic_of_another_format_is_refused(broker):
 # Fields that do not match
 
 
+@pytest.mark.sample(2)
 @pytest.mark.filterwarnings("ignore::connectors.kafka.errors.NoKeyMatches")
 @pytest.mark.parametrize(
     ("value", "fix", "query", "expected"),

@@ -274,6 +274,7 @@ def test_rejects_of_tasks_are_counted_and_limited(broker: Broker, spark: SparkSe
             run.input.verify(plan, ())
 
 
+@pytest.mark.sample(1)
 @readers("driver", "spark")
 def test_wrapped_records_are_reported_and_can_be_unwrapped(broker: Broker, how) -> None:
     topic = broker.create()

@@ -85,6 +85,7 @@ def _isolation_level_none(engine: Engine) -> None:
     event.listen(engine, "connect", connected)
 
 
+@pytest.mark.sample(8)
 @pytest.mark.parametrize(
     "change",
     [
