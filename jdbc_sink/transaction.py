@@ -105,6 +105,7 @@ class Committer:
             else:
                 goes_back = forgets or after.window_id < before.window_id
                 self.recall_tables(connection)
+                self.tables.admit(self._named_before(before))
                 is_gone = goes_back and not any(self.tables.existing(connection).values())
                 # A dropped table stays noted until now, so that a start misses it.
                 kept = self.tables.routed(connection)
@@ -120,6 +121,16 @@ class Committer:
         except sql.exc.IntegrityError as error:
             raise self.fenced(evidence) from error
         self.has_cleared = False
+
+    def _named_before(self, before: Held) -> list[str]:
+        """Return the frames of a mirror whose tables a template takes over from `tables=`."""
+        names = before.identity.target.partition(" ")[2].split(", ")
+        return [
+            frame
+            for name, source in (self.context.inputs.items() if self.tables.template else ())
+            for frame in source.frames_at(before.positions.get(name)) or ()
+            if str(self.tables.mode_of(frame)[0]) in names
+        ]
 
     def _begins_anew(self, before: Held | None, after: Held) -> bool:
         """Return whether a new log takes over tables that have no rows."""

@@ -157,7 +157,7 @@ class Copy:
 def _needs_template(name: str, sinks: object) -> BadArgument:
     allowed = (
         f"The frames of input {name} are not known in advance, so a sink must name its tables after"
-        " them. Pass table='{topic}' to a JdbcSink, or pass transform="
+        " them. Pass table='{topic}' or '{table}' to a JdbcSink, or pass transform="
     )
     return BadArgument(argument="sinks", value=sinks, allowed=allowed)
 
@@ -169,9 +169,10 @@ def _takers(name: str, sink: Sink) -> Sequence[str]:
 
 def _frame_named(name: str, frames: Sequence[str]) -> str | None:
     """Return the frame of a sink or table. An underscore may stand for a topic's punctuation."""
-    exact = [frame for frame in (name, _bare(name)) if frame in frames]
+    if exact := [frame for frame in (name, _bare(name)) if frame in frames]:
+        return exact[0]
     alike = [frame for frame in frames if plain_name(frame) == _bare(name)]
-    return next(iter(exact or alike * (len(alike) == 1)), None)
+    return alike[0] if len(alike) == 1 else None
 
 
 def _any_routes(parts: Parts) -> bool:
@@ -186,12 +187,13 @@ def takes_only_rejects(parts: Parts, name: str) -> bool:
 
 def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -> bool:
     """Tell whether a sink has all of its earlier tables and modes, and new ones for rejects."""
-    old, new = _modes_by_table(before), _modes_by_table(after)
+    old, new = modes_by_table(before), modes_by_table(after)
     added = {_bare(table) for table in new.keys() - old.keys()}
     return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
 
 
-def _modes_by_table(identity: SinkIdentity) -> dict[str, str]:
+def modes_by_table(identity: SinkIdentity) -> dict[str, str]:
+    """Return the tables of a sink's identity, each with its mode."""
     word, _, names = identity.target.partition(" ")
     if word != "tables":
         return {names: identity.mode}
@@ -217,9 +219,12 @@ def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list
         return [frame] if source.named_frames or source.frames_vary else []
     own, frames = source.named_frames or [name], [*frame_names(parts.inputs), rejects_of(name)]
     sole = own[0] if len(parts.inputs) == len(own) == 1 else None
+    spellings = {frame, plain_name(frame)}
     return [
         table
         for table in _tables(sink)
+        # The first test is quick, for a sink with hundreds of tables.
+        if sole or {table or sink_name, _bare(table or sink_name)} & spellings
         if (_frame_named(table or sink_name, frames) or sole) == frame
     ]
 

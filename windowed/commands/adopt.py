@@ -36,6 +36,7 @@ from windowed.recovery.refusals import (
     NewSink,
     continue_command,
     sink_location,
+    unfinished_changes,
     unfinished_for_rejects,
 )
 from windowlog.contracts import SinkContext
@@ -65,6 +66,7 @@ def adopt_sink(opened: Opened, name: str, where: str, words: list[str]) -> Propo
     _check_needs_recovery(opened, name, words)
     _check_unpublished(opened, name, first, words)
     _check_rejects(opened, name, first, words)
+    _check_changes(opened, name, first, words)
     for window_id in range(first, opened.facts.log.newest + 1):
         _check_inputs(opened, opened.window(window_id), words)
     lines = [f"sink {name} moves from {_ledger_text(sink.held)} to {_ledger_text(after)}"]
@@ -101,6 +103,15 @@ def _check_rejects(opened: Opened, name: str, first: int, words: list[str]) -> N
         command = continue_command(opened.parts, opened.facts, name, needed)
         reason = f"window {needed} is unfinished, and what it sets aside would be stored nowhere"
         raise refuse(words, reason, f"Begin with that window: `{command}`.")
+
+
+def _check_changes(opened: Opened, name: str, first: int, words: list[str]) -> None:
+    """Refuse to drop changes that a mirror or history would then lack for ever."""
+    needed = unfinished_changes(opened.parts, opened.facts, name)
+    if needed is not None and first > needed:
+        command = continue_command(opened.parts, opened.facts, name, needed)
+        reason = f"window {needed} is unfinished, and sink {name} would never get its changes"
+        raise refuse(words, reason, f"Continue with that window: `{command}`.")
 
 
 def _first_window(opened: Opened, where: str, words: list[str]) -> int:

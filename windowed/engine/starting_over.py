@@ -182,6 +182,7 @@ _TOLD = {
     Way.NEW_LOG: "no row was committed yet, so it begins afresh as it is configured now",
     Way.FULL_LOAD: "a full load does not depend on earlier runs, so it begins a new log",
     Way.REJECTS: "bad records are set aside from now on",
+    Way.TABLES: "the sinks go on with the tables that are configured now",
 }
 
 
@@ -241,7 +242,7 @@ def as_it_would_start(
     way = _way_at_start(parts, facts, decide(facts), spark)
     if way is None:
         return parts, facts
-    if way is Way.REJECTS:
+    if way in (Way.REJECTS, Way.TABLES):
         late = late_entries(parts, facts)
         joined = (replace(sink, held=late.get(sink.name, sink.held)) for sink in facts.sinks)
         return parts, replace(facts, sinks=tuple(joined))
@@ -295,7 +296,7 @@ def _take(
     held = {sink.name: sink.held for sink in facts.sinks}
     if way is Way.SAME_LOG:
         _keep_log(parts, run_id, facts)
-    elif way is Way.REJECTS:
+    elif way in (Way.REJECTS, Way.TABLES):
         for name, entry in late_entries(parts, facts, run_id).items():
             parts.sinks[name].adopt(held[name], entry)
     else:

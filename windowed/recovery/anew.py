@@ -5,6 +5,7 @@
     NEW_LOG     no row is committed                            a new log begins
     FULL_LOAD   each window replaces all rows                  a new log begins
     REJECTS     a copy has begun to set records aside          their sink joins; see rejects.py
+    TABLES      a mirror has got or lost tables                its sink follows; see mirrors.py
 
 Nothing here changes anything. `windowed/engine/starting_over.py` takes these ways.
 """
@@ -46,6 +47,7 @@ class Way(Enum):
     NEW_LOG = "new log"
     FULL_LOAD = "full load"
     REJECTS = "rejects"
+    TABLES = "tables"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,8 @@ class Unbound:
 def after_refusal(parts: Parts, facts: Facts) -> Way | None:
     """Return the way for a start that the table refuses, or None if the refusal stands."""
     if late_entries(parts, facts):
-        return Way.REJECTS
+        has_mirror = any(source.frames_at(None) is not None for source in parts.inputs.values())
+        return Way.TABLES if has_mirror else Way.REJECTS
     kinds = {
         row.refusal
         for row in TABLE

@@ -275,9 +275,8 @@ class TargetChanged(Refused):
             if facts.oldest_begin < first <= facts.log.newest and not _after_published(
                 problem, name
             ):
-                why = f"Continue where sink {name} stopped, with the unfinished window {first}"
-                yield why, continue_command(problem.parts, facts, name, first)
-        yield from _sink_starts(problem)
+                yield _continuing(problem, name, first)
+        yield from _sink_starts(problem, is_offered=True)
 
 
 class LedgerLost(Refused):
@@ -580,8 +579,8 @@ def _start_over(problem: Problem) -> Iterator[Choice]:
             yield why, command_line(parts, "start-over")
 
 
-def _sink_starts(problem: Problem) -> Iterator[Choice]:
-    """Start each affected sink at the oldest kept plan, or after the newest."""
+def _sink_starts(problem: Problem, *, is_offered: bool = False) -> Iterator[Choice]:
+    """Start each sink at the oldest kept plan, or as late as it may, unless that `is_offered`."""
     oldest, newest = problem.facts.oldest_begin, problem.facts.log.newest
     for name in problem.names:
         if only := _after_published(problem, name):
@@ -595,8 +594,29 @@ def _sink_starts(problem: Problem) -> Iterator[Choice]:
             why = f"Begin sink {name} with the unfinished window {first}"
             yield why, continue_command(problem.parts, problem.facts, name, first)
             continue
+        if (first := unfinished_changes(problem.parts, problem.facts, name)) is not None:
+            if first > oldest and not is_offered:
+                yield _continuing(problem, name, first)
+            continue
         future = f"Write only the windows after window {newest} to sink {name}"
         yield future, problem.adopt(name, "--from", "now")
+
+
+def _continuing(problem: Problem, name: str, first: int) -> Choice:
+    why = f"Continue where sink {name} stopped, with the unfinished window {first}"
+    return why, continue_command(problem.parts, problem.facts, name, first)
+
+
+def unfinished_changes(parts: Parts, facts: Facts, name: str) -> int | None:
+    """Return the next window of a sink that applies changes, if it is logged and can be replayed.
+
+    Later changes do not make up for it, so without it the sink would stay wrong.
+    """
+    sink, held = parts.sinks[name], next(each.held for each in facts.sinks if each.name == name)
+    if held is None or not any(map(sink.applies_changes, sink.tables or (None,))):
+        return None
+    first = held.window_id + 1
+    return first if facts.oldest_begin <= first <= facts.log.newest else None
 
 
 def unfinished_for_rejects(parts: Parts, facts: Facts, name: str) -> int | None:

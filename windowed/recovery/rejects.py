@@ -1,7 +1,8 @@
-"""Starts the sink or table for rejects that a copy has got after its first window.
+"""Starts the sinks and tables that a job has got later, if they have missed nothing.
 
-No window that the other sinks hold has set anything aside for it, so it begins with their next one.
-That may be the unfinished window whose bad record has stopped the copy.
+Those for rejects begin with the next window of the others, since none before has set anything
+aside. That may be the unfinished window whose bad record has stopped the copy. mirrors.py says
+which tables of a mirror can begin there too.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from windowed.copying import adds_only_rejects, takes_only_rejects
+from windowed.recovery.mirrors import follows_its_input, takes_only_new_frames
 from windowed.recovery.refusals import NewSink, PlansPurged, TargetChanged
 from windowed.recovery.table import TABLE
 from windowlog.wiring import Held
@@ -42,12 +44,15 @@ def late_entries(parts: Parts, facts: Facts, run_id: str = "") -> dict[str, Held
 
 
 def is_late(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bool:
-    """Tell whether this refusal of a sink only means that the copy now sets records aside."""
+    """Tell whether this refusal of a sink only means that it has tables for new frames."""
     sink: SinkFacts | None = next((each for each in facts.sinks if each.name == name), None)
-    if not parts.is_copy or sink is None or facts.log.window is None:
+    if sink is None or facts.log.window is None:
         return False
     if refusal is TargetChanged and sink.held is not None:
-        return adds_only_rejects(parts, sink.held.identity, sink.identity)
+        adds_rejects = parts.is_copy and adds_only_rejects(parts, sink.held.identity, sink.identity)
+        return adds_rejects or follows_its_input(parts, facts, sink)
     # One that is behind although it took part was restored from a backup, and lacks records.
     was_absent = refusal in (NewSink, PlansPurged) and name not in facts.log.window.sinks
-    return was_absent and takes_only_rejects(parts, name)
+    if not (was_absent and parts.is_copy):
+        return False
+    return takes_only_rejects(parts, name) or takes_only_new_frames(parts, facts, name)

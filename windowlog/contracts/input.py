@@ -177,6 +177,14 @@ class Input(InputDefaults, Interface):
         """
         return False
 
+    def frames_at(self, position: Json) -> Sequence[str] | None:
+        """Name the frames that a mirror follows at this position. Called without `open`.
+
+        Any other frame begins with all of its rows, so a sink can be given a table for it without
+        `adopt`. None means that the input makes no such promise.
+        """
+        return None
+
     def recognised(self) -> tuple[int, int] | None:
         """Return how many remembered items, such as files, are present, and how many there are.
 
