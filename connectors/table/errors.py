@@ -76,6 +76,10 @@ class CopiedAgain(KitWarning):
     """A table was rewritten, which sends no changes, so its rows are copied once more."""
 
 
+class TableLeftOut(KitWarning):
+    """The changes of a table are not read, since it does not suit or is gone."""
+
+
 class SlotLeftBehind(KitWarning):
     """The server has a replication slot from another window log of this pipeline."""
 
@@ -85,7 +89,7 @@ class UnchangedValues(KitWarning):
 
 
 class NothingExcluded(KitWarning):
-    """A pattern of tables to leave out matches none of those that are read."""
+    """A pattern of tables or columns to leave out matches none of those that are read."""
 
 
 class FutureRows(KitWarning):

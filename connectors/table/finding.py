@@ -28,10 +28,8 @@ logger = logging.getLogger(__name__)
 _WILDCARD = re.compile(r"[*?\[]")
 _STAGING = re.compile(r"windowed_[a-z]+_[0-9a-f]{8}")
 # The user may name a ledger and a log, so they are known by these columns.
-_OWN_COLUMNS = (
-    {"pipeline", "sink", "log_id", "window_id", "digest", "run_id"},
-    {"pipeline", "folder", "name", "write_id", "data"},
-)
+LEDGER_COLUMNS = {"pipeline", "sink", "log_id", "window_id", "digest", "run_id"}
+_LOG_COLUMNS = {"pipeline", "folder", "name", "write_id", "data"}
 _LOCK_WAIT_S = 30.0
 _NAMES_SHOWN = 10
 
@@ -68,7 +66,7 @@ def find_tables(
     """
     from connectors.table.databases.by_url import source_of
 
-    patterns, exclude = _checked("tables", patterns), _checked("exclude", exclude)
+    patterns, exclude = checked_patterns("tables", patterns), checked_patterns("exclude", exclude)
     settings = Settings("tables", None, "", None, 0, False, 1, 1, _LOCK_WAIT_S)
     with closing(source_of(database, password, settings)) as source:
         source.link.input = "tables"
@@ -97,7 +95,8 @@ def _tell_of_left_out(names: Sequence[str]) -> None:
     tell(text, logger)
 
 
-def _checked(argument: str, given: object) -> list[str]:
+def checked_patterns(argument: str, given: object) -> list[str]:
+    """Accept one pattern or name, or a list of them."""
     patterns = [given] if isinstance(given, str) else given
     if not isinstance(patterns, list | tuple) or not all(isinstance(p, str) for p in patterns):
         allowed = 'Pass a list of patterns, such as ["public.*"]'
@@ -121,7 +120,7 @@ def _matches(
             found[named] = found.get(named, pattern) if is_table else pattern
             continue
         within = [each for each in sorted(tables) if dot or each[0] == default]
-        if not (matched := [each for each in within if _fits(each, pattern)]):
+        if not (matched := [each for each in within if fits(each, pattern)]):
             raise _no_match(pattern, [".".join(each) if dot else each[1] for each in within])
         for each in matched:
             found.setdefault(each, ".".join(each) if dot else each[1])
@@ -129,7 +128,8 @@ def _matches(
     return {key: name for key, name in found.items() if name in patterns or key not in partitions}
 
 
-def _fits(table: tuple[str, str], pattern: str) -> bool:
+def fits(table: tuple[str, str], pattern: str) -> bool:
+    """Tell whether (schema, table) matches. A pattern without a schema does so in any."""
     schema, dot, name = pattern.rpartition(".")
     is_named = pattern in (table[1], ".".join(table))
     return is_named or (
@@ -149,20 +149,23 @@ def _without(
     found: dict[tuple[str, str], str], exclude: Sequence[str]
 ) -> dict[tuple[str, str], str]:
     for pattern in exclude:
-        if not any(_fits(table, pattern) for table in found):
+        if not any(fits(table, pattern) for table in found):
             text = f"No table is left out by {pattern!r}. If one should be, correct the pattern."
             warn(NothingExcluded(text))
-    return {t: name for t, name in found.items() if not any(_fits(t, one) for one in exclude)}
+    return {t: name for t, name in found.items() if not any(fits(t, one) for one in exclude)}
 
 
 def _is_own(source: Source, table: tuple[str, str], name: str) -> bool:
     if frame_name(name) != table[1] or "." in table[0]:
         allowed = f"A name with a dot cannot be read. Exclude {table[1]!r}, or read it with a query"
         raise BadArgument(argument="tables", value=name, allowed=allowed)
-    if _STAGING.match(table[1]):
-        return True
-    columns = _columns(source, name)
-    return any(own <= columns for own in _OWN_COLUMNS)
+    # A staging table may be gone already.
+    return is_own(table[1], set()) or is_own(table[1], _columns(source, name))
+
+
+def is_own(name: str, columns: set[str]) -> bool:
+    """Tell whether a table is a ledger, a log or a staging table of the kit."""
+    return bool(_STAGING.match(name)) or columns >= LEDGER_COLUMNS or columns >= _LOG_COLUMNS
 
 
 def _exists(source: Source, name: str) -> bool:

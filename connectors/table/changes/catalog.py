@@ -1,37 +1,40 @@
-"""Publishes the tables, and compares their definitions with those of the position.
+"""Reads what the catalog says of an input's tables, and notices cheaply when that changes.
 
-The change log says nothing of a rewritten column, a new column's default, or a gap in the
-publication. All of these show in the catalog.
+The change log says nothing of a new table, a rewritten column, a new column's default, or a gap in
+the publication. All of these show in the catalog.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, NamedTuple
 
-import pyarrow
-import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.changes.copier import Copier
-from connectors.table.changes.position import Copying, Definition, Followed, Position
+from connectors.table.changes.own_tables import own_tables
+from connectors.table.changes.selection import Choice, Relation, Selection, fits_column, fits_table
 from connectors.table.changes.server import Server
-from connectors.table.errors import ColumnLeftOut, CopiedAgain
-from windowlog.errors import warn
-from windowlog.rows.changes import RESERVED
-from windowlog.rows.declared import has_declarations
 
+_RELATIONS = sql.text("""
+    SELECT c.oid::bigint, nspname, relname, relkind::text,
+        nspname IS NOT DISTINCT FROM current_schema(), coalesce(pg_table_is_visible(c.oid), false),
+        ARRAY(SELECT relid::bigint FROM pg_partition_ancestors(c.oid)
+          WHERE relispartition AND relid <> c.oid)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
+    AND nspname <> 'information_schema' AND nspname !~ '^pg_' ORDER BY nspname, relname
+""")
 # Column lists and row filters came with PostgreSQL 15, so the view's row is read as JSON.
 _TABLES = sql.text("""
     WITH listed AS MATERIALIZED (SELECT schemaname, tablename, to_jsonb(t) AS details
         FROM pg_publication_tables t WHERE pubname = :publication)
-    SELECT given, c.oid::bigint AS oid, c.relfilenode::bigint AS file,
-        c.oid::regclass::text AS sql_name, c.relkind::text AS kind,
+    SELECT c.oid::bigint AS oid, c.relfilenode::bigint AS file,
+        c.oid::regclass::text AS sql_name, quote_ident(nspname) AS sql_schema,
         c.relpersistence = 'p' AS is_logged, c.relreplident::text AS identity,
-        EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid) AS has_children,
-        (SELECT json_agg(json_build_array(attname, attnum, xmin::text::bigint, atthasmissing,
-            attgenerated::text) ORDER BY attnum) FROM pg_attribute
+        (SELECT json_agg(json_build_array(attname, attnum, a.xmin::text::bigint, atthasmissing,
+            attgenerated::text, typcategory = 'A', has_column_privilege(c.oid, attnum, 'SELECT'))
+            ORDER BY attnum) FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
           WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
         (SELECT json_agg(attname ORDER BY place)
           FROM pg_index, unnest(indkey) WITH ORDINALITY AS k(number, place), pg_attribute
@@ -45,232 +48,264 @@ _TABLES = sql.text("""
               || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid)) AS part)
           SELECT json_object_agg(oid, enumlabel) FROM pg_enum WHERE enumtypid IN (TABLE used)
         ) AS labels,
-        c.relnatts AS columns_ever, to_jsonb(p) ->> 'pubgencols' AS published_generated,
+        c.relnatts AS columns_ever, pg_has_role(relowner, 'USAGE') AS is_owned,
+        has_schema_privilege(n.oid, 'USAGE') AS may_enter, row_security_active(c.oid) AS is_secured,
+        to_jsonb(p) ->> 'pubgencols' AS published_generated,
         p.oid::text || '/' || p.xmin::text AS publication,
         p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AS has_all_operations,
-        (SELECT details FROM listed WHERE (schemaname, tablename) = (nspname, relname)) AS details,
-        (SELECT oid::bigint FROM pg_publication_rel
-          WHERE (prpubid, prrelid) = (p.oid, c.oid)) AS member
-    FROM unnest(CAST(:names AS text[])) AS given
-    LEFT JOIN pg_class c
-      ON c.oid = to_regclass('"' || replace(replace(given, '"', '""'), '.', '"."') || '"')
-    LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+        details, r.oid::bigint AS member
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     LEFT JOIN pg_publication p ON p.pubname = :publication
+    LEFT JOIN pg_publication_rel r ON (prpubid, prrelid) = (p.oid, c.oid)
+    LEFT JOIN listed ON (schemaname, tablename) = (nspname, relname)
+    WHERE c.oid = ANY (CAST(:oids AS oid[]))
 """)
-_MAY_PUBLISH = sql.text("""
-    SELECT bool_and(pg_has_role(relowner, 'USAGE')) AND coalesce(
-        (SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = :publication),
-        has_database_privilege(current_database(), 'CREATE'))
-    FROM pg_class WHERE oid::regclass::text = ANY (CAST(:names AS text[]))
+_PUBLICATION = sql.text("""
+    SELECT p.oid::text || '/' || p.xmin::text,
+        coalesce(pg_has_role(pubowner, 'USAGE'),
+          has_database_privilege(current_database(), 'CREATE')),
+        (SELECT json_object_agg(prrelid, prrelid::regclass::text) FROM pg_publication_rel
+          WHERE prpubid = p.oid)
+    FROM (SELECT) AS one LEFT JOIN pg_publication p ON pubname = :publication
 """)
-# From this version on, a replica identity may have only generated columns that are published.
-_GENERATED_FROM = 18
+_COMPOSITES = sql.text("SELECT oid::bigint FROM pg_class WHERE relkind = 'c'")
+# Every statement that matters writes or deletes a row of these. Without a commit, none is read.
+_VERSION = sql.text("""
+    SELECT snapshot, CASE WHEN snapshot <> :snapshot THEN (
+        SELECT sum(hashtextextended(xmin::text, 0)) FROM (
+            SELECT xmin FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'
+              AND relkind IN ('r', 'p', 'c', 'f')
+            UNION ALL SELECT xmin FROM pg_attribute
+              WHERE attrelid = ANY (CAST(:oids AS oid[])) AND attnum > 0
+            UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY (CAST(:oids AS oid[]))
+            UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_'
+            UNION ALL SELECT xmin FROM pg_inherits
+            UNION ALL SELECT xmin FROM pg_enum
+            UNION ALL SELECT xmin FROM pg_publication
+            UNION ALL SELECT xmin FROM pg_publication_rel) AS written) END
+    FROM CAST(pg_current_snapshot() AS text) AS snapshot
+""")
+
+# By the id of its table and its number, the entry of `exclude_columns` that has matched a column.
+Excluded = Mapping[str, Mapping[str, str]]
+
+
+class Attribute(NamedTuple):
+    """A column. `version` is that of its catalog row, and `generated` is "s", "v" or empty."""
+
+    name: str
+    number: int
+    version: int
+    has_missing: bool
+    generated: str
+    is_array: bool
+    may_read: bool
+
+
+class Member(NamedTuple):
+    """A relation whose changes a table needs."""
+
+    oid: int
+    sql_name: str
+    is_published: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table as the catalog has it. The fields from `oid` on are those of the query.
+
+    Attributes:
+        name: TABLE or SCHEMA.TABLE, without quotes.
+        is_named: It was given by its name, and not by a pattern.
+        hidden: The excluded columns, which are not among `columns`.
+        exclusions: The entries of `exclude_columns` that are about this table.
+        details: Its row in pg_publication_tables, if it is published.
+    """
+
+    frame: str
+    name: str
+    is_named: bool
+    relation: Relation
+    columns: Sequence[Attribute]
+    hidden: Sequence[Attribute]
+    exclusions: Sequence[str]
+    oid: int
+    file: int
+    sql_name: str
+    sql_schema: str
+    is_logged: bool
+    identity: str
+    key: Sequence[str]
+    labels: Mapping[str, str]
+    columns_ever: int
+    is_owned: bool
+    may_enter: bool
+    is_secured: bool
+    published_generated: str | None
+    publication: str | None
+    has_all_operations: bool | None
+    details: Mapping[str, Any] | None
+    member: int | None
+
+    @property
+    def members(self) -> list[Member]:
+        """What the publication must have for this table."""
+        return [Member(self.oid, self.sql_name, self.details is not None)]
+
+    def hides(self, column: str) -> bool:
+        """Tell whether a column of this name would be excluded."""
+        return any(fits_column(column, pattern) for pattern in self.exclusions)
+
+
+@dataclass(frozen=True, slots=True)
+class Published:
+    """A publication.
+
+    Attributes:
+        version: Its id and version, or None if it does not exist.
+        may_alter: Whether this role owns it, or else may create it.
+        members: The SQL names of the relations that it lists, by their ids.
+    """
+
+    name: str
+    version: str | None
+    may_alter: bool
+    members: Mapping[int, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """The catalog at one moment.
+
+    Attributes:
+        relations: All tables and views of the database.
+        tables: Those that the input asks for.
+        missing: The names that have no table, by their frames.
+    """
+
+    relations: Sequence[Relation]
+    tables: Sequence[Table]
+    missing: Mapping[str, str]
+    publication: Published
+    excluded: Excluded
 
 
 class Catalog:
-    """Follows the definitions of an input's tables through one run."""
+    """Reads the catalog for one run. `log_id` tells the tables of its own sinks."""
 
-    def __init__(self, server: Server, copiers: Mapping[str, Copier]) -> None:
-        self._server, self._copiers = server, copiers
-        self._warned: set[str] = set()
+    def __init__(self, server: Server, selection: Selection, log_id: str) -> None:
+        self._server, self._selection, self._log_id = server, selection, log_id
+        self._asked = {"snapshot": "", "oids": "{}"}
+        self._version: object = None
 
-    def followed(self, position: Position, *, publishes: bool, owns: bool) -> dict[str, Followed]:
-        """Return the tables as they are now, or raise ChangesRefused or ChangesLost.
+    def has_changed(self) -> bool:
+        """Tell whether `read` may now give something else. One cheap query answers that."""
+        if self._version is not None:
+            snapshot, version = self._server.run("read the catalog", self._version_now)
+            self._asked["snapshot"] = snapshot
+            if version not in (None, self._version):
+                self.forget()
+        return self._version is None
 
-        `publishes` allows creating the publication, and `owns` also adding tables to it.
-        """
-        self._server.declares = all(has_declarations(t.schema) for t in position.tables.values())
-        found = self._look_up(position.publication)
-        known = {n: old for n, old in position.tables.items() if n in found and old.definition}
-        for name, old in known.items():
-            self._check_publication(old, found[name], position.publication)
-        missing = [row.sql_name for row in found.values() if row.details is None]
-        if missing and publishes:
-            exists = any(row.publication for row in found.values())
-            statement = self._publishing(position.publication, missing, exists=exists, owns=owns)
-            self._server.execute("publish the tables", statement)
-            found = self._look_up(position.publication)
-        # A table that is taken out misses changes, so it is copied again if it comes back.
-        tables = {name: old.forgotten() for name, old in position.tables.items()}
-        return tables | {n: self._followed(row, position.tables.get(n)) for n, row in found.items()}
+    def forget(self) -> None:
+        """Count the catalog as changed."""
+        self._version = None
 
-    def _look_up(self, publication: str) -> dict[str, Any]:
-        values = {"names": list(self._copiers), "publication": publication}
-        rows = self._server.ask("read the catalog", lambda c: c.execute(_TABLES, values).all())
-        for row in rows:
-            finding = _unsuitable(row) or _filtered(row, publication)
-            if finding := finding or self._blocks_writes(row):
-                raise self._server.refused(f"table {row.given} {finding[0]}", finding[1])
-            for name in [column[0] for column in row.columns if column[4]]:
-                self._warn(
-                    f"column {name} of table {row.given} is generated, and the change log does not"
-                    " have such columns. It is left out. Compute it in the transform or the sink."
-                )
-        return {row.given: row for row in rows}
+    def _version_now(self, connection: sql.Connection) -> Any:
+        return connection.execute(_VERSION, self._asked).one()
 
-    def _blocks_writes(self, row: Any) -> tuple[str, str] | None:
-        published = ("", row.published_generated or "s")
-        is_unpublished = any(kind not in published for *_, kind in row.columns)
-        if self._server.version < _GENERATED_FROM or row.identity != "f" or not is_unpublished:
-            return None
-        reason = (
-            "has REPLICA IDENTITY FULL and a generated column that would not be published, with"
-            " which a publication makes its updates fail"
+    def read(self, publication: str, excluded: Excluded) -> Reading:
+        """Read the tables and the publication. The `excluded` columns stay so under any name."""
+
+        def work(connection: sql.Connection) -> tuple[Reading, object]:
+            # The version must be that of the rows that were read.
+            connection.rollback()
+            connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            self._server.begin(connection)
+            reading = self._read(connection, publication, excluded)
+            oids = [*(each.oid for each in reading.tables), *connection.scalars(_COMPOSITES)]
+            self._asked = {"snapshot": "", "oids": _array(oids)}
+            return reading, self._version_now(connection)[1]
+
+        self.forget()
+        reading, self._version = self._server.run("read the catalog", work)
+        return reading
+
+    def _read(self, connection: sql.Connection, publication: str, excluded: Excluded) -> Reading:
+        relations = [Relation(*row) for row in connection.execute(_RELATIONS)]
+        choices = list(self._selection.choices(relations))
+        if self._selection.patterns:
+            own = own_tables(connection, relations, self._log_id)
+            choices = [
+                c for c in choices if c.is_named or (c.relation and c.relation.oid not in own)
+            ]
+        # What is known of a table that is not read now counts again when it comes back.
+        present, patterns = {str(each.oid) for each in relations}, self._selection.exclude_columns
+        kept = {
+            oid: {number: pattern for number, pattern in columns.items() if pattern in patterns}
+            for oid, columns in excluded.items()
+            if oid in present
+        }
+        tables = self._tables(connection, choices, publication, kept)
+        version, may_alter, members = connection.execute(
+            _PUBLICATION, {"publication": publication}
+        ).one()
+        listed = {int(oid): name for oid, name in (members or {}).items()}
+        return Reading(
+            relations,
+            tables,
+            {each.frame: each.name for each in choices if each.relation is None},
+            Published(publication, version, may_alter, listed),
+            {oid: columns for oid, columns in kept.items() if columns},
         )
-        return reason, f"Run: ALTER TABLE {row.sql_name} REPLICA IDENTITY DEFAULT"
 
-    def _publishing(
-        self, publication: str, names: Sequence[str], *, exists: bool, owns: bool
-    ) -> str:
-        verb, clause = ("ALTER", "ADD") if exists else ("CREATE", "FOR")
-        statement = f"{verb} PUBLICATION {publication} {clause} TABLE {', '.join(names)}"
-        if not exists and self._server.version >= _GENERATED_FROM:
-            statement += " WITH (publish_generated_columns = stored)"
-        if exists and not owns:
-            reason = f"publication {publication} lacks {', '.join(names)}"
-            raise self._server.refused(reason, f"Have its owner run: {statement}")
-        return statement
+    def again(
+        self, connection: sql.Connection, table: Table, publication: str, excluded: Excluded
+    ) -> Table | None:
+        """Return a table as this transaction sees it, or None if it is gone."""
+        choice = Choice(table.frame, table.name, table.is_named, table.relation)
+        return next(iter(self._tables(connection, [choice], publication, dict(excluded))), None)
 
-    def check_publishing(self, publication: str, *, owns: bool) -> None:
-        """Raise ChangesRefused if a run would have to publish tables, and may not."""
-        rows = self._look_up(publication).values()
-        if not (missing := [row.sql_name for row in rows if row.details is None]):
-            return
-        exists = any(row.publication for row in rows)
-        values = {"names": missing, "publication": publication}
-        # The default name depends on the id of the log, which may not exist yet.
-        name = "NAME" if owns and not exists else publication
-        statement = self._publishing(name, missing, exists=exists, owns=owns)
-        if not self._server.run("read the rights", lambda c: c.scalar(_MAY_PUBLISH, values)):
-            first = "Have" if name == publication else "Pass publication='NAME', and have"
-            reason = f"this user may not publish {', '.join(missing)}"
-            raise self._server.refused(reason, f"{first} an administrator run: {statement}")
+    def _tables(
+        self,
+        connection: sql.Connection,
+        choices: Sequence[Choice],
+        publication: str,
+        excluded: dict[str, Any],
+    ) -> list[Table]:
+        """Return the tables that exist, and add their excluded columns to `excluded`."""
+        oids = _array([each.relation.oid for each in choices if each.relation])
+        found = connection.execute(_TABLES, {"oids": oids, "publication": publication})
+        rows = {row["oid"]: row for row in found.mappings()}
+        return [
+            self._table(each, each.relation, dict(rows[each.relation.oid]), excluded)
+            for each in choices
+            if each.relation and each.relation.oid in rows
+        ]
 
-    def _check_publication(self, old: Followed, row: Any, publication: str) -> None:
-        was, now = old.definition, _definition(row)
-        assert was is not None
-        if was.publication != now.publication:
-            raise self._server.lost(f"publication {publication} has been dropped or altered")
-        if was.oid != now.oid:
-            raise self._server.lost(f"another table has taken the name {row.given}", row.given)
-        if was.member != now.member:
-            reason = f"table {row.given} was taken out of publication {publication}"
-            raise self._server.lost(reason, row.given)
-
-    def _followed(self, row: Any, old: Followed | None) -> Followed:
-        now, name = _definition(row), row.given
-        if old is not None and old.definition == now:
-            return old
-        with self._server.needing(lambda: f"GRANT SELECT ON {row.sql_name} TO {self._server.role}"):
-            schema = self._copiers[name].schema_now(list(now.columns))
-        if nested := [column for column in now.key if arrow.is_nested(schema.field(column).type)]:
-            reason = f"table {name} has the array {nested[0]} in its key"
-            raise self._server.refused(reason, "Give it another primary key.")
-        if old is None or not old.takes_changes:
-            is_first = old is None or (old.copying is not None and old.copying.kind == "first")
-            return Followed(schema, now, Copying("first" if is_first else "again"))
-        assert old.definition is not None
-        new = replace(old, schema=schema, definition=now)
-        if change := _rewritten(old.definition, now, old.schema, schema):
-            raise self._server.lost(f"{change} of table {name}, which sends no changes", name)
-        for column in old.definition.columns.keys() - now.columns.keys():
-            self._warn(f"column {column} of table {name} was dropped. A sink keeps its old values.")
-        if altered := _altered(old.definition, now):
-            text = (
-                f"Input {self._server.input}: table {name} was rewritten, and its column"
-                f" {altered[0]} may have other values now. Its rows are copied once more."
-            )
-            warn(CopiedAgain(text))
-        needs_copy = altered or _has_filled_column(row, old.definition, now)
-        return replace(new, copying=Copying("refresh")) if needs_copy else new
-
-    def _warn(self, text: str) -> None:
-        if text not in self._warned:
-            warn(ColumnLeftOut(f"Input {self._server.input}: {text}"))
-            self._warned.add(text)
-
-
-def _definition(row: Any) -> Definition:
-    columns = {
-        name: [number, version]
-        for name, number, version, _, is_generated in row.columns
-        if not is_generated
-    }
-    member = None if row.details is None else row.member or 0
-    generated = [name for name, *_ in row.columns if name not in columns]
-    labels = row.labels or {}
-    return Definition(
-        row.oid, row.file, columns, generated, row.key, row.publication, member, labels
-    )
-
-
-def _unsuitable(row: Any) -> tuple[str, str] | None:
-    """Return what keeps this table from being followed, and the remedy."""
-    if row.oid is None:
-        return "does not exist", "Pass TABLE or SCHEMA.TABLE, in the letter case of the catalog."
-    if row.kind == "p" or row.has_children:
-        reason = "has partitions, and attaching, dropping or truncating one sends no changes"
-        return reason, "Pass the partitions as tables, or use TableInput."
-    if row.kind != "r":
-        return "is a view or a foreign table", "Pass the tables behind it, or use TableInput."
-    if not row.is_logged:
-        return "is not logged", f"Run: ALTER TABLE {row.sql_name} SET LOGGED"
-    if row.identity == "n":
-        reason = "has no replica identity, so publishing it would make its updates fail"
-        return reason, f"Run: ALTER TABLE {row.sql_name} REPLICA IDENTITY DEFAULT"
-    if row.key is None or any(each[4] for each in row.columns if each[0] in row.key):
-        return "has no primary key, or one that is deferrable or generated", (
-            f"Add one, or name a unique index with: ALTER TABLE {row.sql_name} REPLICA IDENTITY"
-            " USING INDEX name"
+    def _table(
+        self, choice: Choice, relation: Relation, row: dict[str, Any], excluded: dict[str, Any]
+    ) -> Table:
+        columns = [Attribute(*each) for each in row.pop("columns") or ()]
+        earlier, now = excluded.get(str(relation.oid), {}), {}
+        for each in columns:
+            number = str(each.number)
+            if pattern := self._selection.excluding(relation, each.name) or earlier.get(number):
+                now[number] = pattern
+        excluded[str(relation.oid)] = earlier | now
+        patterns = self._selection.exclude_columns
+        return Table(
+            choice.frame,
+            choice.name,
+            choice.is_named,
+            relation,
+            [each for each in columns if str(each.number) not in now],
+            [each for each in columns if str(each.number) in now],
+            [one for one in patterns if fits_table(relation, one) or one in earlier.values()],
+            **row | {"key": row["key"] or [], "labels": row["labels"] or {}},
         )
-    taken = [name for name, *_ in row.columns if name.lower() in RESERVED]
-    return (f"has a column {taken[0]}, as each change has", "Rename it.") if taken else None
 
 
-def _filtered(row: Any, publication: str) -> tuple[str, str] | None:
-    if row.details is None:
-        return None
-    columns = _definition(row).columns.keys()
-    has_all_columns = columns <= set(row.details.get("attnames", columns))
-    if row.has_all_operations and has_all_columns and not row.details.get("rowfilter"):
-        return None
-    remedy = "Pass a publication without publish=, WHERE or a list of columns."
-    return f"has only some of its changes in publication {publication}", remedy
-
-
-def _rewritten(
-    was: Definition, now: Definition, old: pyarrow.Schema, new: pyarrow.Schema
-) -> str | None:
-    """Say what has changed the rows so much that the sink must start again."""
-    for oid, label in was.labels.items():
-        if now.labels.get(oid, label) != label:
-            return f"ALTER TYPE has renamed the value {label!r} in a column"
-    names = {number: name for name, (number, _) in now.columns.items()}
-    for name, (number, _) in was.columns.items():
-        if names.get(number, name) != name:
-            return f"ALTER TABLE has renamed column {name}"
-        if name not in now.columns:
-            continue
-        before, after = old.field(name).type, new.field(name).type
-        is_widened = all(map(arrow.is_decimal, (before, after))) and before.scale == after.scale
-        is_altered = name in was.key and name in _altered(was, now)
-        if number not in names or is_altered or (before != after and not is_widened):
-            return f"ALTER TABLE has rewritten column {name}"
-    return "ALTER TABLE has changed the key" if list(was.key) != list(now.key) else None
-
-
-def _altered(was: Definition, now: Definition) -> list[str]:
-    """Return the columns that a rewrite may have changed. A harmless ALTER looks the same."""
-    changed = (name for name, old in was.columns.items() if now.columns.get(name, old) != old)
-    return list(changed) if now.file != was.file else []
-
-
-def _has_filled_column(row: Any, was: Definition, now: Definition) -> bool:
-    """Tell whether a new column may differ from the sink's in rows that have had no change."""
-    # The sink may still have a dropped column of the same name.
-    has_dropped = row.columns_ever > len(row.columns)
-    return any(
-        has_default or has_dropped or name in was.generated or now.file != was.file
-        for name, _, _, has_default, _ in row.columns
-        if name in now.columns and name not in was.columns
-    )
+def _array(oids: Sequence[int]) -> str:
+    """The drivers take much longer to send a list."""
+    return f"{{{','.join(map(str, oids))}}}"

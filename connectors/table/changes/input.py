@@ -8,20 +8,21 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.table.changes.frames import Frames
 from connectors.table.changes.position import Position
-from connectors.table.errors import ChangesLost, UnchangedValues
-from connectors.table.settings import Settings, checked_tables, frame_name
-from connectors.tasks import Handover, as_dataframe
+from connectors.table.changes.selection import Selection
+from connectors.table.errors import ChangesLost, TableUnreadable, UnchangedValues
+from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import Input
 from windowlog.errors import BadArgument, warn
 from windowlog.findings import Findings
 from windowlog.rows.changes import with_change_columns
-from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
     from connectors.table.changes.planner import Planner
     from connectors.table.changes.rows import TableRows
+    from connectors.table.changes.tables import Tables
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Frame, InputContext, Original, RollUp
 
@@ -40,6 +42,8 @@ _NO_ROWS = "(position)"
 _IDLE_BYTES = 16 * 2**20
 # The server frees its log only at a later advance, even if that goes to the same place.
 _ADVANCE_EVERY_S = 10.0
+# A plan is made again if a migration has come meanwhile.
+_ATTEMPTS = 5
 _PLAIN_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 
 
@@ -53,12 +57,17 @@ class ChangeInput(Input):
 
     Args:
         database: A URL or a SQLAlchemy engine, as for JdbcSink.
-        tables: Their names, as TABLE or SCHEMA.TABLE. Each frame is called TABLE.
+        tables: Their names, as TABLE or SCHEMA.TABLE, or patterns such as "public.*". Each frame is
+            called TABLE. With a pattern, new tables join by themselves, a transform gets one dict
+            of frames, and if there are several schemas, frames outside public are SCHEMA_TABLE.
+        exclude: Patterns of tables to leave out. Without a schema, they match in every schema.
+        exclude_columns: Patterns of columns that are neither recorded nor passed on, as COLUMN or
+            TABLE.COLUMN. A column stays excluded when it is renamed.
         password: Replaces the URL's password. A function is called for each connection.
         slot: The replication slot, which is created if it is missing. Default: a name that is made
             from the pipeline, the input and the window log.
         publication: The publication, which is created if it is missing, but never altered. Default:
-            one with that name, to which tables are added as needed.
+            one with that name, which is kept equal to the tables.
         max_records_per_window: The most rows of a copy in a window, and about the most changes.
             A larger transaction still comes whole. Default: 1,000,000.
         max_bytes_per_window: The same for the rows' size. Default: 64 MiB.
@@ -81,7 +90,9 @@ class ChangeInput(Input):
         self,
         database: str | Engine | Any,
         *,
-        tables: Sequence[str],
+        tables: str | Sequence[str],
+        exclude: str | Sequence[str] = (),
+        exclude_columns: str | Sequence[str] = (),
         password: Password = None,
         slot: str | None = None,
         publication: str | None = None,
@@ -89,23 +100,19 @@ class ChangeInput(Input):
         max_bytes_per_window: int = 64 * 2**20,
         lock_wait_s: float = 30.0,
     ) -> None:
-        from connectors.table.changes.catalog import Catalog
-        from connectors.table.changes.copier import Copier
         from connectors.table.changes.server import Server
 
-        self._tables = checked_tables(tables)
-        self.named_frames = tuple(self._tables)
+        self._selection = Selection(tables, exclude, exclude_columns)
+        self.frames_vary = bool(self._selection.patterns)
+        self.named_frames = () if self.frames_vary else tuple(self._selection.named)
         self._slot = _checked_name("slot", slot)
         self._publication = _checked_name("publication", publication)
         check_count("max_records_per_window", max_records_per_window)
         limits = max_records_per_window, max_bytes_per_window, lock_wait_s
-        names = list(self._tables.values())
-        settings = [Settings(name, None, "", None, 0, False, *limits) for name in names]
-        self._limits = settings[0]
+        self._limits = Settings("tables", None, "", None, 0, False, *limits)
         self._server = Server(_engine(database, password), lock_wait_s)
-        self._copiers = {n: Copier(self._server, s) for n, s in zip(names, settings, strict=True)}
-        self._catalog = Catalog(self._server, self._copiers)
-        self._handovers = {frame: Handover() for frame in self._tables}
+        self._tables: Tables
+        self._frames = Frames(None)
         self._context: InputContext | None = None
         self._reset_state()
 
@@ -136,11 +143,21 @@ class ChangeInput(Input):
         """Describe a position briefly, for `show`."""
         return None if position is None else str(Position.from_json(position))
 
+    def frames_at(self, position: Json) -> Sequence[str]:
+        """Name the tables that are followed at a position."""
+        tables = {} if position is None else Position.from_json(position).tables
+        return [frame for frame, table in tables.items() if table.definition is not None]
+
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use."""
+        from connectors.table.changes.tables import Tables
+
         self.close()
         self._context = context
         self._server.input = context.name
+        reading = self._server, self._selection, self._limits, context.log_id
+        self._tables = Tables(*reading, owns=self._publication is None)
+        self._frames = Frames(context.spark)
         self._reset_state()
 
     def bounds(self) -> Bounds:
@@ -160,9 +177,7 @@ class ChangeInput(Input):
         name = f"{self._prefix}{hashlib.sha256(context.log_id.encode()).hexdigest()[:8]}"
         found = Position(name, name) if after is None else Position.from_json(after)
         slot, publication = self._slot or found.slot, self._publication or found.publication
-        # A table may have been given with or without its schema before.
-        tables = {self._tables.get(frame_name(n), n): each for n, each in found.tables.items()}
-        return replace(found, slot=slot, publication=publication, tables=tables)
+        return replace(found, slot=slot, publication=publication)
 
     @property
     def _prefix(self) -> str:
@@ -175,10 +190,10 @@ class ChangeInput(Input):
         with findings.trying():
             self._server.check_slot_rights(position.slot, is_new=position.lsn is None)
         with findings.trying():
-            self._catalog.check_publishing(position.publication, owns=self._publication is None)
+            self._tables.check_publishing(position)
         if (lsn := position.lsn) is None:
             return True
-        self._catalog.followed(position, publishes=False, owns=False)
+        self._tables.followed(position, publishes=False)
         self._server.run("read the slot", lambda c: self._server.check_slot(c, position.slot, lsn))
         findings.add("unchecked", "No changes were read, since that locks a job out of its slot.")
         return False
@@ -188,44 +203,65 @@ class ChangeInput(Input):
 
         The first plan of a run also creates the publication and the slot if they are missing.
         """
+        before = self._position(after)
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            try:
+                fetched = self._fetched(before, bounds)
+            except (TableUnreadable, ChangesLost):
+                if attempts_left and self._tables.have_changed(before):
+                    continue
+                raise
+            if fetched is not None:
+                self._waiting = [*self._tables.waiting, *fetched.waiting]
+                return self._recorded(fetched, before) or Plan((), after, bytes=0, records=0)
+        self._waiting = ["the end of a migration"]
+        return Plan((), after, bytes=0, records=0)
+
+    def _fetched(self, before: Position, bounds: Bounds) -> Planner | None:
+        """Fetch the rows of a window. Return None if a migration has come meanwhile."""
         from connectors.table.changes.planner import Planner
         from connectors.table.changes.server import visibility
 
-        before, in_run = self._position(after), self._opened.in_run
+        tables, in_run = self._tables, self._opened.in_run
         # Changes are read only as far as the catalog has been compared.
         flushed_lsn = self._server.flushed_lsn()
         is_visible = self._server.run("take a snapshot", visibility)
-        tables = self._catalog.followed(before, publishes=in_run, owns=self._publication is None)
-        start = replace(before, tables=tables)
+        start = tables.followed(before, publishes=in_run)
+        if max(tables.leaving.values(), default=0) > flushed_lsn:
+            return None
         if before.lsn is None and in_run:
             self._server.make_slot(start.slot, f"^{self._prefix}[0-9a-f]{{8}}$")
             start = replace(start, lsn=self._server.flushed_lsn())
-        planner = Planner(self._server, self._copiers, self._limits, start)
+        planner = Planner(self._server, tables.copiers, self._limits, start)
         if before.lsn is not None:
             self._advance(before)
             # A run that drains the input also finishes its copies.
             assert isinstance(bounds.detail, int)
-            due_lsn = max(bounds.detail, *(tables[name].due_lsn for name in self._copiers))
+            due = (start.tables[frame].due_lsn for frame in tables.copiers)
+            due_lsn = max([bounds.detail, *tables.leaving.values(), *due])
             planner.read_changes(min(flushed_lsn, due_lsn), is_visible)
         planner.copy(waits=in_run)
-        self._waiting = planner.waiting
-        return self._recorded(planner, before) or Plan((), after, bytes=0, records=0)
+        read = _changed(start, planner.end)
+        return None if read and tables.have_changed(before, read) else planner
 
     def _recorded(self, planner: Planner, before: Position) -> Plan | None:
         """Record the rows. Return None if they are not worth a window."""
-        end, parts, records, size_bytes = planner.end, [], 0, 0
-        for name, rows in planner.rows.tables.items():
+        end, records, size_bytes = planner.end, 0, 0
+        changed = _changed(before, end)
+        # A sink must see a new table or column even if it has no rows.
+        parts = {frame: Part(frame, {}) for frame in changed if end.tables[frame].definition}
+        for frame, rows in planner.rows.tables.items():
             if rows.row_count:
-                recorded = self._opened.recorder.record(rows.all())
-                parts.append(Part(frame_name(name), {"rows": recorded}))
+                parts[frame] = Part(frame, {"rows": self._opened.recorder.record(rows.all())})
                 records += rows.row_count
                 size_bytes += rows.size_bytes
-                self._warn_transform(name, rows)
+                self._warn_transform(frame, rows)
         moved_bytes = (end.lsn or 0) - (before.lsn or 0)
-        has_moved = before.lsn is None or moved_bytes >= (1 if planner.is_cut else _IDLE_BYTES)
-        if not (parts or has_moved or end.tables != before.tables):
+        is_urgent = planner.is_cut or self._tables.leaving
+        has_moved = before.lsn is None or moved_bytes >= (1 if is_urgent else _IDLE_BYTES)
+        if not (parts or has_moved or changed or end.excluded != before.excluded):
             return None
-        found = tuple(parts) or (Part(_NO_ROWS, {}),)
+        found = tuple(parts.values()) or (Part(_NO_ROWS, {}),)
         return Plan(found, end.to_json(), bytes=size_bytes, records=records)
 
     def _warn_transform(self, table: str, rows: TableRows) -> None:
@@ -247,37 +283,37 @@ class ChangeInput(Input):
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the first table's frame."""
-        return self.read_frames(plan, skips)[self.named_frames[0]]
+        return next(iter(self.read_frames(plan, skips).values()))
 
     def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
-        """Return the recorded rows of each table."""
+        """Return the recorded rows of each table. With a pattern, idle tables have no frame."""
         context, position = self._opened, self._position(plan.end)
         skipped = {skip.part for skip in skips if skip.input == context.name}
         parts = {part.id: part.detail for part in plan.parts if part.id not in skipped}
+        names = [frame for frame in parts if frame != _NO_ROWS]
+        if not self.frames_vary:
+            names = [one for one in self.named_frames if context.needs_idle_frames or one in parts]
+        self._frames.clear()
         frames: dict[str, Frame] = {}
-        for frame, name in self._tables.items():
-            if frame in parts:
-                rows = context.recorder.rows(parts[frame]["rows"])
+        for frame in names:
+            no_rows = partial(self._no_rows, position, frame)
+            if frame not in parts:
+                frames[frame] = self._frames.idle(frame, position.tables.get(frame), no_rows)
+            elif "rows" in parts[frame]:
+                frames[frame] = self._frames.of(context.recorder.rows(parts[frame]["rows"]))
             else:
-                rows = self._no_rows(position, name)
-            frames[frame] = rows
-            if context.spark is not None:
-                made = as_dataframe(context.spark, rows, spark_schema(rows.schema))
-                frames[frame] = self._handovers[frame].keep(made, rows)
+                frames[frame] = self._frames.of(no_rows())
         return frames
 
-    def _no_rows(self, position: Position, name: str) -> pyarrow.Table:
-        table = position.tables.get(name)
-        if table is None or table.definition is None:
-            fresh = position.forgetting(list(position.tables))
-            table = self._catalog.followed(fresh, publishes=False, owns=False)[name]
-        assert table.definition is not None
-        return with_change_columns(table.schema.empty_table(), table.definition.key, [], [], [], [])
+    def _no_rows(self, position: Position, frame: str) -> pyarrow.Table:
+        table = position.tables.get(frame)
+        if table is None or not (table.definition or table.key):
+            table = self._tables.unread(frame, position)
+        return with_change_columns(table.schema.empty_table(), table.key, [], [], [], [])
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
-        found = (each.take(frame) for each in self._handovers.values() if each.has(frame))
-        return next(found, None)
+        return self._frames.take_rows(frame)
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
@@ -287,8 +323,7 @@ class ChangeInput(Input):
 
     def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
         """Note the newest window. Its plan's end is the whole position."""
-        for each in self._handovers.values():
-            each.clear()
+        self._frames.clear()
         for window_id, plan in windows:
             if window_id >= (self._last_committed or 0):
                 self._last_committed, self._committed = window_id, self._position(plan.end)
@@ -325,15 +360,18 @@ class ChangeInput(Input):
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
         from connectors.table.changes.original import original_of
 
-        held, name = self._position(position), self._tables[frame]
-        table = self._catalog.followed(held, publishes=False, owns=False)[name]
-        with original_of(self._server, self._copiers[name], table, held) as found:
+        held = self._position(position)
+        tables = self._tables.followed(held, publishes=False).tables
+        if (copier := self._tables.copiers.get(frame)) is None:
+            raise self._server.refused(f"table {frame} is gone or left out", "Let the job run.")
+        with original_of(self._server, copier, tables[frame], held) as found:
             yield found
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""
         position, name = self._position(after), to.removeprefix("copy:")
-        name = self._tables.get(name, name)
+        spellings = name.replace(".", "_"), frame_name(name)
+        name = next((one for one in spellings if one in position.tables), name)
         if to == "beginning" and after is None:
             return Seek(None, None, None)
         if to == "beginning":
@@ -341,9 +379,13 @@ class ChangeInput(Input):
         elif to.startswith("copy:") and name in position.tables:
             end = position.forgetting([name])
         else:
-            allowed = f"Pass 'beginning', or 'copy:TABLE' with one of {', '.join(self._copiers)}"
+            names = ", ".join(self.named_frames or position.tables)
+            allowed = f"Pass 'beginning', or 'copy:TABLE' with one of {names}"
             raise BadArgument(argument="to", value=to, allowed=allowed)
-        note = "the copy begins with a truncation, so apply_changes() empties the sink's table"
+        note = (
+            "the sinks keep their rows during the copy; at its end, apply_changes() removes and"
+            " history() closes the keys that it did not see"
+        )
         versions = "history() keeps its versions, but gets none for the changes that are unread"
         return Seek(end.to_json(), None, None, (note, versions))
 
@@ -363,11 +405,15 @@ class ChangeInput(Input):
 
     def close(self) -> None:
         """Close the connection. The slot stays, and the input can be opened again."""
-        for copier in self._copiers.values():
-            copier.close()
-        for each in self._handovers.values():
-            each.clear()
+        self._server.drop()
+        self._frames = Frames(None)
         self._context = None
+
+
+def _changed(before: Position, after: Position) -> list[str]:
+    """Return the tables whose state differs."""
+    was = before.tables.get
+    return [name for name, now in after.tables.items() if now is not was(name) and now != was(name)]
 
 
 def _checked_name(argument: str, name: object) -> str | None:

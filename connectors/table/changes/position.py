@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import pyarrow
 
-from connectors.table.settings import Value
+from connectors.table.settings import Value, frame_name
 from windowlog.values import Json
 
 
@@ -67,6 +67,12 @@ class Followed:
     copying: Copying | None = None
     settled_lsn: int = 0
     reread_lsn: int = 0
+    former_key: Sequence[str] = ()
+
+    @property
+    def key(self) -> Sequence[str]:
+        """The key, also of a table that is to be copied again."""
+        return self.definition.key if self.definition else self.former_key
 
     @property
     def takes_changes(self) -> bool:
@@ -82,7 +88,7 @@ class Followed:
 
     def forgotten(self) -> Followed:
         """Return the state from which the table is copied again."""
-        return Followed(self.schema, None)
+        return Followed(self.schema, None, former_key=self.key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +105,7 @@ class Position:
     lsn: int | None = None
     sequence: int = 0
     tables: Mapping[str, Followed] = field(default_factory=dict)
+    excluded: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     def forgetting(self, names: Sequence[str]) -> Position:
         """Return the position from which these tables are copied again."""
@@ -114,16 +121,17 @@ class Position:
                 "copying": each.copying and asdict(each.copying),
                 "settled_lsn": each.settled_lsn,
                 "reread_lsn": each.reread_lsn,
+                "former_key": each.former_key,
             }
             for name, each in self.tables.items()
         }
-        names = {"slot": self.slot, "publication": self.publication}
+        names = {"slot": self.slot, "publication": self.publication, "excluded": self.excluded}
         return {**names, "lsn": self.lsn, "sequence": self.sequence, "tables": tables}
 
     @classmethod
     def from_json(cls, stored: Any) -> Position:
         """Undo `to_json`."""
-        tables = {name: _followed(each) for name, each in stored["tables"].items()}
+        tables = {frame_name(name): _followed(each) for name, each in stored["tables"].items()}
         return cls(**{**stored, "tables": tables})
 
     def __str__(self) -> str:
@@ -149,4 +157,5 @@ def _followed(stored: Any) -> Followed:
         copying and Copying(**copying),
         stored["settled_lsn"],
         stored["reread_lsn"],
+        stored.get("former_key", ()),
     )

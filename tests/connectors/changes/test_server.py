@@ -31,7 +31,7 @@ OTHER_WRITES = "CREATE TABLE other AS SELECT repeat('x', 1000) FROM generate_ser
     [
         ({"database": "sqlite:///shop.db"}, "only PostgreSQL"),
         ({"tables": []}, "a list of names"),
-        ({"tables": ["a.orders", "b.orders"]}, "separate pipelines"),
+        ({"tables": ["orders", "public.orders"]}, "each table once"),
         ({"slot": "a'b"}, "lower-case letters"),
     ],
 )
@@ -112,7 +112,7 @@ def test_an_administrators_slot_and_publication_are_used_but_not_altered(mirror)
     mirror.change(TWO, "SELECT pg_create_logical_replication_slot('theirs', 'pgoutput')")
     mirror.change("UPDATE orders SET state = 'c'", "CREATE PUBLICATION theirs")
     mirror.options = {"slot": "theirs", "publication": "theirs"}
-    with pytest.raises(ChangesRefused, match="run: ALTER PUBLICATION theirs ADD TABLE orders"):
+    with pytest.raises(ChangesRefused, match="run: ALTER PUBLICATION theirs ADD TABLE ONLY ord"):
         mirror.run()
     mirror.change("ALTER PUBLICATION theirs ADD TABLE orders")
     mirror.change("ALTER PUBLICATION theirs SET (publish = 'insert')")
@@ -131,19 +131,9 @@ def test_an_administrators_slot_and_publication_are_used_but_not_altered(mirror)
         ("SELECT pg_drop_replication_slot('{0}')", "does not exist", "beginning"),
         ("SELECT pg_replication_slot_advance('{0}', pg_current_wal_lsn())", "moved", "beginning"),
         ("DROP PUBLICATION {0}", "dropped or altered", "beginning"),
-        (
-            "ALTER PUBLICATION {0} DROP TABLE orders; ALTER PUBLICATION {0} ADD TABLE orders",
-            "was taken out",
-            "copy:orders",
-        ),
         ("ALTER TABLE orders ALTER id TYPE bigint USING id - 9", "rewritten", "copy:orders"),
         ("ALTER TABLE orders ALTER state TYPE int USING length(state)", "rewritten", "copy:orders"),
         ("ALTER TABLE orders RENAME body TO note", "renamed column body", "copy:orders"),
-        (
-            "ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL)",
-            "another table",
-            "copy:orders",
-        ),
     ],
 )
 def test_a_gap_stops_the_input_until_the_table_is_copied_again(mirror, tell, statement, said, to):

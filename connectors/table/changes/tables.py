@@ -1,0 +1,270 @@
+"""Keeps the set of followed tables in step with the database, as tables come and go.
+
+A table that leaves is forgotten: the position keeps its columns, and it is copied again if its
+name comes back. The sinks keep its rows, and the other tables go on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+
+import sqlalchemy as sql
+
+from connectors.table.changes.catalog import Catalog, Reading, Table
+from connectors.table.changes.copier import Copier
+from connectors.table.changes.definitions import Definitions
+from connectors.table.changes.notices import Notices, is_called
+from connectors.table.changes.position import Followed, Position
+from connectors.table.changes.publication import Publication
+from connectors.table.changes.selection import Selection, fits_column
+from connectors.table.changes.server import Server
+from connectors.table.changes.suitability import MISSING, Obstacle, missing_grants, obstacle
+from connectors.table.settings import Settings
+from windowlog.rows.declared import has_declarations
+from windowlog.templates import plain_name
+
+
+class Tables:
+    """The tables of one run. `owns` says that tables may be added to the publication.
+
+    Attributes:
+        copiers: One for each table whose changes are read, by its frame.
+        leaving: For each that was dropped or renamed, the place up to which they are still read.
+        waiting: What keeps tables from joining.
+    """
+
+    def __init__(
+        self, server: Server, selection: Selection, limits: Settings, log_id: str, *, owns: bool
+    ) -> None:
+        self._server, self._selection, self._limits, self._owns = server, selection, limits, owns
+        self._catalog = Catalog(server, selection, log_id)
+        self._definitions = Definitions(server)
+        self._notices = Notices(server, selection)
+        self._reading: Reading | None = None
+        self._wanted: dict[str, Table] = {}
+        self._left_out: dict[int, Obstacle] = {}
+        # The state that each table had when it last agreed with the catalog.
+        self._agreed: dict[str, Followed] = {}
+        self.copiers: dict[str, Copier] = {}
+        self.leaving: dict[str, int] = {}
+        self.waiting: list[str] = []
+
+    def followed(self, position: Position, *, publishes: bool) -> Position:
+        """Return the position with the tables as they are now. `publishes` is for a run.
+
+        Raises:
+            ChangesRefused: A table that is given by name does not suit, and never did.
+            ChangesLost: The publication was dropped or altered.
+        """
+        if self._catalog.has_changed():
+            self._look_up(position, publishes=publishes)
+        assert self._reading is not None
+        tables, self.leaving, leaving = dict(position.tables), {}, self.leaving
+        for frame, old in position.tables.items():
+            if old is self._agreed.get(frame) or not self._has_left(frame, old):
+                continue
+            if publishes and self._has_last_changes(frame, old, position):
+                due_lsn = leaving.get(frame) or self._server.flush()
+                if due_lsn > (position.lsn or 0):
+                    self.leaving[frame] = due_lsn
+                    continue
+            tables[frame] = self._forgotten(frame, old)
+        tables |= self._compared(tables)
+        for frame in self.copiers.keys() - self._agreed.keys() - self.leaving.keys():
+            del self.copiers[frame]
+        for frame in self.leaving.keys() - self.copiers.keys():
+            self._copier(frame, frame)
+        return replace(position, tables=tables, excluded=self._reading.excluded)
+
+    def _compared(self, tables: Mapping[str, Followed]) -> dict[str, Followed]:
+        """Return the states of the tables that may differ from the catalog."""
+        # A renamed table joins under its new name once its changes under the old one are read.
+        busy = {_oid(tables[frame]) for frame in self.leaving}
+        found = {}
+        for frame, table in self._wanted.items():
+            old = tables.get(frame)
+            if old is not None and old is self._agreed.get(frame):
+                continue
+            if frame not in self.leaving and table.oid not in busy:
+                copier = self._copier(frame, table.name)
+                found[frame] = self._agreed[frame] = self._definitions.followed(old, table, copier)
+        return found
+
+    def _copier(self, frame: str, name: str) -> Copier:
+        if frame not in self.copiers or self.copiers[frame].settings.table != name:
+            self.copiers[frame] = Copier(self._server, replace(self._limits, table=name))
+        return self.copiers[frame]
+
+    def have_changed(self, position: Position, frames: Iterable[str] | None = None) -> bool:
+        """Tell whether a migration has come since `followed`: to these tables, or to any.
+
+        A table is read by its name, so its rows count only if none has.
+        """
+        before = self._wanted
+        if not self._catalog.has_changed():
+            return False
+        if frames is None:
+            return True
+        self._look_up(position, publishes=False)
+        self._catalog.forget()  # Nothing was published.
+        return any(before.get(frame) != self._wanted.get(frame) for frame in frames)
+
+    def check_publishing(self, position: Position) -> None:
+        """Raise ChangesRefused if a run would have to publish tables, and may not."""
+        self._look_up(position, publishes=False).check(list(self._wanted.values()))
+
+    def unread(self, frame: str, position: Position) -> Followed:
+        """Return the state that a table has before its copy, for its columns."""
+        if self._catalog.has_changed():
+            self._look_up(position, publishes=False)
+            self._catalog.forget()
+        if (table := self._wanted.get(frame)) is None:
+            raise self._server.refused(f"table {frame} is left out", "Remove it from tables=.")
+        copier = Copier(self._server, replace(self._limits, table=table.name))
+        return self._definitions.followed(None, table, copier)
+
+    # ------------------------------------------------------------------------
+    # The catalog and the publication
+
+    def _look_up(self, position: Position, *, publishes: bool) -> Publication:
+        try:
+            self._server.declares = all(
+                has_declarations(t.schema) for t in position.tables.values()
+            )
+            publication = self._read(position)
+            wanted = list(self._wanted.values())
+            if publishes and publication.update(wanted, partial(self._suits, position)):
+                publication = self._read(position)
+            self._warn(position)
+        except BaseException:
+            self._catalog.forget()
+            raise
+        if publishes:
+            self._postpone_unpublished(publication)
+        return publication
+
+    def _read(self, position: Position) -> Publication:
+        excluded = position.excluded if self._reading is None else self._reading.excluded
+        self._reading = reading = self._catalog.read(position.publication, excluded)
+        publication = Publication(self._server, reading.publication, owns=self._owns)
+        self._wanted, self._left_out, self._agreed = {}, {}, {}
+        for frame, name in reading.missing.items():
+            if frame not in position.tables:
+                raise self._server.refused(f"table {name} {MISSING.reason}", MISSING.remedy)
+        # Of two tables that would share a sink's table, the one that was there first goes on.
+        known = {_oid(each) for each in position.tables.values()}
+        frames, rivals = {_folded(frame): frame for frame in position.tables}, dict[str, Table]()
+        for table in sorted(reading.tables, key=lambda t: (not t.is_named, t.oid not in known)):
+            found = self._obstacle(table, publication, position, is_new=table.oid not in known)
+            name = _folded(table.frame)
+            if found is None and (rival := rivals.setdefault(name, table)) is not table:
+                found = None if table.is_named else _too_alike(rival)
+            if found is not None:
+                self._left_out[table.oid] = found
+            elif table.is_named:
+                self._wanted[table.frame] = table
+            else:
+                frame = frames.get(name, table.frame)
+                self._wanted[frame] = replace(table, frame=frame)
+        versions = {
+            old.definition.publication for old in position.tables.values() if old.definition
+        }
+        if versions - {reading.publication.version}:
+            raise self._server.lost(
+                f"publication {position.publication} has been dropped or altered"
+            )
+        self._notices.idle_arguments(reading, is_first=not (position.lsn or position.tables))
+        return publication
+
+    def _obstacle(
+        self, table: Table, publication: Publication, position: Position, *, is_new: bool
+    ) -> Obstacle | None:
+        found = obstacle(table, position.publication, self._server.version)
+        if table.is_named and table.frame not in position.tables:
+            if found is not None:
+                raise self._server.refused(f"table {table.name} {found.reason}", found.remedy)
+            return None
+        statements = missing_grants(table, self._server.role) if is_new else []
+        statements += publication.for_administrator(table)
+        if found is None and statements:
+            remedy = f"Have an administrator run: {'; '.join(statements)}"
+            return Obstacle("cannot be read or published by this input", remedy)
+        return found
+
+    def _suits(self, position: Position, connection: sql.Connection, table: Table) -> bool:
+        now = self._catalog.again(connection, table, position.publication, position.excluded)
+        if now is None or obstacle(now, position.publication, self._server.version):
+            return False
+        # Another table may have taken the name.
+        return now.members != table.members
+
+    def _postpone_unpublished(self, publication: Publication) -> None:
+        """A table that is locked joins later, and the others go on meanwhile."""
+        tables = list(self._wanted.values())
+        late = [one for one in tables if not all(each.is_published for each in one.members)]
+        self.waiting = [f"a lock on table {each.name}, to publish it" for each in late]
+        for table in late:
+            del self._wanted[table.frame]
+        if late or publication.needless(tables):
+            self._catalog.forget()
+
+    def _warn(self, position: Position) -> None:
+        reading = self._reading
+        assert reading is not None
+        # The run that finds one gone says so in other words.
+        found = {
+            n: MISSING for f, n in reading.missing.items() if not position.tables[f].definition
+        }
+        for table in reading.tables:
+            if (each := self._left_out.get(table.oid)) is None:
+                continue
+            if each.blocks_writes and table.details is not None:
+                reason = f"{each.reason}. In {position.publication}, its updates and deletes fail"
+                each = each._replace(reason=reason)
+            found[table.name] = each
+        self._notices.left_out(found)
+
+    # ------------------------------------------------------------------------
+    # Tables that leave
+
+    def _has_left(self, frame: str, old: Followed) -> bool:
+        table, was = self._wanted.get(frame), old.definition
+        if was is None:
+            return False
+        return table is None or table.oid != was.oid or (table.member or 0) != (was.member or 0)
+
+    def _has_last_changes(self, frame: str, old: Followed, position: Position) -> bool:
+        """Tell whether a migration has taken the table, and its changes can be read without it."""
+        assert self._reading is not None
+        selection, oid = self._selection, _oid(old)
+        if any(one.oid == oid and is_called(one, frame) for one in self._reading.relations):
+            return False
+        is_settled = not old.copying and (position.lsn or 0) >= max(old.settled_lsn, old.reread_lsn)
+        names, patterns = old.schema.names, selection.exclude_columns
+        is_excluded = any(fits_column(name, one) for name in names for one in patterns)
+        return (
+            is_settled and not is_excluded and bool(selection.patterns or frame in selection.named)
+        )
+
+    def _forgotten(self, frame: str, old: Followed) -> Followed:
+        assert self._reading is not None
+        oid, successor = _oid(old), self._wanted.get(frame)
+        now = next((each for each in self._reading.relations if each.oid == oid), None)
+        if oid not in self._left_out or successor is not None:
+            self._notices.ended(frame, oid, now, successor)
+        return old.forgotten()
+
+
+def _oid(table: Followed) -> int:
+    return table.definition.oid if table.definition else 0
+
+
+def _folded(frame: str) -> str:
+    """Return what a template makes of a name, in a database that ignores the case."""
+    return plain_name(frame).lower()
+
+
+def _too_alike(rival: Table) -> Obstacle:
+    return Obstacle(f"would share a sink's table with {rival.name}", "Rename or exclude one.")
