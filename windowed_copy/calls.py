@@ -44,7 +44,8 @@ def input_for(line: Line, source: Endpoint, target: Endpoint) -> Call:
     if source.kind == "topic":
         return topic_input(line, source, target)
     if source.kind == "database" and line.changes:
-        return Call("connectors.ChangeInput", (place,), {"tables": source.tables, **options})
+        tables = given(tables=source.tables, exclude=list(line.exclude) if target.routes else None)
+        return Call("connectors.ChangeInput", (place,), tables | options)
     if source.kind == "database" and source.is_many:
         return Call("connectors.TableInput", (place,), {"tables": source.tables, **options})
     if source.kind == "database":
@@ -95,6 +96,10 @@ def sinks_for(line: Line, target: Endpoint, name: str, source: Call) -> dict[str
     """Return the sinks of input `name`."""
     sinks = {"target": _sink(line, target, source)}
     if source.options.get("on_bad_record") == "set_aside":
+        if target.kind == "database" and "tables" in source.options:
+            # Its name must not change when a table is added.
+            schema, dot, _ = target.tables[0].rpartition(".")
+            target = replace(target, tables=[schema + dot + name])
         sinks[f"{name}_rejects"] = _rejects_sink(line, target, sinks["target"])
     return sinks
 
@@ -129,10 +134,12 @@ def _sink(line: Line, target: Endpoint, source: Call) -> Call:
     options = mode_of(line) | given(evolve=line.evolve and "widen") | target.options
     if "primary_key" in source.options and options.get("mode") in (None, "upsert"):
         options["mode"] = "apply_changes"
-    if target.kind == "database" and "tables" in source.options:
-        if not line.replaces and options.get("mode") not in ("apply_changes", "history", "append"):
-            allowed = "With --changes, pass apply_changes, history or append"
-            raise BadArgument(argument="mode", value=options.get("mode"), allowed=allowed)
+    has_many = target.kind == "database" and "tables" in source.options
+    is_known = line.replaces or options.get("mode") in ("apply_changes", "history", "append")
+    if has_many and not is_known:
+        allowed = "With --changes, pass apply_changes, history or append"
+        raise BadArgument(argument="mode", value=options.get("mode"), allowed=allowed)
+    if has_many and not target.routes:
         names = sorted(options.keys() & {"key", "order_by", "by", "allow_empty"})
         mode = Call(
             f"jdbc_sink.{options.pop('mode')}", (), {one: options.pop(one) for one in names}

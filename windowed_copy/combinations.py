@@ -32,6 +32,7 @@ def _check_unused(line: Line, source: Endpoint, target: Endpoint) -> None:
         (["apply"], line.start_over, "only confirms --start-over"),
         (["from_table"], from_database, "needs a database as the source"),
         (["exclude"], from_database or names_topics, "needs a database or topics as the source"),
+        (["exclude_columns"], from_database and line.changes, "needs --changes and PostgreSQL"),
         (["table"], names_source or target.kind in ("database", "iceberg"), "needs a database"),
         (["changes"], source.kind != "folder", "needs PostgreSQL or a topic of Debezium"),
         (
@@ -99,8 +100,11 @@ def _check_replacing(line: Line, source: Endpoint, target: Endpoint) -> None:
 
 
 def _check_topics(line: Line, source: Endpoint, target: Endpoint) -> None:
-    if target.routes and source.kind != "topic":
-        raise Mistake("A template in --table needs topics as the source. Name the table in full.")
+    if target.routes and source.kind != "topic" and not line.changes:
+        raise Mistake("A template in --table needs topics or --changes. Name the table in full.")
+    if target.routes and source.kind == "database" and not line.from_table:
+        offer = "mirror all tables", line.but(from_table=("*",))
+        raise Mistake("With a template in --table, --from-table names the source's tables.", offer)
     if target.routes and target.kind != "database":
         raise Mistake("A table for each topic needs a database as the target. Copy one at a time.")
     if source.kind != "topic" or not source.is_many:
@@ -147,7 +151,8 @@ def _check_many(line: Line, source: Endpoint, target: Endpoint) -> None:
         raise Mistake("--cursor and --key are for one table.", ("copy the whole tables", whole))
     is_found = line.exclude or any(map(is_pattern, line.from_table))
     is_paired = not is_found and len(line.table) == len(line.from_table)
-    if line.from_table and line.table and not (is_paired or is_pattern(line.table[0])):
+    is_named = any(map(is_pattern, line.table[:1])) or target.routes
+    if line.from_table and line.table and not (is_paired or is_named):
         raise Mistake(
             "Several tables keep their names, so --table can only give their schema.",
             ("put them into that schema", line.but(table=(f"{line.table[0]}.*",))),

@@ -47,7 +47,7 @@ Target = Annotated[
     ),
 ]
 Table = Annotated[
-    Many, _option("NAME", "The table, a pattern, or raw_{topic}. Repeatable.", "--table")
+    Many, _option("NAME", "The table, a pattern, or raw_{table}. Repeatable.", "--table")
 ]
 FromTable = Annotated[Many, _option("NAME", "The source's table, if its name differs.")]
 Exclude = Annotated[Many, _option("PATTERN", "Leave these tables or topics out. Repeatable.")]
@@ -57,6 +57,9 @@ Changes = Annotated[bool, _switch("--changes", "Mirror PostgreSQL or a Debezium 
 Format = Annotated[str, _option("NAME", "The source's format, such as csv or json.", "--format")]
 Schema = Annotated[str, _option("DDL", "The source's columns: 'id bigint, day date'.")]
 Columns = Annotated[Many, _option("A,B", "Copy only these columns.")]
+ExcludeColumns = Annotated[
+    Many, _option("A,TABLE.B", "With --changes, keep these columns out of the mirror and the log.")
+]
 Flatten = Annotated[bool, _switch("--flatten", "Make columns of nested JSON fields.")]
 Rename = Annotated[Many, _option("OLD=NEW", "Rename a topic's field. Repeatable.")]
 Key = Annotated[Many, _option("A,B", "Keep one row for each key.")]
@@ -93,6 +96,7 @@ def copy(
     format_: Format = "",
     schema: Schema = "",
     columns: Columns = None,
+    exclude_columns: ExcludeColumns = None,
     flatten: Flatten = False,
     rename: Rename = None,
     key: Key = None,
@@ -122,7 +126,7 @@ def copy(
       windowed copy landing/ $PG --table sales --replace-by day
       windowed copy $PG shop.duckdb --table 'public.*' --replace
       windowed copy $PG shop.duckdb --table orders --cursor updated_at --key id
-      windowed copy $PG shop.duckdb --table orders --changes --follow
+      windowed copy $PG shop.duckdb --changes --table 'public.*' --follow
       windowed copy $PG out.csv --query 'select * from orders' --replace
       windowed copy kafka://HOST:9092/orders,customers $PG --key id
       windowed copy 'kafka://HOST:9092/shop.*' $PG --table 'raw_{topic}'

@@ -26,6 +26,7 @@ _STREAMS = ("-", "/dev/stdin", "/dev/stdout")
 _DEFAULT_SCHEMAS = ("public", "main")
 _TOPICS = re.compile(r"//([^/@]+)(?:/([\w.*?-]+(?:,[\w.*?-]+)*))?/?")
 EACH_TOPIC = "{topic}"
+EACH_TABLE = "{table}"
 
 
 @dataclass(frozen=True)
@@ -48,7 +49,7 @@ class Endpoint:
 
     @property
     def routes(self) -> bool:
-        """Whether a template names a table after each topic."""
+        """Whether a template names a table after each topic or table."""
         return any(map(is_template, self.tables))
 
     @property
@@ -209,6 +210,8 @@ def with_tables(line: Line, source: Endpoint, target: Endpoint) -> tuple[Endpoin
     """Ask the source which tables match, and name them in the target."""
     if source.kind != "database" or "query" in source.options:
         return source, target
+    if line.changes and target.kind == "database" and _needs_template(source, target):
+        return source, replace(target, tables=[_template(line, source, target)])
     is_found = bool(line.exclude) or any(map(is_pattern, source.tables))
     if is_found:
         from connectors import find_tables
@@ -222,13 +225,36 @@ def with_tables(line: Line, source: Endpoint, target: Endpoint) -> tuple[Endpoin
         schema = "".join(line.table).removesuffix("*")
         names = [schema + bare(table) for table in source.tables]
     elif not line.from_table and is_found:
-        has_schemas = re.match(r"(jdbc:)?(postgres|duckdb)", target.place)
-        names = [(_shortest if has_schemas else bare)(table) for table in source.tables]
+        names = [(_shortest if _has_schemas(target) else bare)(table) for table in source.tables]
     elif not line.from_table and re.match(r"(jdbc:)?sqlite", target.place):
         names = [name if name.lower().startswith("main.") else bare(name) for name in names]
     if target.kind in ("database", "iceberg"):
         target = replace(target, tables=names)
     return source, target
+
+
+def _has_schemas(target: Endpoint) -> bool:
+    return bool(re.match(r"(jdbc:)?(postgres|duckdb)", target.place))
+
+
+def _needs_template(source: Endpoint, target: Endpoint) -> bool:
+    """Tell whether a mirror's tables may come and go, or are told apart only by their schemas."""
+    names = [*map(bare, source.tables)]
+    return target.routes or any(map(is_pattern, source.tables)) or len(set(names)) < len(names)
+
+
+def _template(line: Line, source: Endpoint, target: Endpoint) -> str:
+    """Return the name of a mirror's tables. Those of one schema keep it, if the target can."""
+    if target.routes:
+        return target.tables[0]
+    if line.from_table:
+        if line.table and not is_pattern(line.table[0]):
+            offer = "name them after their schemas", line.but(table=())
+            raise Mistake("Tables of the same name cannot be given other names.", offer)
+        return "".join(line.table).removesuffix("*") + EACH_TABLE
+    schema, *others = {_shortest(table).rpartition(".")[0] for table in source.tables}
+    is_kept = schema and not (others or is_pattern(schema)) and _has_schemas(target)
+    return f"{schema}.{EACH_TABLE}" if is_kept else EACH_TABLE
 
 
 def _check_distinct(line: Line, tables: list[str]) -> None:
@@ -258,6 +284,12 @@ def _folded(table: str) -> str:
 def is_itself(source: Endpoint, target: Endpoint) -> bool:
     """Tell whether the copy would write a table or topic that it reads."""
     shared = _used(source) & _used(target)
+    if source.kind == "database" and target.routes:
+        # Where the schema is a pattern, only the tables of the default one keep their names.
+        read = {
+            bare(name) if is_pattern(name.rpartition(".")[0]) else name for name in _used(source)
+        }
+        shared = read & {_shortest(target.tables[0].replace(EACH_TABLE, bare(one))) for one in read}
     return bool(shared) and "query" not in source.options and source.is_at(target.place)
 
 

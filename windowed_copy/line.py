@@ -23,7 +23,10 @@ _BOOLEANS = {"true": True, "false": False}
 _OPTIONS = {"source_option": "-s", "target_option": "-t"}
 # The connectors' arguments that have a flag of the same name.
 _OWN_FLAG = {
-    "source_option": ("format", "schema", "cursor", "query", "columns", "flatten", "deletes"),
+    "source_option": (
+        *("format", "schema", "cursor", "query", "columns", "exclude_columns"),
+        *("flatten", "deletes"),
+    ),
     "target_option": ("key", "order_by", "allow_empty"),
 }
 
@@ -51,6 +54,7 @@ class Line:
     format: str = ""
     schema: str = ""
     columns: Names = ()
+    exclude_columns: Names = ()
     flatten: bool = False
     rename: Names = ()
     key: Names = ()
@@ -83,8 +87,9 @@ class Line:
         """The input's arguments that flags and -s give."""
         flags = {name: getattr(self, name) for name in _OWN_FLAG["source_option"]}
         options = given(**flags, rename=_renamed(self.rename)) | _parsed("-s", self.source_option)
-        if isinstance(options.get("columns"), str | tuple):
-            options["columns"] = listed(options["columns"])
+        for name in ("columns", "exclude_columns"):
+            if isinstance(options.get(name), str | tuple):
+                options[name] = listed(options[name])
         return options
 
     @property
@@ -164,6 +169,8 @@ class Line:
         if (old := path.removeprefix("rename.")) != path:
             names = self.source_options.get("rename", {}) | {old: value}
             return self.without("rename").but(rename=tuple(f"{k}={v}" for k, v in names.items()))
+        if path == "exclude":
+            return self.but(exclude=tuple(value))
         if path == "evolve" and value in ("add_columns", "widen"):
             return self.but(**{side: kept}, evolve=True)
         if path in _OWN_FLAG[side]:
