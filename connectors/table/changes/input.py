@@ -155,6 +155,7 @@ class ChangeInput(Input):
         self.close()
         self._context = context
         self._server.input = context.name
+        self._server.in_run = context.in_run
         reading = self._server, self._selection, self._limits, context.log_id
         self._tables = Tables(*reading, owns=self._publication is None)
         self._frames = Frames(context.spark)
@@ -260,6 +261,7 @@ class ChangeInput(Input):
         is_urgent = planner.is_cut or self._tables.leaving
         has_moved = before.lsn is None or moved_bytes >= (1 if is_urgent else _IDLE_BYTES)
         if not (parts or has_moved or changed or end.excluded != before.excluded):
+            self._server.pass_over(before.lsn, end.lsn)
             return None
         found = tuple(parts.values()) or (Part(_NO_ROWS, {}),)
         return Plan(found, end.to_json(), bytes=size_bytes, records=records)
@@ -392,6 +394,7 @@ class ChangeInput(Input):
     def removal(self, position: Json) -> RollUp:
         """Offer to drop the slot, and the publication unless its name was given."""
         found = self._position(position)
+        self._server.check_unused(found.slot)
         own = None if self._publication else found.publication
         if not (statements := self._server.removals(found.slot, own)):
             return [f"{self._server.name} has no slot {found.slot}"], None
@@ -401,11 +404,11 @@ class ChangeInput(Input):
                 self._server.execute(f"drop {what}", statement)
 
         lines = [f"{what} is dropped" for what in statements]
-        return [*lines, "a running job fails, and can go on only with a new copy"], remove
+        return [*lines, "the job can go on only with a new copy"], remove
 
     def close(self) -> None:
         """Close the connection. The slot stays, and the input can be opened again."""
-        self._server.drop()
+        self._server.close()
         self._frames = Frames(None)
         self._context = None
 
