@@ -205,6 +205,10 @@ class MirrorHasTrigger(KitWarning):
     """A trigger fires for the changes of `apply_changes`, and may make the mirror differ."""
 
 
+class NotFollowed(KitWarning):
+    """A table, or a view of it, has not followed a migration of its source."""
+
+
 class DeleteInDoubt(KitWarning):
     """A delete may have missed rows that a policy hides, or reached those of another table."""
 

@@ -501,7 +501,7 @@ class Ledger:
         positions, skips = window.positions, len(window.skips)
         after = Held(window.log_id, window.id, window.digest, run_id, identity, positions, skips)
         before = replace(after, window_id=_window_before(window, redo=redo), digest=window.previous)
-        notes = replace(self.notes, zone=self.notes.zone or self.zone)
+        notes = replace(self.notes, zone=self.notes.zone or self.zone, renamed={})
         row = _row(after, Notes(written=written) if self._is_run else notes)
         return before, {column: row[column] for column in _ADVANCING}
 

@@ -22,6 +22,7 @@ class Notes:
         own_types: See `ValuePolicy.own_types`.
         reached: The newest window that the sink held before `adopt` moved it back.
         tables: In a sink with a template, the table of each frame that it has had.
+        renamed: For each table that the next window migrates, a mark of its columns' new names.
         written: In the row of a committed run, the fingerprint of each `replace_window` table.
     """
 
@@ -32,6 +33,7 @@ class Notes:
     reached: int = 0
     tables: Mapping[str, str] = field(default_factory=dict)
     written: Mapping[str, Any] | None = None
+    renamed: Mapping[str, Any] = field(default_factory=dict)
 
 
 _NAMES = [each.name for each in fields(Notes)]

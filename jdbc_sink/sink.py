@@ -52,6 +52,7 @@ from windowlog.access.sql.rights import need_file
 from windowlog.access.sql.server_urls import SERVER_ZONE, url_time_zone
 from windowlog.arguments import known_arguments
 from windowlog.contracts import (
+    FollowsSource,
     KnowsColumns,
     MirrorsChanges,
     RedoesRuns,
@@ -79,6 +80,7 @@ if TYPE_CHECKING:
 
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Output, RollUp, Schema, SinkContext
+    from windowlog.news import SinkNews
     from windowlog.window import Window
 
 
@@ -109,7 +111,14 @@ _NOT_PICKLED = (
 
 @known_arguments
 class JdbcSink(
-    Sink, RedoesRuns, ReplacesWindows, MirrorsChanges, StagesBatches, KnowsColumns, StartsOver
+    Sink,
+    RedoesRuns,
+    ReplacesWindows,
+    MirrorsChanges,
+    FollowsSource,
+    StagesBatches,
+    KnowsColumns,
+    StartsOver,
 ):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
@@ -417,6 +426,14 @@ class JdbcSink(
             return None
         return proposal(self._usable(), keeps_rows=keeps_rows)
 
+    def follows_migrations(self, table: str | None) -> bool:
+        """Accept `apply_changes` and `history`, in the databases that the kit knows."""
+        return self._tables.follows_migrations(table)
+
+    def announce(self, window: Window, news: SinkNews) -> None:
+        """Learn the window's copies, and the migrations that `prepare` must follow."""
+        self._tables.announce(window, news)
+
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
         committer = self._usable()
@@ -435,7 +452,9 @@ class JdbcSink(
                 self._ledger.notes.own_types or all(self._tables.existing(connection).values())
             ):
                 self._ledger.note(connection, own_types=True)
-            ready, wanted = self._prepare_in_zone(connection, schema, context)
+            fence = self._database, self._ledger, self.identity(), committer.fenced
+            with self._tables.migrations.fenced(connection, *fence):
+                ready, wanted = self._prepare_in_zone(connection, schema, context)
             # Last, so that a noted table exists even where DDL commits at once.
             if has_new_tables:
                 self._ledger.note(connection, tables=self._tables.routed())

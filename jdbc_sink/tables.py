@@ -15,18 +15,22 @@ from jdbc_sink.changes import DERIVED, Changes, Transact, check_side_effects
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
+from jdbc_sink.generic.database import Generic
 from jdbc_sink.loads.choice import Loads, Request
+from jdbc_sink.migrations import Migrations
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
 from jdbc_sink.rows import as_table
 from jdbc_sink.values import VALUE_BYTES, is_delete
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
+from jdbc_sink.writing.migrating import MigratingTable
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, sift_values
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
+from windowlog.news import Migration
 from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.row_numbers import filtered
@@ -45,6 +49,7 @@ if TYPE_CHECKING:
     from jdbc_sink.rows import Rows
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import Output, Schema, SinkContext
+    from windowlog.news import SinkNews
     from windowlog.window import Window
 
 
@@ -118,6 +123,7 @@ class Tables:
 
     Attributes:
         ignored: How many rows of the window that was last written the tables have left out.
+        migrations: Those of the announced window.
         template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
@@ -154,6 +160,7 @@ class Tables:
         self._rounded: dict[str, set[str]] = defaultdict(set)
         self._targets, self._derived = {}, dict[str, Changes]()
         self._noted: Mapping[str, str] = {}
+        self.migrations = Migrations(None, {})
         self.ready = Ready({}, {}, {})
         # The connection on which each table was last checked.
         self._seen: dict[str, Connection] = {}
@@ -169,6 +176,17 @@ class Tables:
         self._targets[key] = target = self._new_target(key)
         if target.mode.name in DERIVED:
             self._derived[key] = DERIVED[target.mode.name](target)
+
+    def follows_migrations(self, table: str | None) -> bool:
+        """Return whether the table of a frame, or for None the only table, can be altered so."""
+        mode = self._modes[ONLY if table is None or self.template else table][1]
+        return mode.name in DERIVED and not isinstance(self._database, Generic)
+
+    def announce(self, window: Window, news: SinkNews) -> None:
+        """Have the next `prepare` follow the window's migrations."""
+        found = {t or ONLY: each for t, each in news.tables.items() if self.follows_migrations(t)}
+        is_mirror = any(mode.name in DERIVED for _, mode in self._modes.values())
+        self.migrations = Migrations(window if is_mirror else None, found)
 
     def recall(self, noted: Mapping[str, str]) -> None:
         """Take the tables of a template from the ledger. Those that are prepared stay."""
@@ -290,6 +308,8 @@ class Tables:
         """Return whether the tables were already prepared for this schema."""
         # The source's key may change while its columns stay the same.
         known, given = self.ready.schemas, self.schemas(schema)
+        if not self.migrations.due.keys().isdisjoint(given):
+            return False
         if not known or any(
             key not in known or known[key] != own or _declared(known[key]) != _declared(own)
             for key, own in given.items()
@@ -320,7 +340,7 @@ class Tables:
         refused: list[TargetUnsuitable] = []
         for key, columns in ready.schemas.items():
             try:
-                ready.writers[key] = self._writer(connection, self._targets[key], columns)
+                ready.writers[key] = self._migrated(connection, key, columns)
             except TargetUnsuitable as error:
                 refused.append(error)
         if len(refused) == 1:
@@ -381,8 +401,8 @@ class Tables:
         self.ignored += writer.write(connection, rows, window)
 
     def recheck(self, connection: Connection, frames: Iterable[str] = ()) -> None:
-        """Check tables that were altered since `prepare`: with a template, those of the frames."""
-        for key in frames if self.template else self.ready.definitions:
+        """Check the frames' tables, or else all, if they were altered since `prepare`."""
+        for key in frames if self.template else [*frames] or self.ready.definitions:
             if self._database.concurrent_ddl or connection is not self._seen[key]:
                 self._recheck(connection, key)
                 self._seen[key] = connection
@@ -439,6 +459,25 @@ class Tables:
                 f" {other} also deletes or changes the rows that refer to them. Write those again."
             )
             warn(DeleteInDoubt(text))
+
+    def _migrated(self, connection: Connection, key: str, columns: pyarrow.Schema) -> Writer:
+        """Follow the table's migration if it has one, and return its writer."""
+        target, due = self._targets[key], self.migrations.due.get(key)
+        if not (due and columns.names and self._database.is_table(connection, target.name)):
+            return self._writer(connection, target, columns)
+        self._targets[key] = target = replace(target, stored={})
+        mode = self.mode_of(key)[1]
+        table = MigratingTable(
+            connection,
+            target.resolved(connection, columns),
+            columns,
+            due.migration or Migration(),
+            is_copied=due.is_copied_again,
+            is_history=mode.name == "history",
+            follows_key=not mode.key,
+        )
+        self.migrations.rename(table)
+        return table.follow(lambda each: self._writer(connection, each, columns))
 
     def _writer(
         self, connection: Connection, target: TargetTable, columns: pyarrow.Schema

@@ -77,6 +77,11 @@ class FrameNews:
     migration: Migration | None = None
     copy: TableCopy | None = None
 
+    @property
+    def is_copied_again(self) -> bool:
+        """Whether a later copy begins, which may have other types or another key unannounced."""
+        return self.copy is not None and self.copy.begins and self.copy.cause != "first"
+
 
 @known_arguments
 @dataclass(frozen=True, slots=True)

@@ -196,6 +196,8 @@ class Database:
         ignores_conflicts: ON CONFLICT DO NOTHING works. Otherwise queries find the conflicts.
         checks_merge_key: A merge fails if its key is not unique, also behind a view.
         can_widen: `widening_statements` works.
+        limits_texts: A VARCHAR(n) refuses longer texts.
+        renames_in_views: A view goes on reading a column that is renamed.
         notes_origin: `create_statements` stores the table's origin, and `origin` reads it.
         creates_schemas: CREATE SCHEMA works.
         nests_as_json: Structs are stored as JSON, and `own_type` keeps the JSON of a text too.
@@ -225,6 +227,8 @@ class Database:
     ignores_conflicts = True
     checks_merge_key = True
     can_widen = True
+    limits_texts = True
+    renames_in_views = True
     notes_origin = False
     creates_schemas = False
     nests_as_json = False
@@ -475,6 +479,11 @@ class Database:
         unique = inspector.get_unique_constraints(table.name, table.schema)
         return [primary["constrained_columns"], *(each["column_names"] for each in unique)]
 
+    def primary_key(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the columns of the table's primary key, or none."""
+        found = sql.inspect(connection).get_pk_constraint(table.name, table.schema)
+        return found["constrained_columns"]
+
     def key_takes_null(self, connection: Connection, table: TableName, key: Sequence[str]) -> bool:
         """Return whether the unique index of this key treats NULL as equal to NULL."""
         return False
@@ -703,6 +712,68 @@ class Database:
         """Return SQL for a quoted column that sorts as in Spark, where strings sort by bytes."""
         return column
 
+    # Following a source's migrations. No statements mean that the table cannot be altered so.
+
+    @contextmanager
+    def sole_migration(self, connection: Connection, name: str) -> Iterator[None]:
+        """Exclude other drivers by this name, if DDL would end the lock on the ledger's row."""
+        yield
+
+    def end_step(self, connection: Connection) -> None:
+        """Inside `sole_migration`, commit if one transaction cannot take several steps."""
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Rename all these columns at once. Two may swap their names."""
+        steps = [(old, f"windowed_renamed_{at}") for at, old in enumerate(names)]
+        steps += [(passing, names[old]) for old, passing in steps]
+        alter = f"ALTER TABLE {table.quoted(connection)} RENAME COLUMN"
+        return [f"{alter} {quote(connection, a)} TO {quote(connection, b)}" for a, b in steps]
+
+    def relaxing_statements(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Let a column take NULL."""
+        change = f"ALTER COLUMN {quote(connection, column.name)} DROP NOT NULL"
+        return [f"ALTER TABLE {table.quoted(connection)} {change}"]
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop one of the `unique_keys`."""
+        return []
+
+    def keying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
+    ) -> list[str]:
+        """Add a primary key or a unique constraint."""
+        constraint = key_sql(connection, key, is_primary=is_primary)
+        return [f"ALTER TABLE {table.quoted(connection)} ADD {constraint}"]
+
+    @contextmanager
+    def unconvertible(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Yield a condition for the values, other than NULL, that type `kind` cannot keep."""
+        yield "1 = 1"
+
+    def converted_sql(self, value: str, old: str, kind: str) -> str:
+        """Return SQL for a value of type `old` in any type for which it is not `unconvertible`."""
+        return f"CAST(CAST({value} AS TEXT) AS {kind})"
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Give any type to a column that has no `unconvertible` values."""
+        return []
+
+    def around_views(
+        self, connection: Connection, table: TableName, column: Column, statements: list[str]
+    ) -> list[str]:
+        """Add what the column's views need to the statements that change its type."""
+        return statements
+
     # Reading rows
 
     def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
@@ -807,6 +878,12 @@ def widened_sql(connection: Connection, column: Column, kind: str) -> str:
     # The direct cast of a wide decimal can miss the nearest double.
     is_printed = re.match(r"(DECIMAL|NUMERIC)[^\[]*$|TEXT$", column.type)
     return f"CAST(CAST({name} AS TEXT) AS {kind})" if is_printed else f"CAST({name} AS {kind})"
+
+
+def key_sql(connection: Connection, key: Sequence[str], *, is_primary: bool) -> str:
+    """Return the constraint for a key."""
+    names = ", ".join(quote(connection, name) for name in key)
+    return f"{'PRIMARY KEY' if is_primary else 'UNIQUE'} ({names})"
 
 
 def mentions(statement: str, table: TableName) -> bool:

@@ -1,4 +1,4 @@
-"""Gives a column another type by making its table again, where ALTER TABLE cannot do it.
+"""Alters a table by making it again, where ALTER TABLE cannot do it.
 
 DuckDB alters no table that has an index, and SQLite no column at all. Neither has grants, and their
 views find a table by its name, so only the table's own DDL must be repeated.
@@ -6,51 +6,79 @@ views find a table by its name, so only the table's own DDL must be repeated.
 
 from __future__ import annotations
 
-import re
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from jdbc_sink.databases.base import Origin, quote
+from jdbc_sink.databases.base import Database, key_sql, quote
+from jdbc_sink.databases.create_text import CreateTable, is_unique_index
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, Database, TableName
+    from jdbc_sink.databases.base import Column, TableName
 
 _KEPT = "windowed_kept_rows"
 
 
-def rebuilding_statements(
-    connection: Connection,
-    database: Database,
-    table: TableName,
-    column: Column,
-    kind: str,
-    value: str | None,
-) -> list[str]:
-    """Return the statements, or none for a table that is the user's own or has foreign keys to it.
+class Rebuilds(Database):
+    """A database in a file. There are no statements for a table that has foreign keys to it."""
 
-    `value` is SQL for the column's new values. With None, the table ends up empty.
-    """
-    if database.origin(connection, table) is Origin.OTHER or database.referrers(connection, table):
-        return []
-    create, *others = database.table_statements(connection, table) or [""]
-    name = quote(connection, column.name)
-    spellings = f"{re.escape(name)}|{re.escape(column.name)}"
-    definition = rf"(?:(?<=\()|(?<=, ))(?:{spellings}) {re.escape(column.type)}(?=[ ,)])"
-    create, count = re.subn(definition, lambda _: f"{name} {kind}", create)
-    if count != 1:
-        return []
-    target = table.quoted(connection)
-    if value is None:
-        return [f"DROP TABLE {target}", create, *others]
-    stored = database.columns(connection, table).values()
-    names = [quote(connection, each.name) for each in stored if not each.generated]
-    values = ", ".join(f"{value} AS {name}" if each == name else each for each in names)
-    return [
-        f"CREATE TEMPORARY TABLE {_KEPT} AS SELECT {values} FROM {target}",
-        f"DROP TABLE {target}",
-        create,
-        f"INSERT INTO {target} ({', '.join(names)}) SELECT * FROM {_KEPT}",
-        f"DROP TABLE {_KEPT}",
-        *others,
-    ]
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Make the table again."""
+        value = self.converted_sql(quote(connection, column.name), column.type, kind)
+        return self._with_type(connection, table, column, kind, value)
+
+    def relaxing_statements(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Make the table again."""
+        return self._rebuilt(connection, table, lambda text: text.drop_not_null(column.name), {})
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Make the table again."""
+        statements = self._rebuilt(connection, table, lambda text: text.drop_key(key), {})
+        return [each for each in statements if not is_unique_index(each, key)]
+
+    def keying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
+    ) -> list[str]:
+        """Make the table again."""
+        constraint = key_sql(connection, key, is_primary=is_primary)
+        return self._rebuilt(connection, table, lambda text: text.add(constraint), {})
+
+    def _with_type(
+        self, connection: Connection, table: TableName, column: Column, kind: str, value: str | None
+    ) -> list[str]:
+        """`value` is SQL for the column's new values. With None, the table ends up empty."""
+        values = None if value is None else {column.name: value}
+        return self._rebuilt(connection, table, lambda t: t.set_type(column.name, kind), values)
+
+    def _rebuilt(
+        self,
+        connection: Connection,
+        table: TableName,
+        edit: Callable[[CreateTable], None],
+        values: Mapping[str, str] | None,
+    ) -> list[str]:
+        statements = self.table_statements(connection, table)
+        if not statements or self.referrers(connection, table):
+            return []
+        edit(create := CreateTable(statements[0]))
+        target = table.quoted(connection)
+        if values is None:
+            return [f"DROP TABLE {target}", str(create), *statements[1:]]
+        stored = self.columns(connection, table).values()
+        names = {each.name: quote(connection, each.name) for each in stored if not each.generated}
+        selected = ", ".join(f"{values.get(name, each)} AS {each}" for name, each in names.items())
+        return [
+            f"CREATE TEMPORARY TABLE {_KEPT} AS SELECT {selected} FROM {target}",
+            f"DROP TABLE {target}",
+            str(create),
+            f"INSERT INTO {target} ({', '.join(names.values())}) SELECT * FROM {_KEPT}",
+            f"DROP TABLE {_KEPT}",
+            *statements[1:],
+        ]

@@ -21,7 +21,6 @@ import sqlalchemy as sql
 from jdbc_sink.databases.base import (
     RELATION,
     Column,
-    Database,
     Deletion,
     Origin,
     TableName,
@@ -32,7 +31,7 @@ from jdbc_sink.databases.base import (
     quote,
 )
 from jdbc_sink.databases.guard import Guard
-from jdbc_sink.databases.rebuilding import rebuilding_statements
+from jdbc_sink.databases.rebuilding import Rebuilds
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import (
     broken_text,
@@ -71,7 +70,7 @@ _REMEDIES = (
 )
 
 
-class Sqlite(Database):
+class Sqlite(Rebuilds):
     """A SQLite database. A schema is an attached database.
 
     Decimals are sent as text. A column of DECIMAL_NUMBER turns them into numbers, and becomes
@@ -80,6 +79,7 @@ class Sqlite(Database):
     """
 
     in_file = True
+    limits_texts = False
     notes_origin = True
     nests_as_json = True
     remedies = _REMEDIES
@@ -229,7 +229,7 @@ class Sqlite(Database):
         rows = _table_pragma(connection, table, "table_xinfo")
         keys = [[row["name"] for row in rows if row["pk"]]]
         for index in _table_pragma(connection, table, "index_list"):
-            if index["unique"] and not index["partial"]:
+            if index["unique"] and not index["partial"] and index["origin"] != "pk":
                 keys.append([name for name, _ in _index(connection, table, index)])
         return keys
 
@@ -340,10 +340,10 @@ class Sqlite(Database):
         drop one that is indexed.
         """
         target, name = table.quoted(connection), quote(connection, column.name)
-        value = f"{name} || ' 00:00:00.000000'" if column.type == "DATE" else name
-        if kind.startswith(AS_TEXT) or (column.type, kind) == (_AS_NUMBER, "TEXT"):
-            value = _printed_sql(name, kind)
-        if statements := rebuilding_statements(connection, self, table, column, kind, value):
+        value = self.converted_sql(name, column.type, kind)
+        if self.origin(connection, table) is not Origin.OTHER and (
+            statements := self._with_type(connection, table, column, kind, value)
+        ):
             return statements
         found = _table_pragma(connection, table, "table_xinfo")
         if any(row.name == column.name and (row.notnull or row.dflt_value) for row in found):
@@ -412,6 +412,35 @@ class Sqlite(Database):
             return f"({column} + 0)"
         # Otherwise the column's collation would apply across windows, but not within one.
         return f"{column} COLLATE BINARY" if kind == "TEXT" else column
+
+    # Following a source's migrations
+
+    def converted_sql(self, value: str, old: str, kind: str) -> str:
+        """Complete times and print decimals. The column's affinity converts all else."""
+        if old == "DATE" and kind in _TIME_FORMS:
+            value, old = f"{value} || ' 00:00:00.000000'", "DATETIME"
+        if old in _TIME_FORMS and kind in _TIME_FORMS:
+            return f"substr({value}, 1, 26)" + " || '+00:00'" * (kind != "DATETIME")
+        is_printed = kind.startswith(AS_TEXT) or (old.startswith(_AS_NUMBER) and kind == "TEXT")
+        return _printed_sql(value, old if kind == "TEXT" else kind) if is_printed else value
+
+    @contextmanager
+    def unconvertible(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """SQLite would store anything, so go by what a value looks like."""
+        name = quote(connection, column.name)
+        if kind == "JSON_TEXT":
+            yield f"NOT json_valid({name})"
+        elif kind == "TEXT":
+            yield f"typeof({name}) = 'blob'"
+        elif kind == "INTEGER":
+            yield f"CAST(CAST({name} AS INTEGER) AS TEXT) || '' <> {name} || ''"
+        elif kind == "REAL" or kind.startswith((AS_TEXT, _AS_NUMBER)):
+            yield f"CAST({name} AS NUMERIC) || '' <> {name} || ''"
+        else:
+            is_time = kind in _TIME_FORMS and column.type in ("DATE", *_TIME_FORMS)
+            yield "0" if is_time else "1"
 
     # Reading and loading rows
 

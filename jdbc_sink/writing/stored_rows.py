@@ -18,8 +18,8 @@ from jdbc_sink.statements import RANK, Terms, repeated_key_sql
 from windowlog.caller import words
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import is_bytes
-from windowlog.rows.history import CONFIRMED_AT, TIMES, VALID_FROM, VALID_TO
-from windowlog.rows.pieces import map_slices
+from windowlog.rows.history import CONFIRMED_AT, DIGEST, VALID_FROM, VALID_TO
+from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.row_numbers import numbered
 from windowlog.rows.spill import Spill
 
@@ -112,21 +112,30 @@ class StoredRows:
             if count != len(rows):
                 finding = f"{len(rows) - count} version(s) have {' or '.join(key)} in another form"
                 raise BadChanges(finding, "Convert them to the form in docs/sql.md#types.")
-            for statement in target.database.merge_statements(self._merge(terms, copies=copies)):
-                execute(connection, statement)
+            self._update(terms, (VALID_TO, CONFIRMED_AT), copies=copies)
 
-    def _merge(self, terms: Terms, *, copies: bool) -> Merge:
-        key, (start, end, confirmed) = self.target.mode.key, map(terms.quote, TIMES)
+    def set_digests(self, rows: pyarrow.Table) -> None:
+        """Set the digest of the versions with these keys, which include valid_from."""
+        for some in slices(rows) if len(rows) else ():
+            with self._terms(some) as terms:
+                self._update(terms, [DIGEST], copies=False)
+
+    def _update(self, terms: Terms, names: Sequence[str], *, copies: bool) -> None:
+        for statement in self.target.database.merge_statements(self._merge(terms, names, copies)):
+            execute(self.connection, statement)
+
+    def _merge(self, terms: Terms, names: Sequence[str], copies: bool) -> Merge:
+        key, changed = self.target.mode.key, list(map(terms.quote, names))
         values = {name: f"t.{name}" for name in map(terms.quote, self._copied())}
-        values |= {end: f"s.{end}", confirmed: f"s.{confirmed}"}
-        values[start] = f"t.{terms.quote(CONFIRMED_AT if copies else VALID_FROM)}"
+        values |= {name: f"s.{name}" for name in changed}
+        values[terms.quote(VALID_FROM)] = f"t.{terms.quote(CONFIRMED_AT if copies else VALID_FROM)}"
         selected = ", ".join(f"{value} AS {name}" for name, value in values.items())
         return Merge(
             table=terms.table,
             columns=tuple(values),
             key=tuple(map(terms.quote, key)),
             rows=f"SELECT * FROM (SELECT {selected} FROM {_join(terms, key)}) moved WHERE 1 = 1",
-            updates=lambda old, new: {name: f"{new}.{name}" for name in (end, confirmed)},
+            updates=lambda old, new: {name: f"{new}.{name}" for name in changed},
             condition=lambda old, new: None,
             same_key=partial(terms.same_key, key),
             serials=terms.serials,

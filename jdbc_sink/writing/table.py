@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import Column, Origin, TableName, execute, fold, quote
+from jdbc_sink.databases.base import Column, Origin, TableName, execute, fold, key_sql, quote
 from jdbc_sink.databases.sqlite import AS_TEXT
 from jdbc_sink.errors import DecimalsAsText, KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
@@ -144,7 +144,7 @@ class TargetTable:
         """A column that parses texts, such as uuid or jsonb, gets them as they are."""
         database, text = self.database, pyarrow.string()
         kind = normalized(database.arrow_type(column.type))
-        is_parsed = lacks_type(kind) and database.fits(self._kind_of(text), column.type)
+        is_parsed = lacks_type(kind) and database.fits(self.kind_of(text), column.type)
         # A number may be written as 1.234,5, and a column without a type takes anything.
         is_open = database.form(column).any_decimal or not column.type
         return text if is_parsed and not is_open else kind
@@ -332,17 +332,18 @@ class TargetTable:
                     self.retyped[fold(there.name)] = replace(there, type=kind)
                 else:
                     self._alter(connection, there, kind)
-            elif kind := self._wider_type(connection, field, there):
+            elif kind := self.wider_type(connection, field, there):
                 self.changes.append(f"column {there.name} becomes {kind}")
                 self._plan(there, kind)
                 self._alter(connection, there, kind)
 
-    def _kind_of(self, given: pyarrow.DataType) -> str:
+    def kind_of(self, given: pyarrow.DataType) -> str:
+        """Return the column type for an Arrow type, or "" if there is none."""
         return self.database.column_types(pyarrow.schema([("given", given)]))[0].get("given", "")
 
     def _replacing_type(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type that a column needs if it is to have only the frame's values."""
-        database, kind = self.database, self._kind_of(field.type)
+        database, kind = self.database, self.kind_of(field.type)
         own = self._stored_type(field.name, kind, there.type)
         stored = database.arrow_type(there.type)
         if own == there.type or lacks_type(field.type):
@@ -356,18 +357,16 @@ class TargetTable:
         is_roomy = is_wider(stored, field.type) and not pyarrow.types.is_floating(stored)
         return None if is_roomy or database.fits(kind, there.type) else own
 
-    def _wider_type(
-        self, connection: Connection, field: pyarrow.Field, there: Column
-    ) -> str | None:
+    def wider_type(self, connection: Connection, field: pyarrow.Field, there: Column) -> str | None:
         """Return the frame's type if the column is narrower, was guessed, or is empty text."""
         database, stored = self.database, self.database.arrow_type(there.type)
         given = covering(field.type, stored) if self._is_copied else field.type
-        plain = self._kind_of(given)
+        plain = self.kind_of(given)
         kind = self._stored_type(field.name, plain, there.type)
         if kind == there.type or not plain:
             return None
         if self._is_copied and (both := long_decimal(kind, there.type, stored)):
-            kind = database.own_type(self._kind_of(pyarrow.string()), both)
+            kind = database.own_type(self.kind_of(pyarrow.string()), both)
             return None if kind == there.type else kind
         if is_wider(given, stored) and not database.fits(plain, there.type):
             to_double = given == pyarrow.float64()
@@ -559,7 +558,7 @@ class TargetTable:
         kinds = {**kinds, **self.database.key_types(of_key)}
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
-            definitions.append(f"PRIMARY KEY ({', '.join(quote(connection, n) for n in key)})")
+            definitions.append(key_sql(connection, key, is_primary=True))
         table, statements = self.name.quoted(connection), []
         definition = f"({', '.join(definitions)}){self._options(connection)}"
         for statement in self.database.create_statements(table, definition, self.origin):

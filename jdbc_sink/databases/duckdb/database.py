@@ -7,7 +7,8 @@ import logging
 import os
 import re
 import sys
-from collections.abc import Generator, Iterator, Sequence
+import threading
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -34,10 +35,11 @@ from jdbc_sink.databases.base import (
     quote,
     widened_sql,
 )
+from jdbc_sink.databases.create_text import renamed_index
 from jdbc_sink.databases.duckdb import memory
 from jdbc_sink.databases.duckdb import types as duckdb_types
 from jdbc_sink.databases.guard import Guard
-from jdbc_sink.databases.rebuilding import rebuilding_statements
+from jdbc_sink.databases.rebuilding import Rebuilds
 from jdbc_sink.errors import TransactionOpen
 from windowlog.access.sql.embedded.duckdb_engines import (
     NEEDS_DEFAULT,
@@ -54,6 +56,8 @@ if TYPE_CHECKING:
 
 
 logger = logging.getLogger(__name__)
+
+_migration_turn = threading.Lock()
 
 _REMEDIES = (
     ("deleted or replaced", "Close all of its duckdb connections to that file, or restart it."),
@@ -83,7 +87,7 @@ _REMEDIES = (
 
 
 @known_arguments
-class DuckDb(Database):
+class DuckDb(Rebuilds):
     """A DuckDB database in a file, in memory, or behind the user's own connection."""
 
     in_file = True
@@ -91,6 +95,8 @@ class DuckDb(Database):
     ignores_conflicts = False
     waits_for_locks = False
     concurrent_ddl = False
+    limits_texts = False
+    renames_in_views = False
     notes_origin = True
     creates_schemas = True
     remedies = _REMEDIES
@@ -338,6 +344,10 @@ class DuckDb(Database):
             keys += [names] if all(map(_PLAIN.fullmatch, names)) else []
         return keys
 
+    def primary_key(self, connection: Connection, table: TableName) -> list[str]:
+        """Look among the constraints."""
+        return connection.scalar(_PRIMARY_KEY, _parameters(table)) or []
+
     def inexact_keys(
         self, connection: Connection, table: TableName, columns: Sequence[str]
     ) -> list[str]:
@@ -379,14 +389,16 @@ class DuckDb(Database):
         if not (has_index or fold(column.name) in keyed):
             return altering
         value = widened_sql(connection, column, kind)
-        return rebuilding_statements(connection, self, table, column, kind, value) or altering
+        return self._with_type(connection, table, column, kind, value) or altering
 
     def replacing_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Make the table again, or else alter it first. ALTER TABLE brings back deleted keys."""
         altering = super().replacing_statements(connection, table, column, kind)[1:]
-        return rebuilding_statements(connection, self, table, column, kind, None) or altering
+        if self.origin(connection, table) is Origin.OTHER:
+            return altering
+        return self._with_type(connection, table, column, kind, None) or altering
 
     def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
         """Make tables again that refer to each other. Until the commit, deleted rows still do."""
@@ -433,6 +445,43 @@ class DuckDb(Database):
         """Fetch Arrow. As Python values, instants need pytz and nanoseconds are lost."""
         driver: Any = connection.connection.driver_connection
         return (batch.columns for batch in driver.execute(query).to_arrow_reader(size))
+
+    # Following a source's migrations
+
+    converted_sql = staticmethod(duckdb_types.converted_sql)
+
+    @contextmanager
+    def sole_migration(self, connection: Connection, name: str) -> Iterator[None]:
+        """Exclude this process's other drivers. The open file excludes all others."""
+        with _migration_turn:
+            self.end_step(connection)
+            yield
+            self.end_step(connection)
+
+    def end_step(self, connection: Connection) -> None:
+        """DuckDB 1.5 cannot commit a transaction that alters a table after updating it."""
+        connection.exec_driver_sql("COMMIT")
+        connection.exec_driver_sql("BEGIN TRANSACTION")
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Make the table again without its indexes. DuckDB 1.5 crashes on DROP INDEX and ALTER."""
+        renaming = super().renaming_statements(connection, table, names)
+        if not (indexes := connection.scalars(_INDEX_SQL, _parameters(table)).all()):
+            return renaming
+        quoted = {fold(old): quote(connection, new) for old, new in names.items()}
+        bare = [e for e in self._rebuilt(connection, table, lambda _: None, {}) if e not in indexes]
+        return bare and [*bare, *renaming, *(renamed_index(each, quoted) for each in indexes)]
+
+    @contextmanager
+    def unconvertible(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Try each value there and back."""
+        name = quote(connection, column.name)
+        back = self.converted_sql(self.converted_sql(name, column.type, kind), kind, column.type)
+        yield f"CAST({back} AS VARCHAR) IS DISTINCT FROM CAST({name} AS VARCHAR)"
 
     # Loading rows
 
@@ -585,6 +634,7 @@ _KEYS = sql.text(
     f"SELECT constraint_column_names FROM duckdb_constraints(){_HERE}"
     " AND constraint_type IN ('PRIMARY KEY', 'UNIQUE')"
 )
+_PRIMARY_KEY = sql.text(f"{_KEYS.text} AND constraint_type = 'PRIMARY KEY'")
 _INDEXES = sql.text(f"SELECT expressions FROM duckdb_indexes(){_HERE} AND is_unique")
 _TABLE_SQL = sql.text(f"SELECT sql FROM duckdb_tables(){_HERE}")
 _INDEX_SQL = sql.text(f"SELECT sql FROM duckdb_indexes(){_HERE}")

@@ -118,6 +118,16 @@ def cast_sql(value: str, source: str, target: str) -> str:
     return value if target == "JSON" else f"CAST({value} AS {target})"
 
 
+def converted_sql(value: str, old: str, kind: str) -> str:
+    """Convert through text, or give NULL. Local times are taken to be in UTC."""
+    if {old, kind} == {"TIMESTAMP", "TIMESTAMP WITH TIME ZONE"}:
+        return f"timezone('UTC', {value})"
+    text = f"CAST({value} AS VARCHAR)"
+    if kind == "JSON":
+        return f"CAST(CASE WHEN json_valid({text}) THEN {text} END AS JSON)"
+    return f"TRY_CAST({text} AS {kind})"
+
+
 def text_sql(column: str, stored: str) -> str:
     """Print a column of an `own_type` as PostgreSQL does, whose changes a mirror has."""
     text = "CAST({} AS VARCHAR)"

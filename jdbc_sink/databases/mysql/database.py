@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -30,6 +30,7 @@ from jdbc_sink.databases.mysql.types import BYTES, INTEGERS, TEXT, UNTYPED, fami
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import opaque_type
 from windowlog.access.sql.server_errors import diagnose
+from windowlog.rows.conversion import is_text
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -63,11 +64,14 @@ _REFERRERS = (
     " WHERE unique_constraint_schema = %s AND referenced_table_name = %s"
 )
 _LONGEST_WAIT_S = 365 * 86_400
+_TRIED = "windowed_tried_values"
 
 # Error numbers. The drivers report most of these as OperationalError.
 _NO_TABLE = (1049, 1146, 1059, 1102, 1103)  # The last three say that no table can have the name.
 _NO_DATABASE = 1049
 _NO_SAVEPOINT = 1305
+_LOCK_WAIT = 1205
+_NOT_SUPPORTED = 1235
 _DENIED = (1044, 1142, 1143)
 _BAD_DATA = {
     *(1292, 1300, 1366, 1367, 3854, 3988),  # not a value of the type or character set
@@ -93,6 +97,7 @@ class MySql(Database):
     _server_in_utc = False
     transactional_ddl = False
     began_in_utc = True
+    renames_in_views = False
     notes_origin = True
     creates_schemas = True
     # INSERT IGNORE stores bad values changed, and ON DUPLICATE KEY runs the triggers of an UPDATE.
@@ -312,11 +317,12 @@ class MySql(Database):
 
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return all unique indexes. An expression is a column without a name."""
-        keys: dict[str, list[str]] = {}
-        for part in _show(connection, "INDEX", table):
-            if not part.Non_unique:
-                keys.setdefault(part.Key_name, []).append(part.Column_name or "")
+        keys = _unique_indexes(connection, table)
         return list(keys.values()) or self._keys_of_view(connection, table)
+
+    def primary_key(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the index that has the name PRIMARY."""
+        return _unique_indexes(connection, table).get("PRIMARY", [])
 
     def _keys_of_view(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return the keys of the one table that a view reads, under the view's names."""
@@ -509,12 +515,25 @@ class MySql(Database):
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Repeat the rest of the column's definition, which MODIFY would otherwise drop."""
+        has_text = family(kind) in ("CHAR", "VARCHAR", TEXT)
+        collation = f" COLLATE {column.collation}" if has_text and column.collation else ""
+        return self._modified(connection, table, column, lambda _, rest: kind + collation + rest)
+
+    def _modified(
+        self,
+        connection: Connection,
+        table: TableName,
+        column: Column,
+        edit: Callable[[str, str], str],
+    ) -> list[str]:
+        """`edit` makes the column's definition of its present type, and of all that follows it."""
         name = quote(connection, column.name)
-        declared = r"\w+(?:\([\d,]+\))?(?: unsigned| zerofill| (?:CHARACTER SET|COLLATE) \w+)*"
-        line = rf"(?m)^  [`\"]?{re.escape(name[1:-1])}[`\"]? {declared}(.*?),?$"
+        sized = r"\w+(?:\((?:[\d,]|'(?:[^']|'')*')+\))?"
+        declared = rf"{sized}(?: unsigned| zerofill| (?:CHARACTER SET|COLLATE) \w+)*"
+        line = rf"(?m)^  [`\"]?{re.escape(name[1:-1])}[`\"]? ({declared})(.*?),?$"
         found = re.search(line, self.definition(connection, table))
-        alter = f"ALTER TABLE {table.quoted(connection)} MODIFY COLUMN {name} {kind}"
-        return [alter + found[1]] if found else []
+        alter = f"ALTER TABLE {table.quoted(connection)} MODIFY COLUMN {name}"
+        return [f"{alter} {edit(found[1], found[2])}"] if found else []
 
     def descending_sql(self, value: str) -> str:
         """Leave out NULLS LAST, since NULL is the smallest value anyway."""
@@ -527,6 +546,85 @@ class MySql(Database):
     def order_sql(self, column: str, kind: str) -> str:
         """Compare texts by their UTF-8 bytes, whatever the column's collation."""
         return f"CONVERT({column} USING utf8mb4) {_EXACT}" if kind == TEXT else column
+
+    # Following a source's migrations
+
+    @contextmanager
+    def sole_migration(self, connection: Connection, name: str) -> Iterator[None]:
+        """Take a lock of the session, which lasts until a killed driver's ALTER TABLE has ended."""
+        lock = "SHA2(CONCAT(database(), %s), 256)"
+        take = f"SELECT GET_LOCK({lock}, @@lock_wait_timeout)"
+        try:
+            is_ours = connection.exec_driver_sql(take, (name,)).scalar()
+        except sql.exc.DBAPIError as error:
+            if _number(error) != _NOT_SUPPORTED:
+                raise
+            yield  # Some versions of Galera have no such locks.
+            return
+        if not is_ours:
+            failure = connection.dialect.loaded_dbapi.OperationalError
+            cause = failure(_LOCK_WAIT, "Lock wait timeout exceeded: another run alters the tables")
+            raise sql.exc.OperationalError(None, None, cause)
+        yield
+        # After an error, the sink disconnects.
+        connection.exec_driver_sql(f"SELECT RELEASE_LOCK({lock})", (name,))
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Use one statement, so that a kill leaves all names or none."""
+        pairs = ((quote(connection, old), quote(connection, new)) for old, new in names.items())
+        changes = ", ".join(f"RENAME COLUMN {old} TO {new}" for old, new in pairs)
+        return [f"ALTER TABLE {table.quoted(connection)} {changes}"]
+
+    def relaxing_statements(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Repeat the rest of the column's definition."""
+
+        def edit(kind: str, rest: str) -> str:
+            return f"{kind} NULL{re.sub('^ NOT NULL', '', rest)}"
+
+        return self._modified(connection, table, column, edit)
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop the index, whose name is PRIMARY for a primary key."""
+        return [
+            f"ALTER TABLE {table.quoted(connection)} DROP INDEX {quote(connection, name)}"
+            for name, columns in _unique_indexes(connection, table).items()
+            if set(map(fold, columns)) == set(map(fold, key))
+        ]
+
+    @contextmanager
+    def unconvertible(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Store each value in both types, since CAST knows only few, and note those that agree."""
+        name, types = quote(connection, column.name), (column.type, kind)
+        mark = f"UNHEX(SHA2({name}, 256))"
+        is_printed = any(is_text(self.arrow_type(each)) for each in types)
+        same = "CAST(CONCAT({}) AS BINARY)" if is_printed else "{}"
+        columns = f"mark BINARY(32) PRIMARY KEY, given {column.type}, converted {kind}"
+        values = f"{mark}, {name}, {name} FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"
+        differ = f"NOT {same.format('given')} <=> {same.format('converted')}"
+        execute(connection, f"CREATE TEMPORARY TABLE {_TRIED} ({columns}) {_OPTIONS_SQL}")
+        execute(connection, f"INSERT IGNORE INTO {_TRIED} SELECT {values}")
+        execute(connection, f"DELETE IGNORE FROM {_TRIED} WHERE {differ}")
+        yield f"{mark} NOT IN (SELECT {_TRIED}.mark FROM {_TRIED})"
+        execute(connection, f"DROP TEMPORARY TABLE {_TRIED}")
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Leave out the default and the check, which are meant for the old type."""
+
+        def edit(_: str, rest: str) -> str:
+            kept = re.findall(r"^ NOT NULL| COMMENT '(?:[^'\\]|\\.|'')*'", rest)
+            return kind + "".join(kept)
+
+        return self._modified(connection, table, column, edit)
 
     # Reading rows
 
@@ -628,6 +726,14 @@ def _unless_missing(connection: Connection, query: str) -> Sequence[Any]:
         if _number(error) in _NO_TABLE:
             return []
         raise
+
+
+def _unique_indexes(connection: Connection, table: TableName) -> dict[str, list[str]]:
+    keys: dict[str, list[str]] = {}
+    for part in _show(connection, "INDEX", table):
+        if not part.Non_unique:
+            keys.setdefault(part.Key_name, []).append(part.Column_name or "")
+    return keys
 
 
 def _show(connection: Connection, what: str, table: TableName) -> Sequence[Any]:

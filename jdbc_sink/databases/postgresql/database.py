@@ -31,7 +31,7 @@ from jdbc_sink.databases.base import (
 )
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.postgresql import copy as postgresql_copy
-from jdbc_sink.databases.postgresql import types
+from jdbc_sink.databases.postgresql import types, views
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import first_beyond, per_second, sqlite_values, to_json
 from windowlog.access.sql.servers import server_engine
@@ -63,9 +63,11 @@ _DATA_ERRORS = ("22", "23", "P0001")
 # An exhausted sequence or a malformed COPY is not the fault of a row.
 _NO_DATA_ERRORS = ("2200H", "22P03", "22P04")
 _LIMIT_EXCEEDED = "54000"
+_STILL_NEEDED = "2BP01"
 _HAS_MIN_AND_MAX = re.compile(r"TEXT|\w*INT|NUMERIC|REAL|DOUBLE|DATE$|TIME|.*\[\]$")
 _NO_EQUALITY = ("JSON", "XML", *types.SHAPES)
 _GIVEN = "windowed_given"
+_CONVERTS = "pg_temp.windowed_converts"
 
 
 class PostgreSql(Database):
@@ -146,6 +148,11 @@ class PostgreSql(Database):
         if state == _LIMIT_EXCEEDED:
             return "index" in str(cause).lower()  # A value is too long for an index.
         return state.startswith(_DATA_ERRORS) and state not in _NO_DATA_ERRORS
+
+    def is_bad_definition(self, error: sql.exc.DBAPIError) -> bool:
+        """Add a DROP of something that is still needed."""
+        cause: Any = error.orig
+        return super().is_bad_definition(error) or cause.diag.sqlstate == _STILL_NEEDED
 
     # Catalog
 
@@ -382,6 +389,42 @@ class PostgreSql(Database):
         if kind == types.PLACEHOLDER:
             return f"CAST(NULL AS {kind})"
         return f"sum(CAST({column} AS {types.DOUBLE}))" if kind == "REAL" else f"sum({column})"
+
+    # Following a source's migrations
+
+    around_views = staticmethod(views.around_views)
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop the constraint, or the index if it has none."""
+        names = (index.name for index in _indexes(connection, table, key))
+        return [connection.scalar(_DROP_KEY, {"index": name}) for name in names]
+
+    @contextmanager
+    def unconvertible(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Try each value there and back. Before PostgreSQL 16, only a function survives a cast."""
+        there = self.converted_sql("$1", column.type, kind)
+        back = self.converted_sql(there, kind, column.type)
+        # A document stays the same if its spaces change.
+        same = f"{there} IS NOT NULL" if kind == "JSONB" else f"concat({back}) = concat($1)"
+        body = f"BEGIN RETURN {same}; EXCEPTION WHEN data_exception THEN RETURN false; END"
+        function = f"{_CONVERTS}({column.type})"
+        create = f"CREATE FUNCTION {function} RETURNS boolean STRICT LANGUAGE plpgsql"
+        execute(connection, f"{create} AS $windowed${body}$windowed$")
+        yield f"NOT {_CONVERTS}({quote(connection, column.name)})"
+        execute(connection, f"DROP FUNCTION {function}")
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Drop the default, which has the old type."""
+        name = quote(connection, column.name)
+        value = self.converted_sql(name, column.type, kind)
+        change = f"ALTER {name} DROP DEFAULT, ALTER {name} TYPE {kind} USING {value}"
+        return [f"ALTER TABLE {table.quoted(connection)} {change}"]
 
     # Loading rows
 
@@ -716,6 +759,12 @@ LEFT JOIN pg_collation c ON c.oid = indcollation[place]
 WHERE indrelid = to_regclass(:table) AND indisunique AND indisvalid
     AND indpred IS NULL AND indexprs IS NULL
 GROUP BY indexrelid, indimmediate
+""")
+_DROP_KEY = sql.text("""
+SELECT coalesce(
+    (SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+    FROM pg_constraint WHERE conindid = to_regclass(:index) AND contype IN ('p', 'u')),
+    'DROP INDEX ' || :index)
 """)
 _FLAWS = sql.text(f"""{_ROOTS}
 SELECT CASE relkind WHEN 'f' THEN 'foreign' ELSE relpersistence::text END AS flaw,

@@ -1,0 +1,452 @@
+"""Alters the table of a mirror or a history as its source was altered, and drops no column.
+
+A mirror's stored values are about to be copied again wherever they cannot be kept. Those of a
+history are not, so it first keeps them in a column with another name.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from jdbc_sink.databases.base import Origin, execute, fold, quote
+from jdbc_sink.errors import NotFollowed
+from jdbc_sink.writing.conversions import converted_schema, for_database
+from jdbc_sink.writing.stored_rows import StoredRows
+from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
+from jdbc_sink.writing.widening import has_values
+from windowlog.access.urls import redacted
+from windowlog.caller import words
+from windowlog.errors import HistoryInDoubt, tell, warn
+from windowlog.rows import history
+from windowlog.rows.changes import DELETED, BadChanges
+from windowlog.rows.conversion import is_text, lacks_type, leaves
+from windowlog.rows.history import DIGEST, TIMES, VALID_FROM, VALID_TO
+from windowlog.rows.migrations import confirmed, kept_name
+from windowlog.rows.widening import is_wider
+from windowlog.words import Fix
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.databases.base import Column
+    from jdbc_sink.writing.table import TargetTable
+    from jdbc_sink.writing.writer import Writer
+    from windowlog.news import Migration
+
+logger = logging.getLogger(__name__)
+
+_LIMITED = re.compile(r"(?i)(character varying|varchar)\((\d+)\)")
+_PLAIN_TEXT = re.compile(r"text|character varying")
+# The longest VARCHAR that is sure to leave room in a row of MySQL.
+_LENGTH_MAX = 4000
+_IN_THE_WAY = (
+    "Drop what is in the way, such as a foreign key, a check, an index or a materialized view, and"
+    " run again."
+)
+
+
+@dataclass(slots=True)
+class MigratingTable:
+    """One existing table, in the caller's transaction.
+
+    Attributes:
+        target: It is `resolved`, and has the mode of the new key.
+        schema: The columns that are written from now on.
+        is_copied: A later copy of all rows begins in this window.
+        is_history: The table has versions.
+        follows_key: The mode names no key of its own.
+    """
+
+    connection: Connection
+    target: TargetTable
+    schema: pyarrow.Schema
+    migration: Migration
+    is_copied: bool
+    is_history: bool
+    follows_key: bool
+    _has_other_values: bool = False
+
+    def __post_init__(self) -> None:
+        self.migration = confirmed(self.migration, self.schema.names)
+
+    def columns(self) -> dict[str, Column]:
+        """Return the table's columns as they are now."""
+        return self.target.database.columns(self.connection, self.target.name)
+
+    # ------------------------------------------------------------------------
+    # Names
+
+    def new_names(self) -> dict[str, str]:
+        """Return the columns to rename: as in the source, and those whose name is used again."""
+        stored, migration = self.columns(), self.migration
+        names = {stored[fold(a)].name: b for a, b in migration.renamed.items() if fold(a) in stored}
+        for old, new in names.items():
+            self._require(WIDEN, f"column {old} must be renamed to {new}")
+        taken = {*stored, *map(fold, self.schema.names)}
+        for name in [*names.values(), *migration.added]:
+            there = stored.get(fold(name))
+            if there and there.name not in names and not self._can_be_used(there, name):
+                self._require(ADD_COLUMNS, f"the source has a new column with the old name {name}")
+                names[there.name] = kept = kept_name(there.name, taken)
+                taken.add(fold(kept))
+        return names
+
+    def _can_be_used(self, there: Column, name: str) -> bool:
+        """Tell whether the user may have added this column ahead of the source."""
+        database, table, added = self.target.database, self.target.name, self.migration.added
+        if name not in added or name in self.migration.dropped:
+            return False
+        if not has_values(self.connection, database, table, there):
+            return True
+        if self.target.evolve != FAIL:
+            return False
+        values = database.distinct_sql(self._quoted(there.name), there.type)
+        query = f"SELECT count(DISTINCT {values}) FROM {self._table}"
+        is_default = added[name] is not None and execute(self.connection, query).scalar() == 1
+        return self.is_copied or is_default
+
+    def rename(self, names: Mapping[str, str]) -> None:
+        """Give columns their `new_names`."""
+        if not names:
+            return
+        database, table = self.target.database, self.target.name
+        statements = database.renaming_statements(self.connection, table, names)
+        self._run(f"column {', '.join(names)} cannot be renamed", statements)
+        for old, new in names.items():
+            if new not in self.schema.names:
+                self._tell_of_kept(old, new)
+        if not database.renames_in_views and database.has_views(self.connection, table):
+            self._warn(f"has renamed column {', '.join(names)}. Correct the views that name it.")
+
+    def _tell_of_kept(self, name: str, kept: str) -> None:
+        tell(f"Table {self.target.name} keeps the earlier values of {name} in {kept}.", logger)
+
+    # ------------------------------------------------------------------------
+    # All other steps, which can be repeated
+
+    def follow(self, writer_of: Callable[[TargetTable], Writer]) -> Writer:
+        """Alter the renamed table. `writer_of` checks it, and adds the columns that it lacks."""
+        migration, target = self.migration, self.target
+        if migration.has_new_key or (self.is_copied and target.evolve == WIDEN):
+            self._drop_old_key()
+        self._relax_columns()
+        self._follow_types()
+        if self._has_other_values or migration.has_new_key or self.is_copied or migration.added:
+            keyless = writer_of(replace(target, mode=replace(target.mode, key=())))
+            target.database.end_step(self.connection)
+            self._fill(keyless)
+        if self._has_other_values or migration.has_new_key or self.is_copied:
+            self._add_key()
+        writer = writer_of(target)
+        target.database.end_step(self.connection)
+        is_changed = migration.renamed or migration.dropped or migration.rewritten
+        if self.is_history and (is_changed or migration.has_new_key or self._has_other_values):
+            self._renew_digests(writer)
+        return writer
+
+    def _relax_columns(self) -> None:
+        given = set(map(fold, self.schema.names))
+        nullable = set(map(fold, self.migration.nullable)) - set(map(fold, self.target.mode.key))
+        for name, column in self.columns().items():
+            if name not in given and not column.optional:
+                self._require(WIDEN, f"column {column.name} is NOT NULL and no longer gets values")
+                self._relax(column.name)
+            elif name in nullable and column.refuses_null and self._may(column, "allows NULL"):
+                self._relax(column.name)
+
+    def _relax(self, name: str) -> None:
+        if (column := self.columns()[fold(name)]).refuses_null or not column.optional:
+            change = self.connection, self.target.name, column
+            statements = self.target.database.relaxing_statements(*change)
+            self._run(f"column {name} cannot lose its NOT NULL", statements)
+
+    def _fill(self, writer: Writer) -> None:
+        """Give the new columns their constants. Versions that have ended never had them."""
+        constants = {n: [each] for n, each in self.migration.added.items() if each is not None}
+        if not constants:
+            return
+        writer = writer.only(list(constants))
+        rows = writer.converted(pyarrow.table(constants))
+        target, database = writer.target, self.target.database
+        target.keep_digits(self.connection, rows)
+        with database.source(self.connection, rows) as source:
+            terms = target.terms(self.connection, writer.kinds, source, 0)
+            # MySQL reads a temporary table only once in a statement.
+            for name in map(terms.quote, constants):
+                value = f"(SELECT given.{name} FROM (SELECT * FROM {terms.source}) given)"
+                update = f"UPDATE {self._table} SET {name} = {value} WHERE {self._is_current}"
+                self._run(f"column {name} cannot get its default", [update])
+        self._has_other_values = True
+
+    # ------------------------------------------------------------------------
+    # Types
+
+    def _follow_types(self) -> None:
+        target, migration, stored = self.target, self.migration, self.columns()
+        conversions = for_database(self.schema, target.database, target.policy, target.mode)
+        follows_all = self.is_copied and target.evolve == WIDEN and target.origin != Origin.OTHER
+        for field in converted_schema(self.schema, conversions):
+            there, name = stored.get(fold(field.name)), field.name
+            if there is None or there.generated or lacks_type(field.type) or name in TIMES:
+                continue
+            if name in migration.rewritten and (kind := self._new_type(field, there)):
+                self._require(WIDEN, f"column {name} must become {kind}")
+                self._convert(there.name, kind)
+            elif name in (*migration.widened, *migration.rewritten):
+                self._widen(field, there)
+            elif (follows_all or (name in migration.added and target.evolve == WIDEN)) and (
+                kind := self._needed_type(field, there)
+            ):
+                self._convert(there.name, kind)
+
+    def _own_type(self, field: pyarrow.Field, there: Column) -> str:
+        database, declared = self.target.database, self.target.declared.get(field.name)
+        kind = database.own_type(self.target.kind_of(field.type), declared, there.type)
+        return self._key_types({field.name: kind}).get(field.name, kind)
+
+    def _key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
+        """Return the types of the key's columns, given some that are to change."""
+        target = self.target
+        own = {
+            n: kinds.get(n) or target.kind_of(self.schema.field(n).type) for n in target.mode.key
+        }
+        return target.database.key_types(own)
+
+    def _needed_type(self, field: pyarrow.Field, there: Column) -> str | None:
+        """Return the frame's type if the column does not take all of its values."""
+        kind, plain = self._own_type(field, there), self.target.kind_of(field.type)
+        is_fit = kind == there.type or not plain or self.target.database.fits(plain, there.type)
+        return None if is_fit else kind
+
+    def _new_type(self, field: pyarrow.Field, there: Column) -> str | None:
+        """Return the type for a column whose source has got another."""
+        target, kind = self.target, self._own_type(field, there)
+        stored, declared = target.database.arrow_type(there.type), target.declared.get(field.name)
+        if kind == there.type or not kind:
+            return None
+        if all(map(is_text, leaves(field.type))):
+            # A uuid or jsonb takes any text, and refuses the values that it cannot parse.
+            is_parsed = not all(map(is_text, leaves(stored)))
+            is_plain = bool(declared and _PLAIN_TEXT.match(declared.type))
+            is_special = bool(declared) and not is_plain and kind != target.kind_of(field.type)
+            is_other = is_special or (is_parsed and (is_plain or target.origin != Origin.OTHER))
+            return kind if is_other else self._needed_type(field, there)
+        is_roomy = is_wider(stored, field.type) and not arrow.is_floating(stored)
+        keeps_room = self.is_history or target.origin is Origin.OTHER or target.evolve != WIDEN
+        return None if is_roomy and keeps_room else kind
+
+    def _widen(self, field: pyarrow.Field, there: Column) -> None:
+        database, change = self.target.database, (self.connection, self.target.name, there)
+        kind = self._longer_text(field, there)
+        kind = kind or self.target.wider_type(self.connection, field, there)
+        if kind and self._may(there, f"needs the type {kind}"):
+            statements = database.widening_statements(*change, kind)
+            statements = statements or database.retyping_statements(*change, kind)
+            self._retype(there, kind, statements)
+
+    def _longer_text(self, field: pyarrow.Field, there: Column) -> str | None:
+        """Return the type that a VARCHAR(n) needs. A transform may have hidden the source's."""
+        ours, declared = _LIMITED.fullmatch(there.type), self.target.declared.get(field.name)
+        if not (ours and is_text(field.type) and self.target.database.limits_texts):
+            return None
+        theirs = _LIMITED.fullmatch(declared.type) if declared else None
+        if theirs and int(theirs[2]) <= int(ours[2]):
+            return None
+        kind = self._own_type(field, there)
+        longest = _LIMITED.fullmatch(kind)
+        if theirs and int(theirs[2]) <= (int(longest[2]) if longest else _LENGTH_MAX):
+            return f"{ours[1]}({theirs[2]})"
+        return None if longest and int(longest[2]) <= int(ours[2]) else kind
+
+    def _convert(self, name: str, kind: str) -> None:
+        """Give a column any type. The values that would change become NULL."""
+        connection, database, table = self.connection, self.target.database, self.target.name
+        there, quoted = self.columns()[fold(name)], self._quoted(name)
+        with database.in_zone(connection, "UTC"):
+            with database.unconvertible(connection, table, there, kind) as condition:
+                self._clear(name, f"{quoted} IS NOT NULL AND {condition}")
+            there = self.columns()[fold(name)]
+            self._retype(there, kind, database.retyping_statements(connection, table, there, kind))
+        self._has_other_values = True
+
+    def _retype(self, there: Column, kind: str, statements: list[str]) -> None:
+        change = self.connection, self.target.name, there
+        statements = statements and self.target.database.around_views(*change, statements)
+        self._run(f"column {there.name} cannot become {kind}", statements)
+        logger.info("Table %s: column %s becomes %s.", self.target.name, there.name, kind)
+
+    def _clear(self, name: str, condition: str) -> None:
+        """Set a column to NULL in some rows. A history keeps all of its values in another."""
+        if not self._has_rows(condition):
+            return
+        database, stored, quoted = self.target.database, self.columns(), self._quoted(name)
+        if fold(name) in map(fold, key := database.primary_key(self.connection, self.target.name)):
+            self._drop_key(key)
+        self._relax(name)
+        statements = [f"UPDATE {self._table} SET {quoted} = NULL WHERE {condition}"]
+        if self.is_history:
+            kept = kept_name(name, {*stored, *map(fold, self.schema.names)})
+            kind = stored[fold(name)].type.removesuffix(" NOT NULL")
+            statements[:0] = [
+                f"ALTER TABLE {self._table} {database.add_column} {self._quoted(kept)} {kind}",
+                f"UPDATE {self._table} SET {self._quoted(kept)} = {quoted}",
+            ]
+            self._tell_of_kept(name, kept)
+        self._run(f"column {name} cannot give up its old values", statements)
+
+    # ------------------------------------------------------------------------
+    # The key
+
+    def _has_key(self) -> bool:
+        keys = self.target.database.unique_keys(self.connection, self.target.name)
+        return any(_is_same(key, self.target.mode.key) for key in keys)
+
+    def _drop_old_key(self) -> None:
+        """Drop the primary key or else the only one, unless the table numbers its rows by it."""
+        database, table, stored = self.target.database, self.target.name, self.columns()
+        given, has_key = set(map(fold, self.schema.names)), self._has_key()
+        primary = database.primary_key(self.connection, table)
+        own = {n for n, column in stored.items() if column.optional and column.refuses_null} - given
+        own |= {fold(database.numbered_column(self.connection, table) or "")} - given
+        # SQLite numbers the rows by any integer key, and a dropped column keeps its sequence.
+        own -= set(map(fold, self.migration.dropped))
+        if self.target.origin is not Origin.OTHER:
+            own = set()
+        keys = [k for k in database.unique_keys(self.connection, table) if set(map(fold, k)) - own]
+        if has_key and not (self.migration.has_new_key and self.follows_key):
+            return
+        old = [key for key in keys if _is_same(key, primary)] or keys
+        old = [key for key in old if not _is_same(key, self.target.mode.key)]
+        is_known = len(old) == 1 and (_is_same(old[0], primary) or not has_key)
+        if is_known or not has_key:
+            self._require(WIDEN, f"its key must become ({', '.join(self.target.mode.key)})")
+        if is_known:
+            self._drop_key(old[0])
+        self._has_other_values = True
+
+    def _drop_key(self, key: Sequence[str]) -> None:
+        statements = self.target.database.unkeying_statements(
+            self.connection, self.target.name, key
+        )
+        self._run(f"its key ({', '.join(key)}) cannot be dropped", statements)
+
+    def _add_key(self) -> None:
+        """Rows that lack or repeat the key stay with a NULL in it, until the copy has ended."""
+        if self.target.evolve != WIDEN or self._has_key():
+            return
+        connection, database, table = self.connection, self.target.database, self.target.name
+        stored, key = self.columns(), self.target.mode.key
+        unbounded = {name: stored[fold(name)].type for name in key}
+        for name, kind in database.key_types(unbounded).items():
+            if kind != unbounded[name]:
+                self._convert(stored[fold(name)].name, kind)
+        self._clear(stored[fold(key[0])].name, " OR ".join(self._repetitions()))
+        names = [stored[fold(name)].name for name in key]
+        lacks = self._has_rows(" OR ".join(f"{self._quoted(name)} IS NULL" for name in names))
+        is_primary = not (lacks or database.primary_key(connection, table))
+        statements = database.keying_statements(connection, table, names, is_primary=is_primary)
+        if statements and lacks:
+            statements += database.keyless_statements(self._table)
+        self._run(f"its key cannot become ({', '.join(key)})", statements)
+
+    def _repetitions(self) -> Iterator[str]:
+        """Yield the conditions for rows that the key does not tell from others."""
+        key = [self.columns()[fold(name)].name for name in self.target.mode.key]
+
+        def repeats(columns: Sequence[str], among: str) -> str:
+            names = ", ".join(map(self._quoted, columns))
+            groups = f"SELECT {names} FROM {self._table} WHERE {among} GROUP BY {names}"
+            return f"({names}) IN (SELECT {names} FROM ({groups} HAVING count(*) > 1) repeated)"
+
+        own = [name for name in key if not (self.is_history and fold(name) == VALID_FROM)]
+        yield f"({self._is_current} AND {repeats(own, self._is_current)})"
+        if self.is_history:
+            yield f"(NOT {self._is_current} AND {repeats(key, '1 = 1')})"
+
+    # ------------------------------------------------------------------------
+    # Histories
+
+    def _renew_digests(self, writer: Writer) -> None:
+        """A digest covers names and values, so the next equal row would begin a new version."""
+        key, table = writer.target.mode.key, StoredRows(self.connection, writer.target)
+        values = [name for name in writer.kinds if name not in (*key, *TIMES, DELETED, DIGEST)]
+        schema = converted_schema(self.schema, writer.conversions)
+        wanted = pyarrow.schema(map(schema.field, [*key, *values]))
+        try:
+            # The source prints the instants within a range in UTC.
+            with self.target.database.in_zone(self.connection, "UTC"):
+                _, rows = table.find(
+                    None, wanted, pyarrow.scalar(None, schema.field(VALID_TO).type)
+                )
+        except BadChanges as error:
+            text = (
+                f"{error}. The next row of each key begins a new version, even if it is the same."
+            )
+            warn(HistoryInDoubt(f"Sink {self.target.sink}, table {self.target.name}: {text}"))
+            return
+        digests = history.digests(rows.select(values))
+        table.set_digests(rows.select(key).append_column(DIGEST, digests))
+
+    # ------------------------------------------------------------------------
+    # Statements and refusals
+
+    @property
+    def _table(self) -> str:
+        return self.target.name.quoted(self.connection)
+
+    @property
+    def _is_current(self) -> str:
+        end = self.columns().get(VALID_TO) if self.is_history else None
+        return f"({self._quoted(end.name)} IS NULL)" if end else "(1 = 1)"
+
+    def _quoted(self, name: str) -> str:
+        return quote(self.connection, name)
+
+    def _has_rows(self, condition: str) -> bool:
+        query = self.target.database.first_row_sql(f"SELECT 1 FROM {self._table} WHERE {condition}")
+        return execute(self.connection, query).first() is not None
+
+    def _run(self, failure: str, statements: Sequence[str]) -> None:
+        database = self.target.database
+        if not statements:
+            self.target.refuse([failure], _IN_THE_WAY)
+        for statement in statements:
+            try:
+                execute(self.connection, statement)
+            except sql.exc.DBAPIError as error:
+                if not (database.is_bad_definition(error) or database.is_data_error(error)):
+                    raise
+                reason = " ".join(redacted(error.orig).split()).rstrip(".")
+                self.target.refuse([f"{failure}: {reason}"], _IN_THE_WAY)
+        database.end_step(self.connection)
+
+    def _require(self, evolve: str, finding: str) -> None:
+        if self.target.evolve not in (evolve, WIDEN):
+            fix = Fix("let the table follow its source", target={"evolve": evolve})
+            self.target.refuse([finding], f"Pass {words().passing(fix)} to allow that.", [fix])
+
+    def _may(self, column: Column, change: str) -> bool:
+        """Tell whether a column may take more values. The run can go on until one arrives."""
+        if self.target.evolve != WIDEN:
+            widen = words().passing(Fix("", target={"evolve": WIDEN}))
+            self._warn(
+                f"has not followed its source, whose column {column.name} now {change}. Alter the"
+                f" table, or such a value will stop the run. With {widen}, the sink follows later"
+                " changes."
+            )
+        return self.target.evolve == WIDEN
+
+    def _warn(self, text: str) -> None:
+        warn(NotFollowed(f"Sink {self.target.sink}: table {self.target.name} {text}"))
+
+
+def _is_same(key: Sequence[str], other: Sequence[str]) -> bool:
+    return set(map(fold, key)) == set(map(fold, other))
