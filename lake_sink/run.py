@@ -22,6 +22,7 @@ import pyarrow
 from lake_sink.changes import Derived, derived_for
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableUnsuitable
 from lake_sink.ledger import Entry
+from lake_sink.migrations import Due, change_of
 from lake_sink.rows.columns import (
     BadRowsError,
     BadTypeError,
@@ -45,6 +46,7 @@ from windowlog.errors import (
     NotHeld,
     tell,
 )
+from windowlog.news import FrameNews, Migration, SinkNews
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import Changed, normalized
@@ -112,6 +114,8 @@ class Run:
         self._layout: object = None
         # The columns that the table gets together with the rows of the next overwrite.
         self._next_columns: pyarrow.Schema | None = None
+        self._announced: tuple[Window, SinkIdentity] | None = None
+        self._due: Due | None = None
         self._staged: Change | None = None
         self._unsent: Sequence[Any] = ()
 
@@ -192,6 +196,7 @@ class Run:
         table, given = self.table, schema
         schema = self._load_for(given)
         stored = table.mode.stored(schema)
+        self._migrate(stored)
         known = [] if table.columns is None else table.columns.names
         if table.columns is None:
             self._refuse_unfit(schema, None)
@@ -216,6 +221,41 @@ class Run:
         self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
         tell_of_decimals_as_text(self._where, given, known)
+
+    def expect(self, window: Window, news: SinkNews, identity: SinkIdentity) -> None:
+        """Have the next `prepare` follow the window's migration."""
+        own, self._due = news.tables.get(None, FrameNews()), None
+        if self._mode.name in ("apply_changes", "history"):
+            self._announced = window, identity
+            if own.migration or own.is_copied_again:
+                self._due = Due(window, own.migration or Migration(), own.is_copied_again)
+
+    def _migrate(self, frame: pyarrow.Schema) -> None:
+        """Also keep a driver that another has overtaken from giving the table its older columns."""
+        table, due, held = self.table, self._due, self.table.held
+        if self._announced is None or held is None or table.columns is None:
+            return
+        window, identity = self._announced
+        if window.is_in(held, identity):
+            evidence = f"the ledger of sink {table.context.sink} in {self._where} has moved"
+            raise Fenced(pipeline=table.context.pipeline, evidence=evidence)
+        if due is None or held == due.marked(held):
+            return
+        evolve = self._options.evolve or ("widen" if self._is_copys else "fail")
+        planned = partial(due.rewrite, frame=frame, evolve=evolve, where=self._where)
+        if (rewrite := self.patiently(lambda: planned(table))) is None:
+            return
+        version = table.version
+        change = Change(derive=lambda t: change_of(rewrite if t.version == version else planned(t)))
+        try:
+            with self._naming(window):
+                follows = partial(window.follows, identity=identity)
+                self.commit(follows, due.marked(held), change, is_window=True)
+        finally:
+            self._is_loaded = False
+        self.load()
+        for name, kept in rewrite.kept.items():
+            tell(f"{self._where} keeps the earlier values of {name} in {kept}.", logger)
 
     def target_columns(self) -> TargetColumns:
         """Implement `Sink.target_columns`."""

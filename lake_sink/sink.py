@@ -14,12 +14,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pyarrow
 
 from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
+from lake_sink.migrations import can_rewrite
 from lake_sink.rows.modes import Mode
 from lake_sink.run import BATCH_JOB, Options, Run
 from lake_sink.table import Change, Table
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
+    FollowsSource,
     KnowsColumns,
     MirrorsChanges,
     RedoesRuns,
@@ -41,7 +43,7 @@ from windowlog.sink_place import SinkPlace
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
+    from windowlog.contracts import Frame, SinkNews
     from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
@@ -54,7 +56,7 @@ DRIVER_BYTES_MAX = 16 * 2**20
 DRIVER_RECORDS_MAX = 50_000
 
 
-class LakeSink(Sink, RedoesRuns, MirrorsChanges, KnowsColumns, StartsOver):
+class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, StartsOver):
     """A sink for one table. Subclasses say where it is, and open it in their format.
 
     Args:
@@ -166,6 +168,17 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, KnowsColumns, StartsOver):
         """Move the ledger in a commit without rows."""
         run = self._opened()
         run.either_way(lambda: run.commit(lambda found: found == before, after, Change()))
+
+    def follows_migrations(self, table: str | None) -> bool:
+        """Accept `apply_changes` and `history`, if the library can write all rows again."""
+        run = self._opened()
+        is_mirror = self._mode.name in ("apply_changes", "history")
+        return is_mirror and can_rewrite(run.either_way(run.loaded))
+
+    def announce(self, window: Window, news: SinkNews) -> None:
+        """Learn the window's copies, and the migration that `prepare` must follow."""
+        run = self._opened()
+        run.expect(window, news, self.identity())
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create the table, or check that it fits. Raises TableUnsuitable with all problems."""
