@@ -5,21 +5,27 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from operator import call
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.times import instants_of, local
-from jdbc_sink.databases.base import fold, quote
+from jdbc_sink.databases.base import execute, fold, quote
+from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.writing.conversions import stored_type
 from windowlog.rows.conversion import is_bytes, is_number, is_text
+from windowlog.rows.postgresql_texts import decoded
+from windowlog.rows.special import has_infinity, signs_of, with_infinities, without_infinities
 from windowlog.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Column, Database, TableName
+
+_PRINTING = "SELECT set_config('DateStyle', 'ISO', true), set_config('bytea_output', 'hex', true)"
 
 
 def all_rows(
@@ -34,7 +40,14 @@ def all_rows(
     columns = [stored[fold(field.name)] for field in fields]
     kinds = [_read_type(database, *pair) for pair in zip(columns, fields, strict=True)]
     names = (quote(connection, each.name) for each in columns)
-    values = map(database.read_sql, names, kinds, (each.type for each in columns))
+    is_printed = [_is_printed(database, *pair) for pair in zip(columns, kinds, strict=True)]
+    values = (
+        f"CAST({name} AS TEXT)" if prints else database.read_sql(name, kind, column.type)
+        for name, kind, column, prints in zip(names, kinds, columns, is_printed, strict=True)
+    )
+    readers = [decoded if prints else _array for prints in is_printed]
+    if any(is_printed):
+        execute(connection, _PRINTING)
     query = f"SELECT {', '.join(values)} FROM {table.quoted(connection)}"
     # The source prints the instants within a range or a composite value in UTC.
     with (
@@ -42,7 +55,7 @@ def all_rows(
         closing(database.read_pieces(connection, query)) as pieces,
     ):
         for piece in pieces:
-            arrays = zip(fields, map(_array, piece, kinds), strict=True)
+            arrays = zip(fields, map(call, readers, piece, kinds), strict=True)
             spill.add(pyarrow.table({f.name: _unzoned(a, f.type, zone) for f, a in arrays}))
     return spill
 
@@ -51,6 +64,16 @@ def _read_type(database: Database, column: Column, field: pyarrow.Field) -> pyar
     """Read numbers and times as they are stored, and all else in the source's type."""
     stored = stored_type(field.type, column, database, database.form(column), rounds=True)
     return stored if is_number(stored) or arrow.is_timestamp(stored) else field.type
+
+
+def _is_printed(database: Database, column: Column, kind: pyarrow.DataType) -> bool:
+    """Read as the source is read where PostgreSQL's drivers would refuse or change a value."""
+    if not isinstance(database, PostgreSql):
+        return False
+    if arrow.is_list(kind) and is_text(kind.value_type):
+        return column.type.endswith("[]")
+    is_same = database.arrow_type(column.type) == kind
+    return is_same and bool(arrow.is_list(kind) or arrow.is_decimal(kind) or has_infinity(kind))
 
 
 def _array(values: Any, kind: pyarrow.DataType) -> pyarrow.Array:
@@ -81,6 +104,8 @@ def _unzoned(values: pyarrow.Array, kind: pyarrow.DataType, zone: str) -> pyarro
     """Undo the sink's conversion between instants and local times."""
     if not (arrow.is_timestamp(values.type) and arrow.is_timestamp(kind)):
         return values
+    if (finite := without_infinities(values)) is not values:
+        return with_infinities(_unzoned(finite, kind, zone), signs_of(values))
     if kind.tz and not values.type.tz:
         return instants_of(values, zone, distinct=False)
     if values.type.tz and not kind.tz:

@@ -15,6 +15,7 @@ import pyarrow.types as arrow
 
 from windowlog.rows.conversion import as_list, first_failing, is_bytes, is_text, shown_value
 from windowlog.rows.pieces import slices
+from windowlog.rows.special import printed, without_infinities
 
 # What a check or a conversion may need for each value of a column.
 VALUE_BYTES = 60
@@ -90,6 +91,10 @@ def sqlite_values(column: pyarrow.Array) -> list[Any]:
         return sqlite_values(column.dictionary_decode())
     if arrow.is_nested(kind):
         return json_texts(column)
+    if (finite := without_infinities(column)) is not column:
+        # Only a dead letter has them, since neither SQLite's tables nor JSON take them.
+        texts = pyarrow.array(sqlite_values(finite), pyarrow.string())
+        return list(compute.coalesce(texts, printed(column)).to_pylist())
     if arrow.is_timestamp(kind):
         return _timestamps(column)
     if arrow.is_date(kind):
@@ -265,6 +270,8 @@ def first_beyond(array: pyarrow.Array, least: int, greatest: int) -> str | None:
     value, number = array.filter(outside).slice(0, 1), numbers.filter(outside)[0]
     if arrow.is_duration(array.type):
         return f"{number} {array.type.unit}"
+    if without_infinities(value) is not value:
+        return str(printed(value)[0])
     if arrow.is_timestamp(array.type):
         value = value.view(pyarrow.timestamp(array.type.unit))
     text = str(value.cast(pyarrow.string())[0])

@@ -25,8 +25,10 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from windowlog.contracts import Original
-from windowlog.rows.conversion import is_bytes, is_number, is_text
+from windowlog.rows.conversion import is_bytes, is_number, is_text, leaves
 from windowlog.rows.pieces import slices
+from windowlog.rows.special import has_infinity, is_beyond_python, printed
+from windowlog.rows.unfit import unmixed
 
 Pieces = Callable[[], Iterable[pyarrow.Table]]
 Texts = Sequence[str | None]
@@ -162,10 +164,13 @@ class _Notation:
     def _column(self, piece: pyarrow.Table, field: pyarrow.Field) -> pyarrow.Array:
         if field.name not in piece.column_names:
             return pyarrow.nulls(len(piece), _TEXT)
-        values = piece[field.name].combine_chunks()
+        values, unfit = unmixed(piece[field.name].combine_chunks())
         if is_text(field.type) and is_number(values.type):
             self._numbers.add(field.name)
         texts = _as_text(values, field.type)
+        if unfit.null_count < len(unfit):
+            raw = (text and text.decode(errors="backslashreplace") for text in unfit.to_pylist())
+            texts = compute.coalesce(pyarrow.array(raw, _TEXT), texts)
         if field.name in self._numbers:
             return pyarrow.array([text and _plain(text) for text in texts.to_pylist()], _TEXT)
         return texts
@@ -199,6 +204,11 @@ def _written(values: pyarrow.Array) -> pyarrow.Array:
     if arrow.is_floating(kind):
         # Some databases drop the sign of -0.0.
         values = compute.add(values, pyarrow.scalar(0, kind))
+    if has_infinity(kind) and (is_odd := is_beyond_python(values)).true_count:
+        near = _written(compute.if_else(is_odd, None, values))
+        return compute.coalesce(near, printed(values).cast(_TEXT))
+    if arrow.is_nested(kind) and any(map(has_infinity, leaves(kind))):
+        return printed(values).cast(_TEXT)
     if arrow.is_nested(kind) or is_bytes(kind):
         return pyarrow.array([None if v is None else repr(v) for v in values.to_pylist()], _TEXT)
     if arrow.is_timestamp(kind):

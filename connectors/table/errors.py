@@ -5,7 +5,7 @@ KitError
 ├── TableUnreadable   TI2  it refused the login or a statement
 ├── OrderUnsuitable   TI3  the cursor and the key cannot order the rows safely
 ├── NullInOrder       TI4  a row has NULL in its cursor or key
-├── ValueUnsupported  TI5  a value does not fit its column's Spark type
+├── ValueUnsupported  TI5  a value fits neither its column's Spark type nor the target
 ├── ChangesRefused    TI6  the server, a table or the publication does not suit ChangeInput
 └── ChangesLost       TI7  the changes alone would not keep a sink equal to the source
 
@@ -47,9 +47,8 @@ class NullInOrder(KitError):
 
 
 class ValueUnsupported(KitError):
-    """Input {input}: column {column} of {source} has a value that cannot be read as {kind}:
-    {reason}. The position has not moved. Correct the value, or cast the column to text with
-    query=."""
+    """Input {input}: column {column} of {source} has a value that cannot be {action}: {reason}.
+    The position has not moved. {remedy}"""
 
     code = "TI5"
 
@@ -86,6 +85,10 @@ class SlotLeftBehind(KitWarning):
 
 class UnchangedValues(KitWarning):
     """A transform gets updates without the large values that they have not changed."""
+
+
+class InfinityAsNumber(KitWarning):
+    """A transform gets an infinite date or timestamp as the greatest or least one of its type."""
 
 
 class NothingExcluded(KitWarning):

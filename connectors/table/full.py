@@ -15,12 +15,15 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from connectors.tasks import Handover, as_dataframe
+from windowlog.contracts import NeedsWhole
 from windowlog.errors import BadArgument
 from windowlog.retry import check_seconds
+from windowlog.rows.declared import declared_key
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
 
 if TYPE_CHECKING:
+    from connectors.table.aside import Aside
     from connectors.table.databases.base import Source
     from windowlog.contracts import Batches, Frame, InputContext
 
@@ -44,13 +47,18 @@ class FullLoads:
         row_count: The rows of the last read.
     """
 
-    def __init__(self, source: Source, tables: Mapping[str, str], refresh_s: float | None) -> None:
+    def __init__(
+        self, source: Source, tables: Mapping[str, str], refresh_s: float | None, aside: Aside
+    ) -> None:
         from connectors.table.snapshot import Snapshot
 
         self._refresh_s = _REFRESH_S if refresh_s is None else refresh_s
         check_seconds("refresh_s", self._refresh_s)
         parts: Mapping[str, str | None] = tables or {_ONLY: source.settings.table}
         self._source, self._snapshot = source, Snapshot(source, parts)
+        self._aside = aside
+        # Each part's table and frame, as `Aside` takes them.
+        self._names = {part: (table, part if tables else None) for part, table in parts.items()}
         self._handovers = {part: Handover() for part in parts}
         self._context: InputContext | None = None
         self._loaded_count = self.row_count = 0
@@ -86,6 +94,8 @@ class FullLoads:
             self._snapshot.schemas()
             return Plan(tuple(Part(part, {}) for part in self._handovers), end)
         tables = self._snapshot.tables()
+        for part, rows in tables.items():
+            self._aside.check(*self._names[part], rows)
         parts = [Part(name, {"rows": context.recorder.record(t)}) for name, t in tables.items()]
         size_bytes = sum(rows.nbytes for rows in tables.values())
         return Plan(tuple(parts), end, size_bytes, sum(map(len, tables.values())))
@@ -105,6 +115,7 @@ class FullLoads:
         """Return a frame for each table."""
         tables, spark = self._tables(plan, self._skipped(skips)), self._opened.spark
         self.row_count = sum(map(len, tables.values()))
+        tables = {part: self._fitted(part, rows) for part, rows in tables.items()}
         if spark is None:
             return dict(tables)
         frames = {}
@@ -112,6 +123,9 @@ class FullLoads:
             frame = as_dataframe(spark, rows, spark_schema(rows.schema))
             frames[part] = self._handovers[part].keep(frame, rows)
         return frames
+
+    def _fitted(self, part: str, rows: pyarrow.Table) -> pyarrow.Table:
+        return self._aside.fitted(*self._names[part], rows, declared_key(rows.schema))
 
     def _tables(self, plan: Plan, skipped: set[str]) -> dict[str, pyarrow.Table]:
         wanted = [part for part in self._handovers if plan.parts and part not in skipped]
@@ -139,6 +153,8 @@ class FullLoads:
         self.row_count = 0
         with closing(self._snapshot.batches(schema)) as batches:
             for batch in batches:
+                if self._aside.may_object(pyarrow.table(batch)):
+                    raise NeedsWhole
                 self.row_count += len(batch)
                 yield batch
         self._is_fresh = True

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.table.aside import Aside
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
@@ -32,10 +33,11 @@ from connectors.table.settings import (
 from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_window_records, known_arguments
 from windowlog.caller import words
-from windowlog.contracts import Input, ReadsBatches
+from windowlog.contracts import REJECTS, Input, ReadsBatches
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
+from windowlog.rows.unfit import own_field
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -94,6 +96,8 @@ class TableInput(Input, ReadsBatches):
         tables: Several tables to read without a cursor, from one snapshot. Each frame is called
             TABLE. `find_tables` resolves patterns.
         refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60.
+        on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
+            "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -126,6 +130,7 @@ class TableInput(Input, ReadsBatches):
         start: object = None,
         tables: Sequence[str] | None = None,
         refresh_s: float | None = None,
+        on_bad_record: str = "fail",
     ) -> None:
         from connectors.table.databases.by_url import source_of
 
@@ -164,7 +169,9 @@ class TableInput(Input, ReadsBatches):
         self._first_value = None if start is None else str(start)
         self.plans_afresh = self._first_value != "end"
         self._source = source_of(database, password, self._settings)
-        self._full = FullLoads(self._source, named, refresh_s) if self.is_full else None
+        self._aside = aside = Aside(on_bad_record)
+        self.sets_aside = aside.sets_aside
+        self._full = FullLoads(self._source, named, refresh_s, aside) if self.is_full else None
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
         self._reset_state()
@@ -228,6 +235,7 @@ class TableInput(Input, ReadsBatches):
         self._context = context
         self._source.link.input = context.name
         self._reset_state()
+        self._aside.open(context)
         if self._full:
             self._full.open(context)
         if self._settings.deletes and context.in_run:
@@ -295,7 +303,9 @@ class TableInput(Input, ReadsBatches):
             last = Limit(">", self._source.position_of(rows))
             recent = self._recent.after(position, rows)
             rows = self._source.with_guesses(rows)
-            end = Position(order, last, self._stored(rows.schema), unlisted=unlisted, recent=recent)
+            schema = self._stored(pyarrow.schema(map(own_field, rows.schema)))
+            end = Position(order, last, schema, unlisted=unlisted, recent=recent)
+        self._aside.check(self._settings.table, None, _listed(rows, end))
         recorded = self._opened.recorder.record(rows)
         part = Part(PART, {"rows": recorded, "origin": _digest(self.identity().place)})
         return Plan((part,), end.to_json(), bytes=rows.nbytes, records=len(rows))
@@ -429,6 +439,7 @@ class TableInput(Input, ReadsBatches):
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the recorded rows, which does not need the database."""
+        self._aside.begin()
         if self._full:
             return next(iter(self._full.read(plan, skips).values()))
         context = self._opened
@@ -439,16 +450,25 @@ class TableInput(Input, ReadsBatches):
             rows = end.schema.empty_table()
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
-        rows = pyarrow.table(rows.columns, schema=with_declarations(rows.schema, end.schema))
-        rows = rows.drop_columns(list(end.unlisted))
+        rows = self._aside.fitted(self._settings.table, None, _listed(rows, end), end.order)
         if context.spark is None:
             return rows
         return self._handover.keep(_frame(context.spark, rows), rows)
 
+    def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
+        """Return the rows, and the values that were set aside."""
+        return self.read(plan, skips), self._aside.rejects()
+
     def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
         """Return the rows of each of `tables`."""
         assert self._full is not None, "only a full load has tables"
-        return self._full.read(plan, skips)
+        self._aside.begin()
+        frames = self._full.read(plan, skips)
+        return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
+
+    def set_aside_count(self) -> int:
+        """Return how many values of the last read were set aside."""
+        return self._aside.count
 
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer the rows of a full load that is not recorded."""
@@ -543,6 +563,12 @@ class TableInput(Input, ReadsBatches):
             self._full.close()
         self._handover.clear()
         self._context = None
+
+
+def _listed(rows: pyarrow.Table, end: Position) -> pyarrow.Table:
+    """Return the columns that the transform gets, with their types in the source."""
+    rows = pyarrow.table(rows.columns, schema=with_declarations(rows.schema, end.schema))
+    return rows.drop_columns(list(end.unlisted))
 
 
 def _frame(spark: SparkSession, rows: pyarrow.Table) -> DataFrame:

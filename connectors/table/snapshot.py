@@ -13,6 +13,7 @@ from connectors.table.databases.base import Column, Source, schema_of, with_type
 from windowlog.errors import warn
 from windowlog.rows.declared import with_key_position
 from windowlog.rows.spill import Spill
+from windowlog.rows.unfit import joined, table_of
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -87,8 +88,7 @@ class Snapshot:
                 reason = f"the columns of {source.settings.source} changed as the load began"
                 raise self._link.unavailable(0, reason, "Run again.")
             for rows in source.stream(connection, source.selecting(columns), columns):
-                for batch in rows.to_batches():
-                    yield pyarrow.record_batch(batch.columns, schema=schema)
+                yield from table_of(rows.columns, schema).to_batches()
 
 
 def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
@@ -113,5 +113,4 @@ def _table(
     schema = _marked([*map(source.guessed, columns)], key)
     if not (batches := spill.batches_of([part])):
         return schema.empty_table()
-    rows = with_types(pyarrow.Table.from_batches(batches), schema)
-    return pyarrow.table(rows.columns, schema=schema)
+    return table_of(with_types(joined(batches), schema).columns, schema)

@@ -19,6 +19,14 @@ from windowlog.rows.conversion import (
     is_text,
     unchanged,
 )
+from windowlog.rows.special import (
+    has_infinity,
+    is_infinite,
+    printed,
+    signs_of,
+    with_infinities,
+    without_infinities,
+)
 
 Cast = Callable[[pyarrow.Array, pyarrow.DataType, Rules], pyarrow.Array]
 _TRUTHS = {
@@ -29,6 +37,8 @@ _TRUTHS = {
 
 def cast(rules: Rules, array: pyarrow.Array, target: pyarrow.DataType) -> pyarrow.Array:
     """Convert the values, or raise `Changed` with the first that the rules refuse."""
+    if (finite := without_infinities(array)) is not array:
+        return _with_infinities(cast(rules, finite, target), array)
     function = cast_between(array.type, target, rules.form)
     if function is None:
         return unchanged(array, target)
@@ -48,6 +58,16 @@ def cast(rules: Rules, array: pyarrow.Array, target: pyarrow.DataType) -> pyarro
     if result is None:
         raise Changed(first_value(first_failing(array, lambda part: attempt(part) is None)))
     return result
+
+
+def _with_infinities(converted: pyarrow.Array, given: pyarrow.Array) -> pyarrow.Array:
+    """No time zone or rounding moves an infinity, and a type without one refuses it."""
+    if has_infinity(converted.type):
+        return with_infinities(converted, signs_of(given))
+    words = printed(compute.if_else(is_infinite(given), given, None))
+    if not is_text(converted.type):
+        raise Changed(words.drop_null()[0].as_py())
+    return compute.coalesce(converted, words.cast(converted.type))
 
 
 def cast_between(source: pyarrow.DataType, target: pyarrow.DataType, form: Form) -> Cast | None:

@@ -140,6 +140,7 @@ def _time(array: pyarrow.Array, rules: Rules) -> pyarrow.Array:
     )
     shown = times.local(array, zone, distinct=rules.compared and not has_offset) if zoned else array
     texts = compute.replace_substring_regex(shown.cast(_TEXT), r"\.0+$|(\.\d*[1-9])0+$", r"\1")
+    refuse(array, compute.starts_with(texts, "<"))  # Arrow has no text for the farthest years.
     if not has_offset:
         return texts
     is_date = arrow.is_date(array.type)

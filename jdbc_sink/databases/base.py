@@ -23,6 +23,7 @@ from jdbc_sink.values import broken_text, leaves
 from windowlog.access.sql.servers import Password, server_engine
 from windowlog.access.urls import redacted
 from windowlog.errors import tell
+from windowlog.special_kinds import NOT_FINITE, NOT_IN_ARROW, Special
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -201,6 +202,7 @@ class Database:
         notes_origin: `create_statements` stores the table's origin, and `origin` reads it.
         creates_schemas: CREATE SCHEMA works.
         nests_as_json: Structs are stored as JSON, and `own_type` keeps the JSON of a text too.
+        lacks: The special values that its columns cannot store. `bad_value` should find them.
         row_number_sql: Numbers the rows of a query in the order in which it reads them.
     """
 
@@ -232,6 +234,7 @@ class Database:
     notes_origin = False
     creates_schemas = False
     nests_as_json = False
+    lacks = NOT_IN_ARROW | NOT_FINITE | Special.FAR_YEAR
     row_number_sql = "row_number() OVER ()"
 
     # Connections

@@ -48,6 +48,7 @@ from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
 from windowlog.errors import BadArgument
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
 from windowlog.rows.declared import JSON_TYPES
+from windowlog.special_kinds import Special
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
@@ -78,6 +79,7 @@ class Sqlite(Rebuilds):
     an instant. Durations are microseconds. Nested values are JSON.
     """
 
+    lacks = Database.lacks & ~Special.INFINITY
     in_file = True
     limits_texts = False
     notes_origin = True

@@ -39,6 +39,7 @@ from windowlog.rows.conversion import (
 )
 from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
+from windowlog.rows.special import PRINTED
 from windowlog.rows.spill import Spill
 from windowlog.rows.widening import is_wider
 from windowlog.words import Fix
@@ -182,7 +183,8 @@ def for_columns(
         form = database.form(there)
         own = database.own_type(kind, declared_type(field))
         is_roomy = own == there.type or (is_text(field.type) and has_wider_sizes(there.type, own))
-        if (own != kind and is_roomy) or (form.rounds_json and is_text(field.type)):
+        is_parsed = (own != kind and is_roomy) or _is_printed_for(field, there)
+        if is_parsed or (form.rounds_json and is_text(field.type)):
             conversions |= _for_own_type(field, form, policy, mode)
             continue
         fits = database.fits(kind, there.type)
@@ -211,6 +213,14 @@ def for_columns(
         widens = database.can_widen and is_wider(field.type, database.arrow_type(there.type))
         conversions[field.name] = replace(found, can_widen=widens)
     return conversions
+
+
+def _is_printed_for(field: pyarrow.Field, column: Column) -> bool:
+    """Return whether the column has the very type for which PostgreSQL has printed the texts."""
+    declared = declared_type(field)
+    if declared is None or declared.database != PRINTED:
+        return False
+    return declared.type.rpartition(".")[2] == column.type.lower().rpartition(".")[2]
 
 
 def _for_own_type(

@@ -171,6 +171,8 @@ def _typed(values: Any, field: pyarrow.Field) -> Any:
     try:
         if not isinstance(values, pyarrow.Array):
             values = pyarrow.array([_plain(value, field.type) for value in values])
+        if arrow.is_date32(field.type) and arrow.is_integer(values.type):
+            values = values.cast(pyarrow.int32())
         return values.cast(field.type)
     except (ValueError, TypeError, OverflowError, pyarrow.ArrowException) as error:
         finding = f"column {field.name} cannot be read back as {field.type}: {error}"

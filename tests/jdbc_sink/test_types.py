@@ -91,11 +91,10 @@ def test_sqlite_gives_back_what_was_given(tmp_path: Path, case: Case) -> None:
 @pytest.mark.parametrize(
     ("database", "kind", "value", "shown"),
     [
-        ("duckdb", NAIVE, 2**63 - 1, "9223372036854775807 units since 1970"),  # its infinity
-        ("duckdb", ZONED, -(2**63) + 1, "-9223372036854775807 units since 1970"),
+        ("duckdb", ZONED, -(2**63) + 2, "-9223372036854775806 units since 1970"),
         ("duckdb", pyarrow.timestamp("s"), 2**50, "1125899906842624 units since 1970"),
-        ("duckdb", pyarrow.date32(), 2**31 - 1, "2147483647 units since 1970"),
-        ("duckdb", pyarrow.list_(pyarrow.date32()), [-(2**31) + 1], "-2147483647 units"),
+        ("duckdb", pyarrow.list_(pyarrow.date32()), [-(2**31)], "-2147483648 units"),
+        ("sqlite", pyarrow.date32(), 2**31 - 1, "infinity"),
         ("duckdb", pyarrow.duration("s"), 2**60, "1152921504606846976 s"),
         ("duckdb", pyarrow.map_(pyarrow.string(), NAIVE), [("a", 1), ("a", 2)], "'a'"),
         ("duckdb", pyarrow.map_(pyarrow.float64(), NAIVE), [(0.0, 1), (-0.0, 2)], "0.0"),

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from windowed.components import Parts
-from windowed.copying import needs_idle_frames, overwrites_all, target_columns
+from windowed.copying import needs_idle_frames, overwrites_all, takes_only_rejects, target_columns
 from windowed.engine.announcing import follows_migrations, keeps_history
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
@@ -18,6 +18,7 @@ from windowlog.caller import words
 from windowlog.contracts import InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
+from windowlog.special_kinds import NOT_IN_ARROW, Special
 from windowlog.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
 
 if TYPE_CHECKING:
@@ -196,6 +197,18 @@ class _NoSession:
 NO_SESSION: Any = _NoSession()
 
 
+def _lacks(parts: Parts, name: str) -> Special:
+    """Return the special values that input `name` must keep out of its frames."""
+    found = Special.NONE
+    for sink_name, sink in parts.sinks.items():
+        if sink.has_dead_letters and not parts.inputs[name].sets_aside:
+            found |= sink.lacks & Special.UNFIT
+        elif not takes_only_rejects(parts, sink_name):
+            found |= sink.lacks
+    # A transform may deal with any true value, but must get each column in its own type.
+    return found if parts.is_copy else found & NOT_IN_ARROW | Special.UNFIT
+
+
 def open_inputs(
     parts: Parts,
     spark: SparkSession | None,
@@ -235,5 +248,6 @@ def open_inputs(
                 keeps_history=keeps_history(parts),
                 needs_idle_frames=needs_idle_frames(parts),
                 replays_exactly=len(parts.sinks) > 1 or parts.store is not None or parts.keep > 0,
+                lacks=_lacks(parts, name),
             )
         )

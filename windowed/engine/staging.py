@@ -20,6 +20,7 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
+from windowlog.contracts import NeedsWhole
 from windowlog.errors import RecordingLost
 from windowlog.window import Window
 
@@ -101,7 +102,13 @@ class Staging:
             return False
         with self._timing.step("stage"):
             batches = source.read_batches(window.plans[input_name], window.skips)
-            return batches is not None and self._stager.stage_batches(name, sink, window, batches)
+            if batches is None:
+                return False
+            try:
+                return self._stager.stage_batches(name, sink, window, batches)
+            except NeedsWhole:
+                sink.abandon(window)
+                return False
 
     def _computed(self, compute: Compute) -> Made:
         frames, made = compute()

@@ -11,6 +11,7 @@ from windowlog.contracts.abilities import (
     InfersSchema,
     KnowsColumns,
     MirrorsChanges,
+    NeedsWhole,
     ReadsBatches,
     RedoesRuns,
     ReplacesWindows,
@@ -34,6 +35,7 @@ from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.news import FrameNews, Migration, SinkNews, TableCopy
 from windowlog.sink_place import SinkPlace
+from windowlog.special_kinds import Special
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import (
@@ -65,6 +67,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Memory",
     "Migration",
     "MirrorsChanges",
+    "NeedsWhole",
     "Original",
     "Output",
     "Plan",
@@ -86,6 +89,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "SinkNews",
     "SinkPlace",
     "Skip",
+    "Special",
     "Staged",
     "StagesBatches",
     "StartsOver",

@@ -161,6 +161,10 @@ class StartsOver(Ability):
         """
 
 
+class NeedsWhole(Exception):
+    """Ends the batches of an input, which has met rows that only `read` can give."""
+
+
 class ReadsBatches(Ability):
     """An input that can pass rows to a sink that `StagesBatches` while it fetches them."""
 
@@ -170,6 +174,7 @@ class ReadsBatches(Ability):
 
         A copy without Spark asks for them, unless the input `sets_aside`. Their order may vary.
         The iterator does nothing until it is used, and may be closed early; `read` then follows.
+        It also follows if the iterator raises NeedsWhole.
         """
 
 

@@ -17,6 +17,7 @@ from windowlog.contracts.base import (
 )
 from windowlog.contracts.defaults import InputDefaults
 from windowlog.findings import Findings
+from windowlog.special_kinds import NOT_IN_ARROW, Special
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
 
@@ -420,6 +421,7 @@ class InputContext:
             rows then cost time and are not needed, and neither are their columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
             neither state nor `keep`. A replay may then give other rows than the first read.
+        lacks: The special values, such as infinity, that must not be in the input's frames.
     """
 
     spark: SparkSession | None
@@ -441,6 +443,7 @@ class InputContext:
     keeps_history: bool = field(default=False, kw_only=True)
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
+    lacks: Special = field(default=NOT_IN_ARROW, kw_only=True)
 
 
 @known_arguments

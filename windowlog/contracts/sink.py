@@ -21,6 +21,7 @@ from windowlog.contracts.defaults import SinkDefaults
 from windowlog.contracts.input import Input
 from windowlog.findings import Findings
 from windowlog.sink_place import SinkPlace
+from windowlog.special_kinds import NOT_IN_ARROW, Special
 from windowlog.window import Window
 from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
 
@@ -47,12 +48,16 @@ class Sink(SinkDefaults, Interface):
             Otherwise `write_once` lists all runs in the positions of the sink's one entry.
         takes_arrow: True if `stage` writes an Arrow table just as it would write the DataFrame that
             the table came from. Rows that are in the driver then do not pass through Spark again.
+        lacks: The special values that it cannot store, and that a table's input keeps from it.
+        has_dead_letters: True if it sets the rows with such values aside itself.
     """
 
     tables: Sequence[str] = ()
     routes: bool = False
     keeps_runs: bool = False
     takes_arrow: bool = False
+    lacks: Special = NOT_IN_ARROW
+    has_dead_letters: bool = False
 
     @required
     def identity(self) -> SinkIdentity:

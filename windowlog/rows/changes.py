@@ -13,6 +13,7 @@ from windowlog.errors import KeyInDoubt, warn
 from windowlog.rows.declared import Declared, declared_type, with_declared
 from windowlog.rows.pieces import by_key, slices
 from windowlog.rows.row_numbers import filtered, integers, numbered, taken, zeros
+from windowlog.rows.special import has_infinity, printed, units
 from windowlog.rows.spill import Spill
 
 OPERATION, POSITION, COMMITTED_AT = "_op", "_position", "_committed_at"
@@ -172,7 +173,8 @@ def completed(changes: pyarrow.Table, key: Sequence[str], stored: Stored) -> pya
 
 def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadChanges:
     """Return the error of a `Stored` function that finds no row for one of its keys."""
-    key = ", ".join(f"{name}={keys[name][at]}" for name in keys.column_names)
+    texts = (printed(each.slice(at, 1).combine_chunks())[0] for each in keys.columns)
+    key = ", ".join(map("{}={}".format, keys.column_names, texts))
     lacks = f"an update lacks the unchanged value of {field.name}"
     return BadChanges(f"{lacks}, and the table has no row with {key}", SEND_ALL)
 
@@ -297,5 +299,7 @@ def _origins(order: pyarrow.Table, key: Sequence[str], name: str, count: int) ->
 def _in_order(order: pyarrow.Table, *names: str) -> Iterator[tuple[Any, ...]]:
     """Yield some values of each change, by position."""
     for (piece,) in by_key([POSITION, _AT], order, row_bytes=KEY_BYTES):
+        # Python has neither infinity nor far years, so a key's times are taken as numbers.
         columns = piece.sort_by(POSITION).select(names).columns
+        columns = [units(c.combine_chunks()) if has_infinity(c.type) else c for c in columns]
         yield from zip(*(column.to_pylist() for column in columns), strict=True)

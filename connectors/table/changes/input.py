@@ -13,16 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.table.aside import Aside
 from connectors.table.changes.frames import Frames
 from connectors.table.changes.position import Position
 from connectors.table.changes.selection import Selection
 from connectors.table.errors import ChangesLost, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
-from windowlog.contracts import Input
+from windowlog.contracts import REJECTS, Input
 from windowlog.errors import BadArgument, warn
 from windowlog.findings import Findings
-from windowlog.rows.changes import with_change_columns
+from windowlog.rows.changes import key_of, with_change_columns
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -72,6 +73,8 @@ class ChangeInput(Input):
             A larger transaction still comes whole. Default: 1,000,000.
         max_bytes_per_window: The same for the rows' size. Default: 64 MiB.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
+        on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
+            "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -99,6 +102,7 @@ class ChangeInput(Input):
         max_records_per_window: int = 1_000_000,
         max_bytes_per_window: int = 64 * 2**20,
         lock_wait_s: float = 30.0,
+        on_bad_record: str = "fail",
     ) -> None:
         from connectors.table.changes.server import Server
 
@@ -111,6 +115,8 @@ class ChangeInput(Input):
         limits = max_records_per_window, max_bytes_per_window, lock_wait_s
         self._limits = Settings("tables", None, "", None, 0, False, *limits)
         self._server = Server(_engine(database, password), lock_wait_s)
+        self._aside = Aside(on_bad_record)
+        self.sets_aside = self._aside.sets_aside
         self._tables: Tables
         self._frames = Frames(None)
         self._context: InputContext | None = None
@@ -159,6 +165,7 @@ class ChangeInput(Input):
         reading = self._server, self._selection, self._limits, context.log_id
         self._tables = Tables(*reading, owns=self._publication is None)
         self._frames = Frames(context.spark)
+        self._aside.open(context)
         self._reset_state()
 
     def bounds(self) -> Bounds:
@@ -253,7 +260,8 @@ class ChangeInput(Input):
         parts = {frame: Part(frame, {}) for frame in changed if end.tables[frame].definition}
         for frame, rows in planner.rows.tables.items():
             if rows.row_count:
-                parts[frame] = Part(frame, {"rows": self._opened.recorder.record(rows.all())})
+                self._aside.check(frame, frame, whole := rows.all())
+                parts[frame] = Part(frame, {"rows": self._opened.recorder.record(whole)})
                 records += rows.row_count
                 size_bytes += rows.size_bytes
                 self._warn_transform(frame, rows)
@@ -296,16 +304,25 @@ class ChangeInput(Input):
         if not self.frames_vary:
             names = [one for one in self.named_frames if context.needs_idle_frames or one in parts]
         self._frames.clear()
+        self._aside.begin()
         frames: dict[str, Frame] = {}
         for frame in names:
             no_rows = partial(self._no_rows, position, frame)
             if frame not in parts:
                 frames[frame] = self._frames.idle(frame, position.tables.get(frame), no_rows)
             elif "rows" in parts[frame]:
-                frames[frame] = self._frames.of(context.recorder.rows(parts[frame]["rows"]))
+                rows = context.recorder.rows(parts[frame]["rows"])
+                frames[frame] = self._frames.of(self._fitted(position, frame, rows))
             else:
                 frames[frame] = self._frames.of(no_rows())
-        return frames
+        return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
+
+    def _fitted(self, position: Position, frame: str, rows: pyarrow.Table) -> pyarrow.Table:
+        return self._aside.fitted(frame, frame, rows, key_of(rows.schema))
+
+    def set_aside_count(self) -> int:
+        """Return how many values of the last read were set aside."""
+        return self._aside.count
 
     def _no_rows(self, position: Position, frame: str) -> pyarrow.Table:
         table = position.tables.get(frame)
@@ -367,7 +384,7 @@ class ChangeInput(Input):
         if (copier := self._tables.copiers.get(frame)) is None:
             raise self._server.refused(f"table {frame} is gone or left out", "Let the job run.")
         with original_of(self._server, copier, tables[frame], held) as found:
-            yield found
+            yield self._aside.expected(frame, found)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""

@@ -17,6 +17,7 @@ from itertools import chain
 from typing import Any, TypeVar
 
 import pyarrow
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
@@ -26,7 +27,9 @@ from connectors.table.settings import ASSUMED_LAG_S, Limit, Settings, Value
 from windowlog.errors import BadArgument, Choice, KitError, KitWarning
 from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.pieces import map_slices, slices
+from windowlog.rows.special import has_infinity, is_beyond_python, printed
 from windowlog.rows.spill import Spill
+from windowlog.rows.unfit import is_mixed, joined, mixed, mixed_like, table_of, unmixed
 from windowlog.words import Fix
 
 TEXT = pyarrow.string()
@@ -54,6 +57,7 @@ _NUMBERED = re.compile(r"[A-Za-z]\D*\d+")
 _RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
 _LITERAL = re.compile(r"'[^']*'|::[\w ]+(\([\d,]+\)[\w ]*)?|\bNULL\b", re.IGNORECASE)
 _CLOCK = re.compile(r"\bnow\b|(current_|local|_)timestamp|unixepoch|strftime", re.IGNORECASE)
+_UNFIT = (ValueError, TypeError, OverflowError)
 _Result = TypeVar("_Result")
 Select = sql.Select[Any]
 Expression = sql.ColumnElement[Any]
@@ -137,6 +141,7 @@ class Source(ABC):
         needs_lag: Late commits can only be excluded by `lag_s`.
         margin_s: How far a timestamp cursor is held back beyond `lag_s`.
         has_null_keys: A column of the primary key can be NULL.
+        binds_text: `bound` also takes the text of a value that its Arrow type cannot hold.
         may_round: `fetch` may round the values of a column whose type changes during a run.
         reads_ahead: Another thread may use the connection while the sinks work.
         may_disconnect: The session has nothing that a new one would lack.
@@ -150,6 +155,7 @@ class Source(ABC):
     needs_lag = True
     margin_s = 0.0
     has_null_keys = False
+    binds_text = False
     may_round = True
     reads_ahead = False
     may_disconnect = True
@@ -312,9 +318,26 @@ class Source(ABC):
         for column, values in zip(columns, by_column, strict=True):
             try:
                 arrays.append(self.array(column, values))
-            except (ValueError, TypeError, OverflowError) as error:
-                raise self.unsupported(column, error) from None
-        return pyarrow.table(arrays, schema=schema_of(columns))
+            except _UNFIT as error:
+                arrays.append(self._mixed(column, values, error))
+        return table_of(arrays, schema_of(columns))
+
+    def _mixed(self, column: Column, values: Sequence[Any], error: Exception) -> pyarrow.Array:
+        """Keep the text of each value that `array` refuses."""
+
+        def text(value: Any) -> bytes | None:
+            try:
+                self.array(column, [value])
+            except _UNFIT:
+                return str(value).encode(errors="backslashreplace")
+            return None
+
+        texts = list(map(text, values))
+        fitting = [each if own is None else None for each, own in zip(values, texts, strict=True)]
+        try:
+            return mixed(self.array(column, fitting), pyarrow.array(texts, pyarrow.binary()))
+        except _UNFIT:
+            raise self.unsupported(column, error) from None
 
     def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
         """Convert the driver's values of one column."""
@@ -521,10 +544,13 @@ class Source(ABC):
 
         with suppress(Enough):
             self._read(attempt)
-        rows = pyarrow.concat_tables(pieces)
+        rows = joined(pieces)
         for name in self.order:
             if rows[name].null_count:
                 raise self._null(name)
+            if is_mixed(rows[name].type) and not self.binds_text:
+                text = rows[name].flatten()[1].drop_null()[0].as_py()
+                raise self.unsupported(self.columns[name], text.decode())
         return rows
 
     def _count(self, conditions: Sequence[Expression], at_most: int | None) -> int:
@@ -558,7 +584,20 @@ class Source(ABC):
 
     def position_of(self, rows: pyarrow.Table) -> list[Value]:
         """Return the cursor and key of the last of these rows."""
-        return [as_value(rows[name][-1].as_py()) for name in self.order]
+        return [self._values(rows[-1:], name)[0] for name in self.order]
+
+    def _values(self, rows: pyarrow.Table, name: str) -> list[Value]:
+        """Return a column of the cursor or key as a position holds it."""
+        values, unfit = unmixed(rows[name].combine_chunks())
+        try:
+            texts = unfit.cast(TEXT)
+        except pyarrow.ArrowInvalid:
+            raise self.unsupported(self.columns[name], "it is not UTF-8") from None
+        if has_infinity(values.type) and (is_odd := is_beyond_python(values)).true_count:
+            texts = compute.if_else(is_odd, printed(values), texts)
+            values = compute.if_else(is_odd, None, values)
+        pairs = zip(values.to_pylist(), texts.to_pylist(), strict=True)
+        return [as_value(value) if text is None else text for value, text in pairs]
 
     def window(self, start: Sequence[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
         """Return the first rows within the limits that fit into a window, or None."""
@@ -591,7 +630,7 @@ class Source(ABC):
                 break
             start = [Limit(">", last)]
             rows_left = max_rows - kept.row_count
-        return kept.table() if kept.row_count else None
+        return joined(kept.tables()) if kept.row_count else None
 
     def _follow_columns(self, connection: sql.Connection) -> bool:
         """Take on new columns and return whether there are any. Refuse a type that has changed."""
@@ -682,8 +721,8 @@ class Source(ABC):
             for start in range(0, len(rows), _DELETED_AT_ONCE):
                 some = rows.slice(start, _DELETED_AT_ONCE)
                 values = [
-                    [self.bound(column, as_value(value)) for value in array.to_pylist()]
-                    for column, array in zip(columns, some.columns, strict=True)
+                    [self.bound(column, value) for value in self._values(some, name)]
+                    for column, name in zip(columns, some.column_names, strict=True)
                 ]
                 left = [self.column(column.name) for column in columns]
                 same = (sql.and_(*map(operator.eq, left, row)) for row in zip(*values, strict=True))
@@ -711,7 +750,9 @@ class Source(ABC):
             source=self.settings.source,
             column=column.name,
             kind=str(column.type),
+            action=f"read as {column.type}",
             reason=str(reason)[:200].rstrip("."),
+            remedy="Correct the value, or cast the column to text with query=.",
         )
 
     def _no_cursor(self, name: str, reason: str) -> Exception:
@@ -731,6 +772,7 @@ def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
 
 def with_types(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
     """Give fetched rows the types that were guessed from them."""
+    schema = mixed_like(schema, rows.schema.types)
     return rows if rows.schema == schema else map_slices(lambda some: some.cast(schema), rows)
 
 

@@ -44,6 +44,7 @@ _AS_TEXT = re.compile(
     r"\b(U?HUGEINT|U(TINY|SMALL|BIG)INT|UINTEGER|BIGNUM|VARINT|BIT|UUID|ENUM|UNION|VARIANT|GEOMETRY"
     r"|INTERVAL|TIME(?! ZONE)|TIME_NS|TIMESTAMP_(S|MS|NS))\b"
 )
+_BEFORE_CHRIST = re.compile(r"^(\S+)(.*) BC$")
 # Without a last key, DuckDB reads a whole row group. From this width on, finding one saves time.
 _WIDE_ROW_BYTES = 500
 # DuckDB holds this many rows at once in any case.
@@ -110,6 +111,8 @@ class DuckDb(Source):
     def bound(self, column: Column, value: Value) -> Expression:
         """Cast the value, so that an enum or a UUID is not compared as text."""
         plain = value if not arrow.is_binary(column.type) else bytes.fromhex(str(value))
+        if arrow.is_temporal(column.type):
+            plain = _BEFORE_CHRIST.sub(r"\1 (BC)\2", str(value))
         return sql.cast(sql.bindparam(None, plain, _Native("")), _Native(column.native))
 
     def narrowed(self, limits: list[Limit], count: int, bytes_max: int) -> list[Limit]:
@@ -141,19 +144,13 @@ class DuckDb(Source):
         self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
     ) -> None:
         """Take DuckDB's Arrow table."""
-        add(self._checked(_execute(connection, select).to_arrow_table(), columns))
+        add(_typed(_execute(connection, select).to_arrow_table(), columns))
 
     def fetch_all(self, connection: sql.Connection, columns: Sequence[Column], add: Add) -> None:
         """Take DuckDB's batches as it computes them."""
         with _execute(connection, self.selecting(columns)).to_arrow_reader(_VECTOR_ROWS) as batches:
             for batch in batches:
-                add(self._checked(pyarrow.Table.from_batches([batch]), columns))
-
-    def _checked(self, rows: pyarrow.Table, columns: Sequence[Column]) -> pyarrow.Table:
-        for column, values in zip(columns, rows.columns, strict=True):
-            if not all(map(_has_real_times, values.chunks)):
-                raise self.unsupported(column, "it is infinite, or not in the years 1 to 9999")
-        return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
+                add(_typed(pyarrow.Table.from_batches([batch]), columns))
 
     def close(self) -> None:
         """Also delete the doublewrite file if it is no longer needed."""
@@ -178,19 +175,9 @@ class _Native(sql.types.UserDefinedType[Any]):
         return self.name
 
 
-def _has_real_times(values: pyarrow.Array) -> bool:
-    """Return False for a date or timestamp such as infinity, which Arrow takes for a far year."""
-    if arrow.is_struct(values.type):
-        return all(map(_has_real_times, values.flatten()))
-    if arrow.is_nested(values.type):
-        return _has_real_times(values.values)
-    if arrow.is_date(values.type) or arrow.is_timestamp(values.type):
-        plain = pyarrow.timestamp(values.type.unit) if arrow.is_timestamp(values.type) else None
-        try:
-            compute.min_max(values.view(plain) if plain else values).as_py()
-        except (OverflowError, ValueError):
-            return False
-    return True
+def _typed(rows: pyarrow.Table, columns: Sequence[Column]) -> pyarrow.Table:
+    """The infinities arrive as the numbers that stand for them in every frame."""
+    return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
 
 
 def _execute(connection: sql.Connection, select: Select) -> Any:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import operator
-import re
 import selectors
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
@@ -40,6 +39,8 @@ from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitWarning
 from windowlog.retry import Backoff
 from windowlog.rows.declared import Declared
+from windowlog.rows.postgresql_texts import decoded
+from windowlog.rows.unfit import table_of
 
 # By type id. Every other type arrives as the text that PostgreSQL prints.
 _TYPES = {
@@ -71,8 +72,7 @@ _SET_BACK = sql.text(
 )
 # Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
 _FIRST_LINE = b"-\n"
-_ELEMENT = re.compile(r'"((?:[^"\\]|\\.)*)"|([^,]+)', re.DOTALL)
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_BYTES = pyarrow.binary()
 _Parse = Callable[[bytearray], None]
 _SIGNS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
 
@@ -81,6 +81,7 @@ class PostgreSql(Source):
     """A table or query in PostgreSQL, through psycopg or psycopg2."""
 
     needs_lag = False
+    binds_text = True
     # A session reads the clock for now() a moment before its transaction shows in pg_locks.
     margin_s = 0.1
     snapshot_level = "REPEATABLE READ"
@@ -244,21 +245,17 @@ class PostgreSql(Source):
     def _parse(self, data: memoryview, columns: Sequence[Column]) -> pyarrow.Table:
         if len(data) == len(_FIRST_LINE):
             return schema_of(columns).empty_table()
+        kinds = [_BYTES if _is_encoded(each.type) else each.type for each in columns]
         try:
-            rows = _read_csv(data, [TEXT if _is_encoded(c.type) else c.type for c in columns])
-        except pyarrow.ArrowInvalid as error:
-            found = re.match(r"In CSV column #(\d+): (?:Row #\d+: )?(.*)", str(error))
-            if found is None:
-                raise
-            raise self.unsupported(columns[int(found[1])], found[2]) from None
-        arrays = []
-        for column, array in zip(columns, rows.columns, strict=True):
-            try:
-                is_encoded = _is_encoded(column.type)
-                arrays.append(decoded(array.to_pylist(), column.type) if is_encoded else array)
-            except ValueError as error:
-                raise self.unsupported(column, error) from None
-        return pyarrow.table(arrays, schema=schema_of(columns))
+            rows = _read_csv(data, kinds)
+        except pyarrow.ArrowInvalid:
+            # Some value is special, such as infinity.
+            rows = _read_csv(data, [_BYTES] * len(columns))
+        arrays = [
+            decoded(array, column.type) if array.type == _BYTES else array
+            for column, array in zip(columns, rows.columns, strict=True)
+        ]
+        return table_of(arrays, schema_of(columns))
 
 
 def fix_settings(connection: sql.Connection, lock_wait_s: float, *, declares: bool) -> None:
@@ -267,6 +264,15 @@ def fix_settings(connection: sql.Connection, lock_wait_s: float, *, declares: bo
     connection.execute(_SETTINGS, {"wait_ms": str(wait_ms)})
     if declares:
         connection.execute(_INTERVALS)
+
+
+def sent_encoding(driver: Any) -> str:
+    """Return the encoding in which to ask this connection's server for values.
+
+    SQL_ASCII stores any bytes. Asked for UTF-8, the server would fail on the first that are not.
+    """
+    is_raw = driver.info.parameter_status("server_encoding") == "SQL_ASCII"
+    return "SQL_ASCII" if is_raw else "UTF8"
 
 
 class _Untyped(sql.types.UserDefinedType[str]):
@@ -278,8 +284,9 @@ class _Untyped(sql.types.UserDefinedType[str]):
 def _copy_of(connection: sql.Connection, select: Select) -> tuple[Any, str, object]:
     """Return the driver's connection, the COPY statement and its parameters."""
     compiled = select.compile(connection)
-    statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
-    return connection.connection.driver_connection, statement, compiled.params
+    driver: Any = connection.connection.driver_connection
+    statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING '{sent_encoding(driver)}')"
+    return driver, statement, compiled.params
 
 
 def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
@@ -373,25 +380,3 @@ def _read_csv(data: memoryview, kinds: Sequence[pyarrow.DataType]) -> pyarrow.Ta
 
 def _is_encoded(kind: pyarrow.DataType) -> bool:
     return bool(arrow.is_list(kind) or arrow.is_binary(kind))
-
-
-def decoded(texts: Sequence[str | None], kind: pyarrow.DataType) -> pyarrow.Array:
-    """Convert values from the text that PostgreSQL prints."""
-    if arrow.is_binary(kind):
-        return pyarrow.array([text and bytes.fromhex(text[2:]) for text in texts], kind)
-    if arrow.is_boolean(kind):
-        return pyarrow.array([text and text == "t" for text in texts], kind)
-    if not arrow.is_list(kind):
-        return pyarrow.array(texts, TEXT).cast(kind)
-    lists = pyarrow.array([text and _elements(text) for text in texts], pyarrow.list_(TEXT))
-    values = decoded(lists.values.to_pylist(), kind.value_type)
-    return pyarrow.ListArray.from_arrays(lists.offsets, values, kind, mask=lists.is_null())
-
-
-def _elements(text: str) -> list[str | None]:
-    if text.startswith(("[", "{{")):
-        raise ValueError("the array has several dimensions, or does not start at index 1")
-    return [
-        None if plain == "NULL" else plain or _ESCAPE.sub(r"\1", quoted)
-        for quoted, plain in _ELEMENT.findall(text[1:-1])
-    ]

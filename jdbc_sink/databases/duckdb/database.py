@@ -50,6 +50,7 @@ from windowlog.access.sql.embedded.duckdb_recovery import sync_folder
 from windowlog.arguments import known_arguments
 from windowlog.rows.conversion import is_text, leaves
 from windowlog.rows.pieces import piece_bytes, slices
+from windowlog.special_kinds import Special
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
@@ -90,6 +91,7 @@ _REMEDIES = (
 class DuckDb(Rebuilds):
     """A DuckDB database in a file, in memory, or behind the user's own connection."""
 
+    lacks = Special.UNFIT | Special.INFINITE_INTERVAL
     in_file = True
     # DO NOTHING keeps only one of the rows that have NULL in a unique column (DuckDB 1.5).
     ignores_conflicts = False

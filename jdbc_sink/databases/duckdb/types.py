@@ -21,6 +21,7 @@ from jdbc_sink.values import (
 )
 from windowlog.rows.conversion import first_failing, inner_types, lacks_type, shown_value
 from windowlog.rows.declared import MARIADB_JSON, Declared
+from windowlog.rows.special import without_infinities
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -310,7 +311,7 @@ def bad_value(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
         broken = broken_text(array)
         if broken is not None:
             return broken
-        value = _outside(array)
+        value = _outside(without_infinities(array))
         if value is not None:
             return value, "it is outside the range that DuckDB supports"
     for each in maps(column):

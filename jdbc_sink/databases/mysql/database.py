@@ -31,6 +31,7 @@ from jdbc_sink.rows import batches_of
 from jdbc_sink.values import opaque_type
 from windowlog.access.sql.server_errors import diagnose
 from windowlog.rows.conversion import is_text
+from windowlog.special_kinds import Special
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -92,6 +93,7 @@ class MySql(Database):
         offset_s: How far the server's clock was ahead of UTC when the sink connected.
     """
 
+    lacks = Database.lacks | Special.WIDE_NAN
     cuts_seconds = False
     offset_s = 0
     _server_in_utc = False

@@ -18,11 +18,12 @@ import pyarrow.types as arrow
 
 from jdbc_sink.values import json_scalars, json_values, to_json
 from windowlog.rows.conversion import is_bytes, is_text
+from windowlog.rows.special import DAY_US, infinity, signs_of, units, without_infinities
 
 # About what a socket buffers, so the server stores one piece while the next is encoded.
 _ROWS_PER_PIECE = 8192
 _JSONB_VERSION = b"\x01"
-_TIMESTAMPTZ_OID = 1184
+_DATE_OID, _TIMESTAMP_OID, _TIMESTAMPTZ_OID = 1082, 1114, 1184
 # Columns that have no type yet are bit strings.
 _VARBIT_OID = 1562
 _YEAR_2000_US = 946_684_800 * 10**6
@@ -175,6 +176,8 @@ def _for_pgpq(array: pyarrow.Array) -> pyarrow.Array:
         return pyarrow.array(encoded, pyarrow.large_binary())
     if arrow.is_nested(kind):
         return _arrays(array)
+    if without_infinities(array) is not array:
+        return _counted(array)
     if arrow.is_null(kind) or is_bytes(kind):
         return array.cast(pyarrow.large_binary())
     if is_text(kind) and not arrow.is_string(kind):
@@ -186,23 +189,37 @@ def _json_scalars(array: pyarrow.Array) -> list[Any]:
     return json_scalars(array.cast(pyarrow.string()) if arrow.is_time(array.type) else array)
 
 
+def _counted(times: pyarrow.Array) -> pyarrow.Array:
+    """Return the days or microseconds since 2000. The ends of their range are the infinities."""
+    finite = units(without_infinities(times))
+    start = _YEAR_2000_US // (DAY_US if arrow.is_date(times.type) else 1)
+    most = infinity(times.type)
+    ends = pyarrow.array([-most - 1, None, most], finite.type).take(compute.add(signs_of(times), 1))
+    return compute.coalesce(ends, compute.subtract(finite, pyarrow.scalar(start, finite.type)))
+
+
 def _arrays(lists: pyarrow.Array) -> pyarrow.Array:
-    items = _for_pgpq(lists.flatten())
-    oid = _VARBIT_OID if arrow.is_null(lists.type.value_type) else None
-    if arrow.is_timestamp(items.type) and items.type.tz is not None:
+    items = lists.flatten()
+    if arrow.is_dictionary(items.type):
+        items = items.dictionary_decode()
+    kind, oid = items.type, None
+    if arrow.is_null(kind):
+        oid = _VARBIT_OID
+    elif arrow.is_timestamp(kind) and kind.tz is not None:
         # pgpq labels these items as timestamps without a zone, which the server rejects.
         oid = _TIMESTAMPTZ_OID
-        items = items.cast(pyarrow.timestamp("us", "UTC")).cast(pyarrow.int64())
-    lists = _like(lists, items)
+        items = items.cast(pyarrow.timestamp("us", "UTC"))
+    elif without_infinities(items) is not items:
+        oid = _DATE_OID if arrow.is_date(kind) else _TIMESTAMP_OID
     if oid is None:
-        return lists
+        return _like(lists, _for_pgpq(items))
+    lists = _like(lists, items if arrow.is_null(kind) else _counted(items))
     encoded = [None if each is None else _array(oid, each) for each in lists.to_pylist()]
     return pyarrow.array(encoded, pyarrow.large_binary())
 
 
-def _array(oid: int, instants_us: list[int | None]) -> bytes:
+def _array(oid: int, numbers: list[int | None]) -> bytes:
     # Dimensions, whether there are NULLs, the items' type, their number, the first index.
-    head = struct.pack("!5i", 1, None in instants_us, oid, len(instants_us), 1)
-    return head + b"".join(
-        _NULL if us is None else struct.pack("!iq", 8, us - _YEAR_2000_US) for us in instants_us
-    )
+    head = struct.pack("!5i", 1, None in numbers, oid, len(numbers), 1)
+    form, size = ("!ii", 4) if oid == _DATE_OID else ("!iq", 8)
+    return head + b"".join(_NULL if n is None else struct.pack(form, size, n) for n in numbers)

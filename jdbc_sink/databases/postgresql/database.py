@@ -38,7 +38,9 @@ from windowlog.access.sql.servers import server_engine
 from windowlog.errors import BadArgument
 from windowlog.rows.conversion import is_text
 from windowlog.rows.pieces import piece_bytes
+from windowlog.rows.special import has_infinity
 from windowlog.rows.spill import bytes_of
+from windowlog.special_kinds import Special
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -73,6 +75,7 @@ _CONVERTS = "pg_temp.windowed_converts"
 class PostgreSql(Database):
     """A PostgreSQL database. Lists of scalars are arrays, and other nested values are jsonb."""
 
+    lacks = Special.NONE
     temporary_table = f"pg_temp.{RELATION}"
     has_search_path = True
     notes_origin = True
@@ -366,6 +369,8 @@ class PostgreSql(Database):
         """Keep the driver from parsing texts such as JSON, which would round their numbers."""
         if pyarrow.types.is_list(kind) and is_text(kind.value_type):
             return f"CAST(CAST({column} AS TEXT) AS TEXT[])"
+        if has_infinity(kind) and types.arrow_type(stored) == kind:
+            return types.units_sql(column, kind)
         # A cast would drop the padding of char(n), and add a netmask to an inet.
         printed = f"CASE WHEN num_nonnulls({column}) = 1 THEN concat({column}) END"
         return printed if is_text(kind) else column

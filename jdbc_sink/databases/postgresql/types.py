@@ -28,6 +28,7 @@ from jdbc_sink.values import (
 )
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
 from windowlog.rows.declared import MARIADB_JSON, Declared
+from windowlog.rows.special import PRINTED, infinity, without_infinities
 
 # ----------------------------------------------------------------------------
 # Column types
@@ -143,7 +144,8 @@ def _takes_text(kind: str) -> bool:
 
 def is_parsed_from(source: str, target: str) -> bool:
     """Return whether the server parses these values. Where it might round, they are converted."""
-    return _split(source)[0] == "TEXT" and _split(target)[0] not in _TEXTS
+    is_other = _split(target)[0] not in _TEXTS or (_is_array(target) and not _is_array(source))
+    return _split(source)[0] == "TEXT" and is_other
 
 
 def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
@@ -151,6 +153,10 @@ def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
     if declared is None or _split(kind)[0] != "TEXT":
         return kind
     name = declared.type.upper()
+    if declared.database == PRINTED:
+        # The column gets the type that it would have if all its values had fitted Arrow's.
+        plain = _split(name)[0] if _split(name)[0] in _ARROW_TYPES else "TEXT"
+        return name if _KEPT.fullmatch(name) else plain + "[]" * _is_array(name)
     if declared.database != "postgresql":
         name = _COUNTERPARTS.get(declared.database, {}).get(declared.type.partition("(")[0], "")
     return name if _KEPT.fullmatch(name) and _is_array(name) == _is_array(kind) else kind
@@ -228,7 +234,7 @@ def fits(source: str, target: str) -> bool:
 def has_same_format(source: str, target: str) -> bool:
     """Return whether binary COPY can write values of `source` into a column that they fit."""
     if source == "TEXT":
-        return _split(target)[0] in _TEXTS
+        return _split(target)[0] in _TEXTS and not _is_array(target)
     return _split(source)[0] == _split(target)[0]
 
 
@@ -282,6 +288,21 @@ def cast_sql(value: str, source: str, target: str) -> str:
     return f"CAST({value} AS {target})" if parses or target == "MONEY" else value
 
 
+def units_sql(column: str, kind: pyarrow.DataType) -> str:
+    """Read a time as Arrow counts it. The drivers refuse or change infinities and far years."""
+    most = infinity(kind)
+    if arrow.is_date(kind):
+        finite = f"{column} - DATE '1970-01-01'"
+    else:
+        # Before version 14, extract() returns a double.
+        whole = f"CAST(extract(epoch FROM date_trunc('second', {column})) AS NUMERIC)"
+        part = f"mod(CAST(extract(microseconds FROM {column}) AS INTEGER), 1000000)"
+        number = f"least({whole} * 1000000 + {part}, {most - 1})"
+        finite = f"CASE WHEN {column} IS NOT NULL THEN CAST({number} AS BIGINT) END"
+    ends = f"WHEN 'infinity' THEN {most} WHEN '-infinity' THEN -{most}"
+    return f"CASE {column} {ends} ELSE {finite} END"
+
+
 # ----------------------------------------------------------------------------
 # Values that one column would change
 
@@ -309,7 +330,7 @@ class Limit:
     def _checks(self, array: pyarrow.Array) -> Iterator[tuple[str | None, str]]:
         name, numbers = _split(self.kind)
         if arrow.is_temporal(array.type):
-            yield _first_finer(array, numbers[0]), f"{self.kind} would round it"
+            yield _first_finer(without_infinities(array), numbers[0]), f"{self.kind} would round it"
         elif is_text(array.type) and not broken_text(array):
             array = array.cast(pyarrow.large_string())
             if numbers:
@@ -360,7 +381,8 @@ def _checks(column: pyarrow.ChunkedArray) -> Iterator[tuple[str | None, str]]:
         if is_text(array.type):
             yield broken_text(array) or (_first_nul(array), "PostgreSQL's text cannot contain NUL")
         elif arrow.is_temporal(array.type):
-            yield from _time_checks(array, *(_JSON_DAYS if in_json else _DAYS))
+            times = array if in_json else without_infinities(array)
+            yield from _time_checks(times, *(_JSON_DAYS if in_json else _DAYS))
         elif in_json and arrow.is_floating(array.type):
             floats = array.cast(pyarrow.float64())
             yield (

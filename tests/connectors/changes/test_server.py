@@ -241,14 +241,6 @@ def test_renaming_an_enums_value_stops_the_input_and_adding_one_does_not(mirror,
         mirror.run()
 
 
-def test_a_value_without_a_type_in_spark_is_named(mirror):
-    mirror.change("ALTER TABLE orders ADD due date")
-    mirror.run()
-    mirror.change("INSERT INTO orders (id, due) VALUES (1, 'infinity')")
-    with pytest.raises(ChangesLost, match=r"(?s)column due .*infinity.*copy:orders"):
-        mirror.run()
-
-
 def test_the_slot_follows_while_only_other_tables_are_written(mirror, tell, tmp_path):
     def held_bytes():
         select = "SELECT pg_current_wal_flush_lsn() - restart_lsn FROM pg_replication_slots"
