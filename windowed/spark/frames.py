@@ -12,7 +12,7 @@ import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowlog.caller import words
-from windowlog.contracts import REJECTS, takes_input_rows
+from windowlog.contracts import REJECTS, stages_as_given, takes_input_rows
 from windowlog.errors import KitError
 from windowlog.rows.declared import with_declarations
 from windowlog.spark.sessions import can_persist, is_connect
@@ -275,6 +275,8 @@ class Stager:
         self._pipeline = pipeline
         # The columns that each sink's tables are prepared for: as they came, and in Arrow.
         self._schemas: dict[str, dict[str, tuple[object, pyarrow.Schema]]] = {}
+        # The frame without rows that each table of a mirror was last given.
+        self._idle: dict[str, dict[str, Frame]] = {}
 
     def stage(
         self,
@@ -285,6 +287,9 @@ class Stager:
         known_rows: Mapping[int, pyarrow.Table] | None = None,
     ) -> None:
         """Stage the output of sink `name`. `known_rows` stand in for the frames of their `id`."""
+        idle = self._idle.setdefault(name, {})
+        if idle and isinstance(output, Mapping):
+            output = {key: frame for key, frame in output.items() if frame is not idle.get(key)}
         schema: Any = self._prepare(name, sink, output, known_rows)
 
         def without_spark(frame: Frame, columns: pyarrow.Schema) -> Frame:
@@ -293,6 +298,7 @@ class Stager:
 
         if isinstance(output, Mapping):
             sink.stage(window, {key: without_spark(output[key], schema[key]) for key in output})
+            idle |= _idle_frames(sink, output, known_rows or {})
         else:
             sink.stage(window, without_spark(output, schema))
 
@@ -338,6 +344,20 @@ class Stager:
             sink.prepare({key: schemas[key] for key in fresh} if sink.routes else schema)
             self._schemas[name] = known | fresh
         return schema
+
+
+def _idle_frames(
+    sink: Sink, frames: Mapping[str, Frame], known_rows: Mapping[int, pyarrow.Table]
+) -> dict[str, Frame]:
+    """Return the frames that would change nothing if they came again. Idle tables repeat theirs."""
+    if not (sink.tables and stages_as_given(sink)):
+        return {}
+    return {
+        table: frame
+        for table, frame in frames.items()
+        if isinstance(rows := known_rows.get(id(frame), frame), pyarrow.Table)
+        if not len(rows) and sink.applies_changes(table)
+    }
 
 
 def computed_once(outputs: Mapping[str, Output]) -> AbstractContextManager[None]:

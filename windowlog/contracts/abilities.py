@@ -101,7 +101,10 @@ class MirrorsChanges(Ability):
 
 
 class FollowsSource(Ability):
-    """A sink that follows the copies and migrations of an input that `ReportsNews`."""
+    """A sink that follows the copies and migrations of an input that `ReportsNews`.
+
+    Those of its `tables` that apply changes are left out of a window while they are idle.
+    """
 
     @required
     def follows_migrations(self, table: str | None) -> bool:
