@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
+    from windowlog.rows.modes import WriteMode
     from windowlog.window import Window
 
 # Does repeatable work in a transaction.
@@ -63,13 +65,13 @@ class Changes:
 
     Attributes:
         empties: The table must be emptied before the staged window is written.
+        open_end: In a history, the NULL that current versions have in valid_to.
     """
 
     empties = False
+    open_end: pyarrow.Scalar | None = None
     # A topic's records are written as an upsert would be, beside any other writers.
     _are_records = False
-    # In a history, the NULL that current versions have in valid_to.
-    _open_end: pyarrow.Scalar | None = None
 
     def __init__(self, target: TargetTable) -> None:
         self._mode, self._sink, self._table = target.mode, target.sink, str(target.name)
@@ -82,12 +84,16 @@ class Changes:
         if not schema.names:
             # Arrow infers no columns from an empty list of rows.
             return Upsert("upsert"), schema
-        with self._refusing():
+        with self.refusing():
             return self._upsert(schema)
 
     def _upsert(self, schema: pyarrow.Schema) -> tuple[Mode, pyarrow.Schema]:
         key = changes.checked_key(schema, self._mode.key)
         return Upsert("upsert", key, self._mode.order_by, DELETED), changes.net_schema(schema)
+
+    def mode_for(self, schema: pyarrow.Schema) -> WriteMode:
+        """Return the sink's mode, with the key that it has for a prepared frame."""
+        return replace(self._mode, key=changes.checked_key(schema, self._mode.key))
 
     def stage(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """Return the rows that the writer converts and checks before `write` gets them."""
@@ -96,7 +102,7 @@ class Changes:
         self._seen = Spill()
         if not rows.column_names:
             return rows
-        with self._refusing():
+        with self.refusing():
             where = f"Sink {self._sink}, table {self._table}" if writer.target.is_copy else None
             equal = partial(self._equal_rows, writer, transact, rows.schema)
             rows = keyless.numbered(rows, self._mode.key, equal, where)
@@ -123,7 +129,7 @@ class Changes:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
         if self._reads or self.empties or not self._are_records:
             target.database.lock_for_overwrite(connection, target.name)
-        with self._refusing():
+        with self.refusing():
             for read, seen in zip(self._reads, self._seen.tables(), strict=True):
                 if history.digests(read(seen.remove_column(0), connection)) != seen[0]:
                     raise RuntimeError(f"another run changed rows of table {self._table} meanwhile")
@@ -144,6 +150,17 @@ class Changes:
         if self._are_records:
             rows = in_key_order(mode.key, rows)  # The index then takes them sooner.
         return _in_mode(writer.only(rows.column_names), delete=None).write(connection, rows, window)
+
+    def remove(
+        self, connection: Connection, writer: Writer, deletes: pyarrow.Table, window: Window
+    ) -> None:
+        """Apply further deletes after `write`. Their keys have the table's types already."""
+        # The staged window may be written again.
+        own, key = copy.copy(self), self.mode_for(deletes.schema).key
+        with self.refusing():
+            rows = own._derive(deletes, writer, changes.no_values)
+        others = writer.only([name for name in rows.column_names if name not in key])
+        own.write(connection, writer, _converted(others, rows), window)
 
     def _unchanged(
         self, writer: Writer, transact: Transact, keys: pyarrow.Table, field: pyarrow.Field
@@ -166,7 +183,7 @@ class Changes:
     ) -> pyarrow.Table:
         table = StoredRows(connection, writer.target)
         try:
-            places, rows = table.find(keys, schema, self._open_end, _UNCHANGED_AT_ONCE)
+            places, rows = table.find(keys, schema, self.open_end, _UNCHANGED_AT_ONCE)
         except BadChanges as error:
             raise BadChanges(str(error), changes.SEND_ALL) from None
         found = {place: at for at, place in enumerate(integers(places))}
@@ -176,7 +193,8 @@ class Changes:
         return taken(rows, numbers)
 
     @contextmanager
-    def _refusing(self) -> Iterator[None]:
+    def refusing(self) -> Iterator[None]:
+        """Turn BadChanges into the sink's own error."""
         try:
             yield
         except BadChanges as error:
@@ -203,6 +221,16 @@ class History(Changes):
         empty = history.versions_schema(frame, self._mode).empty_table()
         return pyarrow.scalar(None, _converted(writer, empty.select([VALID_FROM]))[0].type)
 
+    def mode_for(self, schema: pyarrow.Schema) -> WriteMode:
+        """Return the sink's mode, with the key and order that it has for a prepared frame."""
+        return history.checked(self._mode, schema)
+
+    def time_of(self, writer: Writer, delete: pyarrow.Table) -> pyarrow.Table:
+        """Return the valid_to that a delete would give a version."""
+        with self.refusing():
+            times = history.events(delete, self._mode, changes.no_values).rows[VALID_FROM]
+        return _converted(writer, pyarrow.table({VALID_TO: times}))
+
     def _derive(self, rows: pyarrow.Table, writer: Writer, stored: changes.Stored) -> pyarrow.Table:
         empty = history.versions_schema(rows.schema, self._mode).empty_table()
         kind = self._end(writer, rows.schema).type
@@ -210,7 +238,7 @@ class History(Changes):
         if len(set(types)) > 1 or not history.is_time(kind):
             finding = f"columns {', '.join(TIMES)} are {', '.join(types)}"
             raise BadChanges(finding, f"Give all three one type that holds {empty[VALID_TO].type}.")
-        self._open_end = pyarrow.scalar(None, kind)
+        self.open_end = pyarrow.scalar(None, kind)
         events = history.events(rows, self._mode, stored)
         rows, truncations = events.rows, _converted(writer, events.truncations)
         self._events = events._replace(rows=empty, truncations=truncations)
@@ -228,7 +256,7 @@ class History(Changes):
         rows = rows.drop_columns(DIGEST).append_column(DIGEST, history.digests(values))
         events, table = self._events._replace(rows=rows), StoredRows(connection, target)
         where = f"Sink {self._sink}, table {self._table}"
-        with self._refusing():
+        with self.refusing():
             stored = _versions(table, events, where)
             edits = history.edits(events, stored, where, _tick(target, rows[VALID_FROM].type))
             is_kept = (compute.field(ORIGIN) >= len(rows)) & ~compute.field(DELETED)

@@ -41,6 +41,7 @@ from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.starting_over import proposal
+from jdbc_sink.sweeping import Sweeper
 from jdbc_sink.tables import Ready, Tables
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
@@ -73,6 +74,7 @@ from windowlog.findings import Findings
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_ARROW
+from windowlog.sweeps import Sweeps, check_other_rows
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -182,6 +184,8 @@ class JdbcSink(
             does. Default: round, but with `dead_letters` set such rows aside. An overwrite of a
             whole table warns when it rounds.
         table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
+        other_rows: For `apply_changes` and `history`, what happens to rows that the source's copy
+            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid, or the database is not supported.
@@ -234,6 +238,7 @@ class JdbcSink(
         by: Columns = (),
         allow_empty: bool | None = None,
         table_names: Mapping[str, str] | None = None,
+        other_rows: str | None = None,
     ) -> None:
         self._arguments = {name: value for name, value in locals().items() if name != "self"}
         self._ledger_name = checked_table_name("ledger_table", ledger_table)
@@ -245,6 +250,7 @@ class JdbcSink(
         tables = given["table"], given["mode"], given["tables"]
         modes = checked_table_modes(*tables, self._ledger_name, options)
         check_options(given)
+        check_other_rows(given["other_rows"])
         url = with_properties(given["database"], user=given["user"], properties=given["properties"])
         self._database, engine, keep = database_of(url, given["password"])
         self._url_zone = url_time_zone(url)
@@ -439,6 +445,11 @@ class JdbcSink(
     def announce(self, window: Window, news: SinkNews) -> None:
         """Learn the window's copies, and the migrations that `prepare` must follow."""
         self._tables.announce(window, news)
+        run = self._opened()
+        run.sweeper = None
+        if news.copies and run.context.log_storage is not None:
+            sweeps = Sweeps(run.context, window, news, self._arguments.get("other_rows"))
+            run.sweeper = Sweeper(sweeps, self._tables, self._ledger)
 
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
@@ -578,6 +589,8 @@ class JdbcSink(
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""
         with self._staging(window) as early:
+            if sweeper := self._opened().sweeper:
+                frame = sweeper.staged(frame, partial(self._connections.run, reads=True))
             frame = self._tables.net_rows(frame, self._connections.run)
             self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
 

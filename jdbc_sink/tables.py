@@ -242,6 +242,11 @@ class Tables:
         return list(map(self.mode_of, self._targets))
 
     @property
+    def derived(self) -> Mapping[str, Changes]:
+        """What `apply_changes` or `history` does to each of their tables, by its frame's name."""
+        return self._derived
+
+    @property
     def mirrors(self) -> list[str]:
         """The names of the frames that `apply_changes` writes."""
         return [key for key in self._derived if self.mode_of(key)[1].name == "apply_changes"]

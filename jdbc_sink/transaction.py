@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.rows import Rows
+    from jdbc_sink.sweeping import Sweeper
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import SinkContext
     from windowlog.window import Window
@@ -69,6 +70,8 @@ class Committer:
     counts: RowCounts | None = field(default=None, init=False)
     # Whether the tables were cleared, and `adopt` has not followed yet.
     has_cleared: bool = field(default=False, init=False)
+    # The copies in the window that was announced last, if it has any.
+    sweeper: Sweeper | None = field(default=None, init=False)
     # The newest window at which this run has seen the ledger.
     _seen: int = field(default=-1, init=False)
 
@@ -250,6 +253,8 @@ class Committer:
         self._check_order(connection, window)
         if not has_rows:
             self._write_rows(connection, window, staged.rows)
+        if self.sweeper is not None:
+            self.sweeper.finish(connection, window)
         if self.letters is not None:
             if self.redo:
                 self.letters.delete(connection, self.context, window.id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache, cached_property, partial
+from functools import cache, cached_property
 from typing import Any
 
 import pyarrow
@@ -51,9 +51,12 @@ class Derived(ABC):
     """A mode for one schema of frames.
 
     Attributes:
+        mode: The sink's mode, with the key and order that it has for these frames.
         upsert: The mode in which the table is written.
         schema: The columns of that upsert's rows.
     """
+
+    mode: WriteMode
 
     def __init__(self, key: tuple[str, ...], schema: pyarrow.Schema, where: str) -> None:
         self._key, self.schema, self._where = key, schema, where
@@ -64,9 +67,13 @@ class Derived(ABC):
         if not len(rows):
             return Change()
         changes.warn_of_key(rows, self._key, sink, self._where.partition(" table ")[2])
-        return Change(derive=partial(self._numbered_change, rows), row_count=len(rows))
+        return Change(
+            derive=lambda table: self._change(self.numbered(rows, table), table),
+            row_count=len(rows),
+        )
 
-    def _numbered_change(self, rows: pyarrow.Table, table: Table) -> Change:
+    def numbered(self, rows: pyarrow.Table, table: Table) -> pyarrow.Table:
+        """Complete the key of the changes of a table that has none."""
         ends = [VALID_TO] * (VALID_FROM in self.upsert.key)
 
         @cache
@@ -77,7 +84,7 @@ class Derived(ABC):
             found = stored().of(digests)
             return filtered(found, lambda some: some[VALID_TO].is_null()) if ends else found
 
-        return self._change(keyless.numbered(rows, self._key, equal_rows), table)
+        return keyless.numbered(rows, self._key, equal_rows)
 
     @abstractmethod
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
@@ -90,6 +97,7 @@ class _Mirror(Derived):
     ) -> None:
         super().__init__(key, schema, where)
         self._order_by = order_by
+        self.mode = WriteMode("apply_changes", key, next(iter(order_by), None))
 
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
         @cache
@@ -99,7 +107,7 @@ class _Mirror(Derived):
         def values(keys: pyarrow.Table, field: pyarrow.Field) -> pyarrow.ChunkedArray:
             """Return the stored value of each key, in the frame's type."""
             found = stored(field.name).of(keys)
-            pairs = matches(self._key, found, _as_stored(table, keys))
+            pairs = matches(self._key, found, as_stored(table, keys))
             places = compute.index_in(positions(len(keys)), pairs["new"])
             if places.null_count:
                 raise changes.no_stored_value(keys, places.to_pylist().index(None), field)
@@ -138,14 +146,14 @@ class _History(Derived):
     def __init__(self, mode: WriteMode, frame: pyarrow.Schema, where: str) -> None:
         super().__init__(mode.key, history.versions_schema(frame, mode), where)
         self.upsert = Mode("history", (*mode.key, VALID_FROM), delete=(DELETED,))
-        self._mode = mode
+        self.mode = mode
 
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
         names = self.upsert.stored(self.schema).names
         own = [name for name in names if name not in history.TIMES]
-        values = _as_stored(table, rows.select(own)).columns
-        values += _as_stored(table, pyarrow.table({VALID_FROM: rows[self._mode.order_by]})).columns
-        for name, column in zip([*own, self._mode.order_by], values, strict=True):
+        values = as_stored(table, rows.select(own)).columns
+        values += as_stored(table, pyarrow.table({VALID_FROM: rows[self.mode.order_by]})).columns
+        for name, column in zip([*own, self.mode.order_by], values, strict=True):
             rows = rows.set_column(rows.column_names.index(name), name, column)
         others = [
             field.name
@@ -163,12 +171,12 @@ class _History(Derived):
                 known.add(found.select(self.upsert.key))
             return found
 
-        rows = history.versions(rows, self._mode, versions, self._where)
+        rows = history.versions(rows, self.mode, versions, self._where)
         if others and len(rows):
             # A version that a late row moves or splits takes along the columns that the frame
             # lacks. Otherwise they are left to the table, which may have defaults for them.
             key = self.upsert.key
-            ours = _as_stored(table, rows.select([*key, *others]))
+            ours = as_stored(table, rows.select([*key, *others]))
             for old, some in by_key(key, known.table(), ours, row_bytes=ROW_BYTES):
                 new = without(some, matches(key, old, some)["new"])
                 others = [name for name in others if new[name].null_count == len(new)]
@@ -212,7 +220,7 @@ class _Stored:
         return [(rows, _bounds(rows.select(keys.column_names))) for rows in ranges.tables()]
 
     def _wanted(self, keys: pyarrow.Table) -> pyarrow.Table:
-        return distinct(map_slices(pyarrow.Table.drop_null, _as_stored(self._table, keys)))
+        return distinct(map_slices(pyarrow.Table.drop_null, as_stored(self._table, keys)))
 
     def _read(self, keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         if keys is not None:
@@ -231,7 +239,7 @@ def _overlap(ours: Any, theirs: Any) -> bool:
     return all(compute.less_equal(one["min"], other["max"]).as_py() for one, other in pairs)
 
 
-def _as_stored(table: Table, rows: pyarrow.Table) -> pyarrow.Table:
+def as_stored(table: Table, rows: pyarrow.Table) -> pyarrow.Table:
     """Give values the form in which the table would return them."""
     columns = _columns(table, rows.column_names)
     return fit_lengths(conformed(rows, columns), columns).rename_columns(rows.column_names)

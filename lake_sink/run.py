@@ -57,6 +57,7 @@ from windowlog.wiring import Held, SinkIdentity, TargetColumns
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
+    from lake_sink.sweeping import Sweeper
     from windowlog.contracts import Frame
     from windowlog.window import Window
 
@@ -83,6 +84,7 @@ class Options:
     evolve: str | None
     compact_every: int | None
     patience_s: float
+    other_rows: str | None = None
 
 
 class Run:
@@ -106,6 +108,7 @@ class Run:
         self._through_spark = through_spark
         self.failure: str | None = None
         self.row_count: int | None = None
+        self.sweeper: Sweeper | None = None
         self._where = where
         self._options = options
         self._is_compaction_due = False
@@ -443,6 +446,9 @@ class Run:
         table, columns = self.table, self.table.columns
         assert columns is not None
         assert self._schema is not None
+        if self._derived is not None and self.sweeper is not None:
+            has_rows = partial(self.patiently, table.has_rows)
+            return self.sweeper.staged(collected(frame), self._derived, table, has_rows)
         if self._derived is not None:
             return self._derived.staged(collected(frame), table.context.sink)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):

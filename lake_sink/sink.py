@@ -17,6 +17,7 @@ from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
 from lake_sink.migrations import can_rewrite
 from lake_sink.rows.modes import Mode
 from lake_sink.run import BATCH_JOB, Options, Run
+from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
@@ -40,6 +41,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.retry import check_seconds
 from windowlog.sink_place import SinkPlace
+from windowlog.sweeps import Sweeps, check_other_rows
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -78,6 +80,7 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
             allowed = "Pass a number of windows, such as 100, or None"
             raise BadArgument(argument="compact_every", value=every, allowed=allowed)
         check_seconds("patience_s", options.patience_s)
+        check_other_rows(options.other_rows)
         self._name, self._where = name, where
         self._mode = mode
         self._options = options
@@ -179,6 +182,10 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
         """Learn the window's copies, and the migration that `prepare` must follow."""
         run = self._opened()
         run.expect(window, news, self.identity())
+        context, run.sweeper = run.table.context, None
+        if news.copies and context.log_storage is not None:
+            sweeps = Sweeps(context, window, news, self._options.other_rows)
+            run.sweeper = Sweeper(sweeps, self._name)
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create the table, or check that it fits. Raises TableUnsuitable with all problems."""

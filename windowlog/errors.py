@@ -24,7 +24,8 @@
     ├── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
     ├── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
-    └── RecordingLost                 WL23  recorded rows are missing or damaged
+    ├── RecordingLost                 WL23  recorded rows are missing or damaged
+    └── OtherRows                     WL25  a table has rows that the copy of its source lacks
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowlog.words` has the terms that a template can name.
@@ -331,6 +332,14 @@ class RecordingLost(KitError):
     code = "WL23"
 
 
+class OtherRows(KitError):
+    """Sink {sink}: {table} has {count:,} row(s) that the copy of its source lacks, such as {keys}.
+    They may be outdated, come from another source, or be kept on purpose. Nothing was removed. To
+    {effect}, pass {remove}. To keep them, pass {keep}."""
+
+    code = "WL25"
+
+
 class KitWarning(UserWarning):
     """The base class of all warnings of this kit.
 
@@ -369,6 +378,10 @@ class HistoryInDoubt(KitWarning):
 
 class TargetNotEmpty(KitWarning):
     """A pipeline's first run writes to a target that already has rows."""
+
+
+class OtherRowsKept(KitWarning):
+    """A mirror or a history keeps rows that the copy of its source lacks."""
 
 
 class MirrorAway(KitWarning):

@@ -44,6 +44,7 @@ from windowlog.records import (
     stored_header,
 )
 from windowlog.redos import Redos
+from windowlog.seen_keys import still_needed
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage
 from windowlog.storage.mirror_sides import check_alone
@@ -396,7 +397,7 @@ class WindowLog:
         mark = self._last().mark
         # Only a durable mark keeps their plans from being used again after a power cut.
         self._marks.sync()
-        self.recordings.purge(lambda window_id: window_id < mark)
+        self.recordings.purge(lambda at: at < mark, lambda names: still_needed(names, mark))
 
     def sweep(self, at_once: int | None = None) -> int:
         """Delete at most `at_once` plans below the mark, oldest first. Return the count."""

@@ -122,12 +122,19 @@ class Recordings:
         attempt = self._newest_attempt(window_id) if attempt is None else attempt
         self._create(window_id, attempt + 1, {"digest": "", "run": run_id, "outputs": None})
 
-    def purge(self, is_done: Callable[[int], bool]) -> None:
-        """Delete the decisions, and then the pieces, of the windows for which `is_done` is true."""
+    def purge(
+        self, is_done: Callable[[int], bool], spared: Callable[[list[str]], set[str]] | None = None
+    ) -> None:
+        """Delete the decisions, and then the pieces, of the windows for which `is_done` is true.
+
+        `spared` chooses, among the names of all pieces, those that later windows need.
+        """
         for window_id, attempts in records.attempts_by_record(self._decisions.list()).items():
             for attempt in attempts if is_done(window_id) else ():
                 self._decisions.delete(records.record_name(window_id, attempt), durable=False)
-        staged = {name: records.staged_window(name) for name in self._rows.list()}
+        names = self._rows.list()
+        kept = spared(names) if spared else set()
+        staged = {name: records.staged_window(name) for name in names if name not in kept}
         self.delete([name for name, at in staged.items() if at is not None and is_done(at)])
         self.written_bytes = 0
 

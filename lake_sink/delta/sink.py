@@ -65,6 +65,8 @@ class DeltaSink(LakeSink):
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
             Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
+        other_rows: For "apply_changes" and "history", what happens to rows that the source's copy
+            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -100,6 +102,7 @@ class DeltaSink(LakeSink):
         compact_every: int | None = None,
         storage_options: Mapping[str, object] | None = None,
         patience_s: float = PATIENCE_S,
+        other_rows: str | None = None,
     ) -> None:
         if table is not None and path is not None:
             raise BadArgument(argument="table", value=table, allowed="Pass either path or table=")
@@ -120,7 +123,7 @@ class DeltaSink(LakeSink):
             by=by,
             allow_empty=allow_empty,
         )
-        options = Options(load, evolve, compact_every, patience_s)
+        options = Options(load, evolve, compact_every, patience_s, other_rows)
         super().__init__(name, f"Delta table {self._url}", checked, options)
         self._partition_by = column_names("partition_by", partition_by)
         self._properties = text_properties("properties", properties)

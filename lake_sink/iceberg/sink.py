@@ -73,6 +73,8 @@ class IcebergSink(LakeSink):
         keep_snapshots: Expire the kit's earlier snapshots except so many, and except those that
             the table's settings, branches and tags keep. Default: expire none.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
+        other_rows: For "apply_changes" and "history", what happens to rows that the source's copy
+            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -106,6 +108,7 @@ class IcebergSink(LakeSink):
         compact_every: int | None = None,
         keep_snapshots: int | None = None,
         patience_s: float = PATIENCE_S,
+        other_rows: str | None = None,
     ) -> None:
         self._parts = name_parts(table, "lake.shop.orders") if catalog is None else ()
         if self._parts:
@@ -129,7 +132,7 @@ class IcebergSink(LakeSink):
         )
         # The ledger has the name without Spark's catalog, as pyiceberg knows it.
         short = ".".join(self._parts[len(self._parts) > 2 :]) or table
-        options = Options(load, evolve, compact_every, patience_s)
+        options = Options(load, evolve, compact_every, patience_s, other_rows)
         super().__init__(f"Iceberg table {short}", f"Iceberg table {table}", checked, options)
         self._catalog = {} if catalog is None else _checked_catalog(catalog)
         self._table = table

@@ -14,6 +14,7 @@ import sqlalchemy
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
 from tests.jdbc_sink import windows
 from windowed.testing import (
+    FollowsSourceContract,
     KnowsColumnsContract,
     ListSink,
     ListStore,
@@ -225,7 +226,7 @@ class TestRedo(InMode, RedoesRunsContract, ReplacesWindowsContract):
     mode = replace_window()
 
 
-class TestMirror(InMode, MirrorsChangesContract):
+class TestMirror(InMode, MirrorsChangesContract, FollowsSourceContract):
     mode = "apply_changes"
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from windowed.testing import (
+    FollowsSourceContract,
     KnowsColumnsContract,
     MirrorsChangesContract,
     RedoesRunsContract,
@@ -40,7 +41,7 @@ class TestBeginning(KnowsColumnsContract, StartsOverContract):
     rows = TestAppend.rows
 
 
-class TestMirror(MirrorsChangesContract):
+class TestMirror(MirrorsChangesContract, FollowsSourceContract):
     @pytest.fixture
     def place(self, lake):
         return lake

@@ -81,6 +81,7 @@ def open_sinks(
                 is_copy=parts.is_copy,
                 spark=spark,
                 redo=redo,
+                log_storage=parts.log.storage,
             )
         )
 

@@ -13,12 +13,14 @@ pytest.register_assert_rewrite(
 )
 
 from windowed.testing.ability_contracts import (
+    FollowsSourceContract,
     InfersSchemaContract,
     KnowsColumnsContract,
     MirrorsChangesContract,
     ReadsBatchesContract,
     RedoesRunsContract,
     ReplacesWindowsContract,
+    ReportsNewsContract,
     RollsUpContract,
     StagesBatchesContract,
     StartsOverContract,
@@ -43,6 +45,7 @@ __all__ = [
     "Crash",
     "Fault",
     "FaultyStorage",
+    "FollowsSourceContract",
     "ForgetfulStorage",
     "InfersSchemaContract",
     "InputContract",
@@ -54,6 +57,7 @@ __all__ = [
     "ReadsBatchesContract",
     "RedoesRunsContract",
     "ReplacesWindowsContract",
+    "ReportsNewsContract",
     "RollsUpContract",
     "RowsInput",
     "SinkContract",

@@ -15,7 +15,7 @@ import pytest
 from windowed.jobs.batch import write_once
 from windowed.testing.input_contract import MANY, NAME, InputPlace, InputRun
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold
-from windowlog.contracts import Sink, SinkContext
+from windowlog.contracts import FrameNews, Sink, SinkContext, SinkNews, TableCopy
 from windowlog.errors import Fenced
 from windowlog.rows.changes import with_change_columns
 from windowlog.values import Plan
@@ -104,6 +104,42 @@ class MirrorsChangesContract(SinkPlace):
         offered = [(row["word"], int(row["n"])) for piece in pieces for row in piece.to_pylist()]
         story.sink.close()
         assert sorted(offered) == sorted(self.rows(place)) == [("a", 4), ("c", 3)]
+
+
+class FollowsSourceContract(SinkPlace):
+    """Tests `FollowsSource`. Define `place`, `rows`, and a `sink` in the mode `apply_changes`."""
+
+    def test_a_copy_removes_the_keys_that_it_has_not_seen(self, story: Story, place: Any) -> None:
+        """Another driver ends the copy, after it has abandoned an attempt."""
+        _apply(story.sink, story.window(), None, ("a", 1), ("b", 2), ("c", 3))
+        first, last = TableCopy(10, "reset", True, False), TableCopy(10, "reset", False, True)
+        _apply(story.sink, story.window(), first, ("a", 4))
+        story.sink.close()
+        with closing(story.open(self.sink(place), run_id=str(uuid4()))) as sink:
+            sink.held()
+            window = story.window()
+            _apply(sink, window, last, ("c", 3), holds=False)
+            _apply(sink, window, last, ("c", 3))
+        assert sorted(self.rows(place)) == [("a", 4), ("c", 3)]
+
+
+def _apply(
+    sink: Sink, window: Window, copy: TableCopy | None, *rows: tuple[str, int], holds: bool = True
+) -> None:
+    given = frame(*rows)
+    operations, positions = ["copy"] * len(rows), [10 * window.id] * len(rows)
+    if copy is not None and copy.begins:
+        given = pyarrow.concat_tables([pyarrow.Table.from_pylist([{}], SCHEMA), given])
+        operations, positions = ["truncate", *operations], [copy.position, *positions]
+    changes = with_change_columns(given, ["word"], operations, positions, None, None)
+    sink.announce(window, SinkNews({None: FrameNews(copy=copy)}, [copy]) if copy else SinkNews())
+    sink.prepare(changes.schema)
+    sink.stage(window, changes)
+    if holds:
+        sink.hold(window)
+        sink.committed(window.id)
+    else:
+        sink.abandon(window)
 
 
 class StagesBatchesContract(SinkPlace):
@@ -247,6 +283,26 @@ class ReadsBatchesContract(InputPlace):
                 next(batches)
         assert rows
         assert sorted(run.rows(window), key=repr) == sorted(rows, key=repr)
+
+
+class ReportsNewsContract(InputPlace):
+    """Tests `ReportsNews`. Define `add`, and a `make` whose first windows copy the added rows."""
+
+    def test_each_window_of_a_copy_names_it(self, place: Path, run: InputRun) -> None:
+        """It begins and ends once, and another driver reads the same news from the log."""
+        self.add(place, MANY)
+        run.drain()
+        plans = [run.windows.read(at).plans[NAME] for at in range(1, run.windows.newest + 1)]
+        told = [dict(run.input.news(plan, ())) for plan in plans]
+        run.crash().start()
+        assert [dict(run.input.news(plan, ())) for plan in plans] == told
+        found = {at: news.copy for at, each in enumerate(told) for news in each.values()}
+        copies = {at: copy for at, copy in found.items() if copy is not None}
+        first, last = min(copies), max(copies)
+        assert list(copies) == list(range(first, last + 1))
+        for at, copy in copies.items():
+            position = copies[first].position
+            assert (copy.position, copy.begins, copy.ends) == (position, at == first, at == last)
 
 
 class InfersSchemaContract(InputPlace):

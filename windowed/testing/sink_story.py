@@ -46,7 +46,7 @@ class Story:
     def open(self, sink: Sink, name: str = "out", run_id: str | None = None) -> Sink:
         """Open a sink for this log."""
         ids = self.log.header.log_id, run_id or self.run_id
-        sink.open(SinkContext("contract", name, *ids, is_sole=True))
+        sink.open(SinkContext("contract", name, *ids, is_sole=True, log_storage=self.log.storage))
         return sink
 
     def window(self) -> Window:

@@ -19,6 +19,7 @@ from windowlog.contracts.base import (
 )
 from windowlog.contracts.defaults import SinkDefaults
 from windowlog.contracts.input import Input
+from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_ARROW, Special
@@ -199,6 +200,8 @@ class SinkContext:
 
     `redo` is the number of the redo of past windows that has opened the sink, or else 0. Its staged
     rows must be kept apart from those of a run, which may go on beside it.
+
+    `log_storage` is that of a pipeline's log, where the kit's sinks note the keys of a copy.
     """
 
     pipeline: str
@@ -213,6 +216,7 @@ class SinkContext:
     is_copy: bool = field(default=False, compare=False)
     spark: Any = field(default=None, compare=False, repr=False)
     redo: int = 0
+    log_storage: Storage | None = field(default=None, compare=False, repr=False)
 
 
 @known_arguments

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 import pyarrow
 import pyarrow.compute as compute
@@ -177,6 +177,11 @@ def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadCh
     key = ", ".join(map("{}={}".format, keys.column_names, texts))
     lacks = f"an update lacks the unchanged value of {field.name}"
     return BadChanges(f"{lacks}, and the table has no row with {key}", SEND_ALL)
+
+
+def no_values(keys: pyarrow.Table, field: pyarrow.Field) -> NoReturn:
+    """Stand in for a `Stored` function where the changes lack no value, as deletes and keys do."""
+    raise no_stored_value(keys, 0, field)
 
 
 def _order(changes: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:

@@ -1,0 +1,142 @@
+"""The keys that a sink's table was given during a copy, kept among the log's recordings.
+
+    rows/000000000042.seen-SINK-TABLE.TOKEN        a piece of the keys in window 42
+    rows/000000000042.seen-SINK-TABLE_on.TOKEN     the note of window 42, which names all pieces
+    rows/000000000043.seen-SINK-TABLE_end.TOKEN    the note of the copy's last window
+    rows/000000000043.seen-SINK-TABLE_kept.TOKEN   the same if other rows were kept; this one stays
+
+A window's pieces and note are durable before the sink commits it. Each attempt writes its own, and
+all of them count, because a key too many only keeps a row. So the target needs no table for this.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, fields, replace
+from functools import cached_property
+
+import pyarrow
+
+from windowlog.contracts import Storage
+from windowlog.errors import RecordingLost
+from windowlog.recordings import Recordings
+from windowlog.records import ROWS
+
+_NAME = re.compile(r"(?P<window>\d+)\.(?P<label>seen-\w+-[0-9a-f]+)(?P<kind>_on|_end|_kept)?\.\w+")
+_FACTS = b"windowed.copy"
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """What is known of one table's copy after a window.
+
+    Attributes:
+        position: That of the `TableCopy`.
+        is_sure: Whatever the copy does not see is known to have left the source.
+        times: One row, with the columns that say when such rows are taken to have left.
+        pieces: The recordings of the keys so far, or None if some window's keys are unknown.
+    """
+
+    table: str
+    position: int
+    is_sure: bool
+    times: pyarrow.Table
+    pieces: Sequence[Sequence[str]] | None = ()
+
+
+class SeenKeys:
+    """The notes of one sink, as they were before one attempt at a window."""
+
+    def __init__(self, storage: Storage, sink: str, window_id: int) -> None:
+        self._storage, self._recordings = storage, Recordings(storage)
+        self._prefix, self._window_id = f"seen-{_hashed(sink)}-", window_id
+
+    @cached_property
+    def _newest(self) -> dict[str, list[re.Match[str]]]:
+        """The notes of each table's latest window before this one."""
+        found: dict[str, list[re.Match[str]]] = {}
+        for name in _ours(self._storage.within(ROWS).list()):
+            label = name["label"]
+            if name["kind"] and label.startswith(self._prefix) and _window(name) < self._window_id:
+                same = (each for each in found.get(label, ()) if _window(each) == _window(name))
+                found[label] = [*same, name]
+        return found
+
+    def unfinished(self, table: str) -> Note | None:
+        """Return the note of the table's latest copy, unless that has removed the other rows."""
+        return self._note(self._prefix + _hashed(table), ("_on", "_kept"))
+
+    def under_way(self, but: Iterable[str]) -> list[Note]:
+        """Return the notes of the copies that have not ended, for all tables but these."""
+        labels = self._newest.keys() - {self._prefix + _hashed(table) for table in but}
+        return [note for label in sorted(labels) if (note := self._note(label, ("_on",)))]
+
+    def _note(self, label: str, kinds: Sequence[str]) -> Note | None:
+        names = [name for name in self._newest.get(label, ()) if name["kind"] in kinds]
+        notes = []
+        for name in names:
+            with suppress(RecordingLost):  # An attempt that a power cut has torn was repeated.
+                notes.append(_decoded(self._recordings.read([name.string])))
+        if not notes:
+            return None
+        if _window(names[0]) < self._window_id - 1 or any(each.pieces is None for each in notes):
+            return replace(notes[0], pieces=None)
+        pieces = (tuple(some) for each in notes for some in each.pieces or ())
+        return replace(notes[0], pieces=list(dict.fromkeys(pieces)))
+
+    def go_on(self, note: Note, keys: pyarrow.Table | None = None) -> None:
+        """Store the note for this window, with further keys."""
+        if note.pieces is not None and keys is not None and len(keys):
+            note = replace(note, pieces=[*note.pieces, self._write(note, "", keys)])
+        self._write(note, "_on", _encoded(note))
+
+    def end(self, note: Note, *, keeps_rows: bool) -> None:
+        """Note that this window ends the copy, so that its keys can be purged."""
+        ended = replace(note, pieces=None, is_sure=note.is_sure and not keeps_rows)
+        self._write(note, "_kept" if keeps_rows else "_end", _encoded(ended))
+
+    def _write(self, note: Note, kind: str, rows: pyarrow.Table) -> list[str]:
+        label = self._prefix + _hashed(note.table) + kind
+        return self._recordings.write(self._window_id, label, rows)
+
+    def keys(self, note: Note) -> Iterator[pyarrow.Table]:
+        """Yield the keys of each window, in the types that they had. Raises RecordingLost."""
+        return (self._recordings.read(list(some)) for some in note.pieces or ())
+
+
+def still_needed(names: Sequence[str], mark: int) -> set[str]:
+    """Return the recordings of the copies that have not ended below the low-water mark."""
+    found = _ours(names)
+    ends = (name for name in found if name["kind"] in ("_end", "_kept"))
+    ended = {name["label"]: _window(name) for name in ends if _window(name) < mark}
+    return {
+        name.string
+        for name in found
+        if _window(name) + (name["kind"] == "_kept") > ended.get(name["label"], 0)
+    }
+
+
+def _ours(names: Iterable[str]) -> list[re.Match[str]]:
+    return list(filter(None, map(_NAME.fullmatch, sorted(names))))
+
+
+def _window(name: re.Match[str]) -> int:
+    return int(name["window"])
+
+
+def _hashed(name: str) -> str:
+    return hashlib.sha256(name.encode(errors="surrogatepass")).hexdigest()[:16]
+
+
+def _encoded(note: Note) -> pyarrow.Table:
+    facts = {each.name: getattr(note, each.name) for each in fields(note) if each.name != "times"}
+    return note.times.replace_schema_metadata({_FACTS: json.dumps(facts)})
+
+
+def _decoded(stored: pyarrow.Table) -> Note:
+    facts = json.loads(stored.schema.metadata[_FACTS])
+    return Note(times=stored.replace_schema_metadata(None), **facts)

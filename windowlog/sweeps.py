@@ -1,0 +1,309 @@
+"""Lets a mirror or a history keep its rows during a copy, and finds those that the copy lacks.
+
+A sink passes each frame through `Sweeps.staged`, which takes out the copy's truncation and notes
+the keys. With the copy's last window it gets a `Sweep`, and deletes the other keys in that commit.
+A table that is empty when its copy begins needs none of this.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+
+import pyarrow
+import pyarrow.compute as compute
+
+from windowlog.arguments import check_choice
+from windowlog.caller import words
+from windowlog.contracts import SinkContext
+from windowlog.errors import OtherRows, OtherRowsKept, RecordingLost, pipeline_command, warn
+from windowlog.news import SinkNews, TableCopy
+from windowlog.rows.changes import COMMITTED_AT, KEY_BYTES, OPERATION, POSITION
+from windowlog.rows.modes import WriteMode
+from windowlog.rows.pieces import by_key, distinct, map_slices, slices
+from windowlog.rows.row_numbers import filtered, numbered
+from windowlog.rows.spill import Spill
+from windowlog.seen_keys import Note, SeenKeys
+from windowlog.window import Window
+from windowlog.words import Fix
+
+logger = logging.getLogger(__name__)
+
+REMOVE, KEEP = "remove", "keep"
+_KEYS_SHOWN = 5
+_IS_TRUNCATION = compute.field(OPERATION) == "truncate"
+
+
+def check_other_rows(value: object) -> None:
+    """Check a sink's argument `other_rows`."""
+    if value is not None:
+        check_choice("other_rows", value, (REMOVE, KEEP))
+
+
+@dataclass(frozen=True, slots=True)
+class Sweep:
+    """The end of one table's copy.
+
+    Attributes:
+        seen: Each key of the copy once, with the frame's names and types.
+        answer: The sink's argument `other_rows`.
+        template: A change that deletes a key, which it leaves NULL.
+    """
+
+    sink: str
+    copy: TableCopy
+    note: Note
+    mode: WriteMode
+    answer: str | None
+    seen: pyarrow.Table
+    template: pyarrow.Table
+
+    def allows(self, unseen: pyarrow.Table, is_shared: Callable[[], bool]) -> bool:
+        """Tell whether these stored keys go. Where that is the user's choice, ask or warn.
+
+        Args:
+            unseen: Their keys.
+            is_shared: Tells whether another sink writes the table.
+
+        Raises:
+            OtherRows: The user must choose.
+        """
+        if not len(unseen):
+            return False
+        sink, table, count = self.sink, self.note.table, len(unseen)
+        is_asked = self.answer == REMOVE or self.copy.cause == "reset"
+        if is_asked or (self.note.is_sure and not is_shared()):
+            logger.info("Sink %s: %d row(s) of %s have left the source.", sink, count, table)
+            return True
+        effect = "end their current versions" if self.mode.name == "history" else "delete them"
+        fixes = (
+            Fix(f"{effect}, so that the table equals its source", target={"other_rows": REMOVE}),
+            Fix("keep them, also after later copies", target={"other_rows": KEEP}),
+        )
+        remove, keep = map(words().passing, fixes)
+        if self.copy.may_ask:
+            values = {"sink": sink, "table": table, "count": count, "keys": _named(unseen)}
+            raise OtherRows(**values, effect=effect, remove=remove, keep=keep).fixed_by(*fixes)
+        found = f"Sink {sink}: {table} keeps {count:,} row(s) that the copy of its source lacks"
+        advice = f"To {effect}, pass {remove} and {_copy_again()}. To keep them, pass {keep}."
+        warning = OtherRowsKept(f"{found}, such as {_named(unseen)}. {advice}")
+        warn(warning, logged=f"{found}. {advice}")
+        return False
+
+    def deletes(self, keys: pyarrow.Table) -> pyarrow.Table:
+        """Return changes that delete these keys, whose columns keep their types."""
+
+        def of(some: pyarrow.Table) -> pyarrow.Table:
+            rows = self.template.take(pyarrow.repeat(0, len(some)))
+            for name in some.column_names:
+                rows = rows.set_column(rows.column_names.index(name), name, some[name])
+            return rows
+
+        return map_slices(of, keys, row_bytes=16 * self.template.num_columns)
+
+
+class Sweeps:
+    """The copies of one sink's tables, during one attempt at a window."""
+
+    def __init__(
+        self, context: SinkContext, window: Window, news: SinkNews, answer: str | None
+    ) -> None:
+        assert context.log_storage is not None, "only a pipeline announces copies"
+        self._sink, self._news, self._answer = context.sink, news, answer
+        self._planned_at = window.planned_at
+        self._keys = SeenKeys(context.log_storage, context.sink, window.id)
+
+    def staged(
+        self,
+        frame: str | None,
+        table: str,
+        rows: pyarrow.Table,
+        mode: WriteMode,
+        has_rows: Callable[[], bool],
+    ) -> tuple[pyarrow.Table, Sweep | None]:
+        """Note the keys of a frame. Return the changes to apply, and a sweep if a copy ends.
+
+        Args:
+            frame: The table's key in the news.
+            table: Its name for messages, which also identifies it between windows.
+            rows: A frame of changes.
+            mode: `apply_changes` or `history`, with the key that it has for this frame.
+            has_rows: Tells whether the table has any row before this window.
+        """
+        copies = self._copies_of(frame)
+        if not copies or not {OPERATION, POSITION} <= set(rows.column_names):
+            return rows, None
+        earlier, since = self._keys.unfinished(table), 0
+        if begun := [each for each in copies if each.begins and self._reaches(each, rows)]:
+            copy, since = begun[-1], begun[0].position
+            has_older = len(rows) and compute.min(rows[POSITION]).as_py() < since
+            if _starts_empty(copy, mode) or not (has_older or has_rows()):
+                if earlier is not None:
+                    self._keys.end(earlier, keeps_rows=False)
+                return rows, None
+            note = self._begun(table, copy, rows, mode, earlier)
+            is_theirs = compute.field(POSITION).isin([each.position for each in begun])
+            rows = filtered(rows, lambda _: ~(_IS_TRUNCATION & is_theirs))
+        elif earlier is not None and (going_on := _copy_of(earlier, copies)):
+            copy, note = going_on, earlier
+        else:
+            return rows, None
+        keys = _keys_since(rows, mode.key, since)
+        if not copy.ends:
+            self._keys.go_on(note, keys)
+            return rows, None
+        sweep = self._sweep(copy, note, mode, rows.schema, keys)
+        self._keys.end(note, keeps_rows=sweep is None)
+        return rows, sweep
+
+    def others_idle(self, tables: Iterable[str]) -> None:
+        """Note that all tables but these have no frame in this window."""
+        for note in self._keys.under_way(but=tables):
+            copy = _copy_of(note, self._news.copies)
+            if copy is not None and copy.ends:
+                self._give_up(note, "its last window has no frame for that table")
+                self._keys.end(note, keeps_rows=True)
+            elif copy is not None:
+                self._keys.go_on(note)
+
+    def _copies_of(self, frame: str | None) -> Sequence[TableCopy]:
+        if not self._news.is_exact:
+            return sorted(self._news.copies, key=lambda each: each.position)
+        own = self._news.tables.get(frame)
+        return [own.copy] if own and own.copy else []
+
+    def _reaches(self, copy: TableCopy, rows: pyarrow.Table) -> bool:
+        """A transform that drops the truncation of a later copy wants the table's rows to stay."""
+        if self._news.is_exact:
+            return True
+        return _has_truncation(rows, copy) or (copy.cause == "first" and len(_at(rows, copy)) > 0)
+
+    def _begun(
+        self,
+        table: str,
+        copy: TableCopy,
+        rows: pyarrow.Table,
+        mode: WriteMode,
+        earlier: Note | None,
+    ) -> Note:
+        # A transform may join several sources, or keep deleted rows. So may an older program.
+        is_sure = self._news.is_exact and copy.may_ask and _has_truncation(rows, copy)
+        is_sure &= earlier is None or earlier.is_sure
+        times = _times(_at(rows, copy), mode, self._planned_at)
+        return Note(table, copy.position, is_sure or copy.cause == "reset", times)
+
+    def _sweep(
+        self,
+        copy: TableCopy,
+        note: Note,
+        mode: WriteMode,
+        schema: pyarrow.Schema,
+        last: pyarrow.Table,
+    ) -> Sweep | None:
+        if self._answer == KEEP:
+            return None
+        if note.pieces is None:
+            self._give_up(note, "the sink has missed one of its windows")
+            return None
+        seen = Spill([last])
+        try:
+            for some in (some for keys in self._keys.keys(note) for some in slices(keys)):
+                # A column of the key may have been renamed or widened since.
+                seen.add(some.rename_columns(last.column_names).cast(last.schema))
+        except (RecordingLost, pyarrow.ArrowException) as error:
+            self._give_up(note, f"its earlier keys cannot be read ({str(error).split('. ')[0]})")
+            return None
+        template = _template(schema, note)
+        return Sweep(self._sink, copy, note, mode, self._answer, distinct(seen.table()), template)
+
+    def _give_up(self, note: Note, reason: str) -> None:
+        if self._answer != KEEP:
+            text = (
+                f"Sink {self._sink}: the copy into {note.table} removes no rows, because {reason}."
+                f" The table may have rows that its source lacks. To remove them, {_copy_again()}."
+            )
+            warn(OtherRowsKept(text))
+
+
+def without_keys(keys: pyarrow.Table, others: pyarrow.Table) -> pyarrow.Table:
+    """Return the keys that are not among the others, which have the same columns. NULL stays."""
+
+    def plain(some: pyarrow.Table) -> pyarrow.Table:
+        """Arrow joins no extension types, and would take a dot in a name for a path."""
+        columns = (each.cast(getattr(each.type, "storage_type", each.type)) for each in some)
+        return pyarrow.table({str(at): each for at, each in enumerate(columns)})
+
+    left = Spill()
+    for ours, theirs in by_key(keys.column_names, keys, others, row_bytes=KEY_BYTES // 4):
+        names = plain(ours).column_names
+        rest = numbered(plain(ours), "at").join(plain(theirs), names, join_type="left anti")
+        left.add(ours.take(rest["at"].sort()))
+    return left.table(keys.schema)
+
+
+def _starts_empty(copy: TableCopy, mode: WriteMode) -> bool:
+    """With `order_by`, a stored row with a greater version would survive the user's new copy."""
+    return copy.cause == "reset" and mode.name == "apply_changes" and mode.order_by is not None
+
+
+def _copy_of(note: Note, copies: Iterable[TableCopy]) -> TableCopy | None:
+    return next((each for each in copies if each.position == note.position), None)
+
+
+def _at(rows: pyarrow.Table, copy: TableCopy) -> pyarrow.Table:
+    return filtered(rows, lambda _: compute.field(POSITION) == copy.position)
+
+
+def _has_truncation(rows: pyarrow.Table, copy: TableCopy) -> bool:
+    found = _at(rows.select([OPERATION, POSITION]), copy)
+    return len(filtered(found, lambda _: _IS_TRUNCATION)) > 0
+
+
+def _keys_since(rows: pyarrow.Table, key: Sequence[str], position: int) -> pyarrow.Table:
+    has_row = ~compute.field(OPERATION).isin(["delete", "truncate"])
+    is_seen = has_row & (compute.field(POSITION) >= position)
+
+    needed = rows.select(list(dict.fromkeys([*key, OPERATION, POSITION])))
+    # A transform may say that a column has no NULL, and a later one may not.
+    plain = pyarrow.schema((name, rows.schema.field(name).type) for name in key)
+    return map_slices(lambda some: some.filter(is_seen).select(key).drop_null().cast(plain), needed)
+
+
+def _times(first: pyarrow.Table, mode: WriteMode, planned_at: datetime) -> pyarrow.Table:
+    """A row that the copy lacks was gone when it began, or its delete would have come."""
+    times = {COMMITTED_AT: pyarrow.scalar(planned_at, pyarrow.timestamp("us", "UTC"))}
+    for name in (COMMITTED_AT, *[mode.order_by] * (mode.name == "history")):
+        if name in first.column_names and (latest := compute.max(first[name])).is_valid:
+            times[name] = latest
+    return pyarrow.table({name: pyarrow.repeat(value, 1) for name, value in times.items()})
+
+
+def _template(schema: pyarrow.Schema, note: Note) -> pyarrow.Table:
+    given = {OPERATION: pyarrow.array(["delete"]), POSITION: pyarrow.array([note.position])}
+    given |= dict(zip(note.times.column_names, note.times.columns, strict=True))
+    columns = {each.name: pyarrow.nulls(1, each.type) for each in schema}
+    for name in given.keys() & columns.keys():
+        with suppress(pyarrow.ArrowException):  # The mode then reports that the value is missing.
+            columns[name] = given[name].cast(columns[name].type)
+    return pyarrow.table(columns)
+
+
+def _named(keys: pyarrow.Table) -> str:
+    some = keys[:_KEYS_SHOWN]
+    texts = [[f"{name}={_text(value)}" for value in some[name]] for name in some.column_names]
+    return "; ".join(map(", ".join, zip(*texts, strict=True)))
+
+
+def _text(value: pyarrow.Scalar) -> str:
+    if not value.is_valid:
+        return "NULL"
+    # Python has no dates as large as Arrow's.
+    is_time = pyarrow.types.is_temporal(value.type)
+    return str(value.cast("string")) if is_time else repr(value.as_py())
+
+
+def _copy_again() -> str:
+    return f"run `{pipeline_command('reset', 'INPUT', '--to', 'copy:TABLE', '--apply')}`"
