@@ -179,7 +179,9 @@ class Sweeps:
         """A transform that drops the truncation of a later copy wants the table's rows to stay."""
         if self._news.is_exact:
             return True
-        return _has_truncation(rows, copy) or (copy.cause == "first" and len(_at(rows, copy)) > 0)
+        if copy.cause == "first":
+            return len(_at(rows, copy, OPERATION)) > 0
+        return _has_truncation(rows, copy)
 
     def _begun(
         self,
@@ -192,7 +194,7 @@ class Sweeps:
         # A transform may join several sources, or keep deleted rows. So may an older program.
         is_sure = self._news.is_exact and copy.may_ask and _has_truncation(rows, copy)
         is_sure &= earlier is None or earlier.is_sure
-        times = _times(_at(rows, copy), mode, self._planned_at)
+        times = _times(rows, copy, mode, self._planned_at)
         return Note(table, copy.position, is_sure or copy.cause == "reset", times)
 
     def _sweep(
@@ -253,13 +255,14 @@ def _copy_of(note: Note, copies: Iterable[TableCopy]) -> TableCopy | None:
     return next((each for each in copies if each.position == note.position), None)
 
 
-def _at(rows: pyarrow.Table, copy: TableCopy) -> pyarrow.Table:
-    return filtered(rows, lambda _: compute.field(POSITION) == copy.position)
+def _at(rows: pyarrow.Table, copy: TableCopy, name: str) -> pyarrow.ChunkedArray:
+    """Return one column of the rows with which a copy begins."""
+    both = pyarrow.table([rows[name], rows[POSITION]], ["value", POSITION])
+    return filtered(both, lambda _: compute.field(POSITION) == copy.position)[0]
 
 
 def _has_truncation(rows: pyarrow.Table, copy: TableCopy) -> bool:
-    found = _at(rows.select([OPERATION, POSITION]), copy)
-    return len(filtered(found, lambda _: _IS_TRUNCATION)) > 0
+    return "truncate" in compute.unique(_at(rows, copy, OPERATION)).to_pylist()
 
 
 def _keys_since(rows: pyarrow.Table, key: Sequence[str], position: int) -> pyarrow.Table:
@@ -272,11 +275,14 @@ def _keys_since(rows: pyarrow.Table, key: Sequence[str], position: int) -> pyarr
     return map_slices(lambda some: some.filter(is_seen).select(key).drop_null().cast(plain), needed)
 
 
-def _times(first: pyarrow.Table, mode: WriteMode, planned_at: datetime) -> pyarrow.Table:
+def _times(
+    rows: pyarrow.Table, copy: TableCopy, mode: WriteMode, planned_at: datetime
+) -> pyarrow.Table:
     """A row that the copy lacks was gone when it began, or its delete would have come."""
     times = {COMMITTED_AT: pyarrow.scalar(planned_at, pyarrow.timestamp("us", "UTC"))}
-    for name in (COMMITTED_AT, *[mode.order_by] * (mode.name == "history")):
-        if name in first.column_names and (latest := compute.max(first[name])).is_valid:
+    order = mode.order_by if mode.name == "history" else None
+    for name in (name for name in rows.column_names if name in (COMMITTED_AT, order)):
+        if (latest := compute.max(_at(rows, copy, name))).is_valid:
             times[name] = latest
     return pyarrow.table({name: pyarrow.repeat(value, 1) for name, value in times.items()})
 

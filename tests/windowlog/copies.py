@@ -67,17 +67,17 @@ class Job:
     """Runs a script into the table `orders` of a database's URL, or into a lake."""
 
     def __init__(self, place, mode="apply_changes"):
-        self.place, self.mode = place, mode
+        self.place, self.mode, self.options = place, mode, {}
         self.script, self.log, self.name = Script(), WindowLog.in_memory(), "shop"
 
     def pipeline(self, transform=None, **options):
         options = {"mode": self.mode, **options}
         if isinstance(self.place, str):
-            sink = JdbcSink(self.place, table="orders", **options)
+            sink = JdbcSink(self.place, **{"table": "orders", **options})
         else:
             sink = self.place.sink(**options)
         parts = {"inputs": {"orders": self.script}, "sinks": {"out": sink}, "log": self.log}
-        return Pipeline(self.name, transform=transform, **parts)
+        return Pipeline(self.name, transform=transform, **parts, **self.options)
 
     def run(self, transform=None, max_windows=None, **options):
         until = max_windows and windows(max_windows)

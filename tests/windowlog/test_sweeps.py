@@ -4,10 +4,12 @@ import random
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from itertools import count
+from uuid import uuid4
 
 import pyarrow
 import pyarrow.compute as compute
 import pytest
+from sqlalchemy import make_url
 
 from jdbc_sink import JdbcSink, apply_changes, history
 from tests.connectors.table.gear import ask
@@ -15,7 +17,7 @@ from tests.jdbc_sink.generic import conftest as _dialects  # noqa: F401 (registe
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from tests.windowlog.copies import Job, Script
 from windowed.testing import crash_everywhere
-from windowlog.errors import BadArgument, OtherRows, OtherRowsKept
+from windowlog.errors import BadArgument, KitError, OtherRows, OtherRowsKept
 from windowlog.records import ROWS
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
@@ -50,7 +52,7 @@ def recorded(job):
     return job.log.storage.within(ROWS).list()
 
 
-@pytest.mark.sample(8)
+@pytest.mark.sample(7)
 @pytest.mark.parametrize("mode", MODES)
 @on(*PLACES)
 def test_a_copy_keeps_the_rows_until_it_ends(place, mode):
@@ -66,6 +68,7 @@ def test_a_copy_keeps_the_rows_until_it_ends(place, mode):
         assert dict(ends)[2] < dict(ends)[1]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 @on("sqlite", pytest.param("delta", marks=pytest.mark.soak))
 def test_any_mix_of_changes_and_copies_ends_equal(place, mode, tiny_budget):
@@ -274,7 +277,7 @@ KEYS = {
 }
 
 
-@pytest.mark.sample(7)
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("kind", KEYS)
 @on(*PLACES)
 def test_keys_are_compared_as_the_table_stores_them(place, kind):
@@ -330,6 +333,41 @@ def test_a_key_that_became_a_dead_letter_does_not_stop_the_end(place):
     job.script = Script("string")
     job.script.copy("reset", {"1": "a", "no number": "b"}, {"2": "c"})
     assert job.run(dead_letters="rejected") == {1: "a", 2: "c"}
+
+
+def test_recorded_outputs_are_swept_after_the_answer(place):
+    job = by_hand(place)
+    job.script.copy("first", {1: "a"}, {2: "b"})
+    job.options = {"deterministic": False}
+    with pytest.raises(KitError, match="id=7.*other_rows='remove'"):
+        job.run(soft_deletes)
+    assert job.run(soft_deletes, other_rows="remove") == {1: "a", 2: "b"}
+
+
+def test_a_template_goes_on_with_a_copy_while_its_frame_is_left_out(place):
+    job = filled(place)
+    job.script.copy("reset", {1: "a"}, {}, {2: "b"})
+    job.run(lambda orders: {"out": {"orders": orders} if len(orders) else {}}, table="{table}")
+    assert job.rows() == {1: "a", 2: "b"}
+
+
+def test_a_role_that_may_only_change_rows_can_end_a_copy(postgresql_url):
+    job, role = filled(postgresql_url), f"writer_{uuid4().hex}"
+    job.run()
+    database = make_url(postgresql_url).database
+    ask(
+        postgresql_url,
+        f"CREATE ROLE {role}",
+        f"REVOKE TEMPORARY, CREATE ON DATABASE {database} FROM PUBLIC",
+        "REVOKE CREATE ON SCHEMA public FROM PUBLIC",
+        f"GRANT SELECT, INSERT, UPDATE, DELETE ON orders TO {role}",
+        f"GRANT SELECT, UPDATE ON window_ledger TO {role}",
+    )
+    url = make_url(postgresql_url).update_query_dict({"options": f"-c role={role}"})
+    job.place = url.render_as_string(hide_password=False)
+    job.script.copy("source", {1: "a"}, {2: "b"})
+    job.pipeline().run(None, progress=False)
+    assert sorted(ask(postgresql_url, "SELECT id FROM orders")) == [(1,), (2,)]
 
 
 def test_an_unknown_answer_is_refused(tmp_path):

@@ -145,7 +145,9 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
         warn(TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced."))
         return
-    if all(sink.identity.mode.startswith("apply_changes by ") for sink in filled):
+    modes = (part.rpartition(": ")[2] for sink in filled for part in sink.identity.mode.split("; "))
+    # A history needs no key only for changes.
+    if all(mode.startswith("apply_changes") or mode == "history" for mode in modes):
         warn(TargetNotEmpty(f"{found}. Those with the key of a change are replaced or deleted."))
         return
     if words().has_flags:
