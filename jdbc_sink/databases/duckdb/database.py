@@ -29,6 +29,7 @@ from jdbc_sink.databases.base import (
     Merge,
     Origin,
     TableName,
+    execute,
     fold,
     mentions,
     process_name,
@@ -36,7 +37,7 @@ from jdbc_sink.databases.base import (
     widened_sql,
 )
 from jdbc_sink.databases.create_text import renamed_index
-from jdbc_sink.databases.duckdb import memory
+from jdbc_sink.databases.duckdb import catalog, memory
 from jdbc_sink.databases.duckdb import types as duckdb_types
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.rebuilding import Rebuilds
@@ -215,6 +216,7 @@ class DuckDb(Rebuilds):
         )
         with guard.around():
             yield
+        catalog.forget(connection)
 
     @contextmanager
     def large_window(
@@ -262,7 +264,7 @@ class DuckDb(Rebuilds):
 
     def default_schema(self, connection: Connection) -> str:
         """Return the connection's current schema."""
-        return str(connection.exec_driver_sql("SELECT current_schema()").scalar())
+        return catalog.current_schema(connection)
 
     def schema_of(self, connection: Connection, table: TableName) -> str:
         """Return the given or the current schema, in lower case."""
@@ -285,14 +287,13 @@ class DuckDb(Rebuilds):
 
     def origin(self, connection: Connection, table: TableName) -> Origin:
         """Read the table's comment."""
-        return Origin.of(connection.execute(_COMMENT, _parameters(table)).scalar())
+        found = catalog.listed(connection, catalog.TABLES, table)
+        return Origin.of(found[0].comment if found else None)
 
     def table_statements(self, connection: Connection, table: TableName) -> list[str]:
         """Return the DDL of the table, its indexes and its comments."""
         name = table.quoted(connection)
-        statements: list[str] = []
-        for query in (_TABLE_SQL, _INDEX_SQL):
-            statements += connection.execute(query, _parameters(table)).scalars()
+        statements = _statements(connection, table, catalog.TABLES, catalog.INDEXES)
         for column, comment in connection.execute(_COMMENTS, _parameters(table)):
             what = f"COLUMN {name}.{quote(connection, column)}" if column else f"TABLE {name}"
             text = comment.replace("'", "''")
@@ -311,19 +312,24 @@ class DuckDb(Rebuilds):
 
     def is_table(self, connection: Connection, table: TableName) -> bool:
         """Look for the table in the current database, ignoring case."""
-        return bool(connection.execute(_TABLE, _parameters(table)).scalar())
+        return bool(catalog.listed(connection, catalog.TABLES, table))
 
     def is_view(self, connection: Connection, table: TableName) -> bool:
         """Look for the view in the current database, ignoring case."""
-        return bool(connection.execute(_VIEW, _parameters(table)).scalar())
+        return bool(catalog.listed(connection, catalog.VIEWS, table))
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return the DDL of the table and its indexes."""
-        return "; ".join(sorted(connection.execute(_DEFINITION, _parameters(table)).scalars()))
+        return "; ".join(sorted(_statements(connection, table, catalog.TABLES, catalog.INDEXES)))
 
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns with DuckDB's own type names."""
-        rows = connection.execute(_COLUMNS, _parameters(table)).all()
+        # DESCRIBE is faster, but does not show which columns are generated.
+        if any("GENERATED" not in each for each in _statements(connection, table, catalog.TABLES)):
+            described = execute(connection, f"DESCRIBE {table.quoted(connection)}").all()
+            rows = [(e.column_name, e.column_type, e.null == "YES", e.default) for e in described]
+        else:
+            rows = [*map(tuple, connection.execute(_COLUMNS, _parameters(table)))]
         return {
             fold(name): Column(
                 name=name,
@@ -338,17 +344,19 @@ class DuckDb(Rebuilds):
 
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return primary keys, unique constraints and unique indexes on plain columns."""
-        keys = [*connection.execute(_KEYS, _parameters(table)).scalars()]
+        constraints = catalog.listed(connection, catalog.CONSTRAINTS, table)
+        keys = [each.names for each in constraints if each.kind in ("PRIMARY KEY", "UNIQUE")]
         # DuckDB reports an index only as text. ON CONFLICT would mistake an index on lower(word)
         # for one on word, so only plain column names count.
-        for text in connection.execute(_INDEXES, _parameters(table)).scalars():
-            names = text[1:-1].split(", ")
-            keys += [names] if all(map(_PLAIN.fullmatch, names)) else []
+        for index in catalog.listed(connection, catalog.INDEXES, table):
+            names = index.expressions[1:-1].split(", ")
+            keys += [names] if index.is_unique and all(map(_PLAIN.fullmatch, names)) else []
         return keys
 
     def primary_key(self, connection: Connection, table: TableName) -> list[str]:
         """Look among the constraints."""
-        return connection.scalar(_PRIMARY_KEY, _parameters(table)) or []
+        constraints = catalog.listed(connection, catalog.CONSTRAINTS, table)
+        return next((each.names for each in constraints if each.kind == "PRIMARY KEY"), [])
 
     def inexact_keys(
         self, connection: Connection, table: TableName, columns: Sequence[str]
@@ -387,7 +395,7 @@ class DuckDb(Rebuilds):
         """Make the table again if an index is in the way of ALTER TABLE."""
         altering = super().widening_statements(connection, table, column, kind)
         keyed = {fold(name) for key in self.unique_keys(connection, table) for name in key}
-        has_index = connection.execute(_INDEX_SQL, _parameters(table)).first()
+        has_index = catalog.listed(connection, catalog.INDEXES, table)
         if not (has_index or fold(column.name) in keyed):
             return altering
         value = widened_sql(connection, column, kind)
@@ -470,7 +478,7 @@ class DuckDb(Rebuilds):
     ) -> list[str]:
         """Make the table again without its indexes. DuckDB 1.5 crashes on DROP INDEX and ALTER."""
         renaming = super().renaming_statements(connection, table, names)
-        if not (indexes := connection.scalars(_INDEX_SQL, _parameters(table)).all()):
+        if not (indexes := _statements(connection, table, catalog.INDEXES)):
             return renaming
         quoted = {fold(old): quote(connection, new) for old, new in names.items()}
         bare = [e for e in self._rebuilt(connection, table, lambda _: None, {}) if e not in indexes]
@@ -623,8 +631,6 @@ _IN_SCHEMA = " WHERE database_name = current_database() AND " + _same_name(
 )
 _HERE = f"{_IN_SCHEMA} AND {_same_name('table_name', ':name')}"
 _SCHEMA = sql.text(f"SELECT count(*) FROM duckdb_schemas(){_IN_SCHEMA}")
-_TABLE = sql.text(f"SELECT count(*) FROM duckdb_tables(){_HERE}")
-_VIEW = sql.text(f"SELECT count(*) FROM duckdb_views(){_HERE.replace('table_name', 'view_name')}")
 _SCHEMAS_WITH = sql.text(
     "SELECT schema_name FROM duckdb_tables() WHERE database_name = current_database()"
     f" AND {_same_name('table_name', ':name')}"
@@ -632,16 +638,6 @@ _SCHEMAS_WITH = sql.text(
 _COLUMNS = sql.text(
     f"SELECT column_name, data_type, is_nullable, column_default FROM duckdb_columns(){_HERE}"
 )
-_KEYS = sql.text(
-    f"SELECT constraint_column_names FROM duckdb_constraints(){_HERE}"
-    " AND constraint_type IN ('PRIMARY KEY', 'UNIQUE')"
-)
-_PRIMARY_KEY = sql.text(f"{_KEYS.text} AND constraint_type = 'PRIMARY KEY'")
-_INDEXES = sql.text(f"SELECT expressions FROM duckdb_indexes(){_HERE} AND is_unique")
-_TABLE_SQL = sql.text(f"SELECT sql FROM duckdb_tables(){_HERE}")
-_INDEX_SQL = sql.text(f"SELECT sql FROM duckdb_indexes(){_HERE}")
-_DEFINITION = sql.text(f"{_TABLE_SQL.text} UNION ALL {_INDEX_SQL.text}")
-_COMMENT = sql.text(f"SELECT comment FROM duckdb_tables(){_HERE}")
 _COMMENTS = sql.text(
     f"SELECT NULL, comment FROM duckdb_tables(){_HERE} AND comment IS NOT NULL UNION ALL"
     f" SELECT column_name, comment FROM duckdb_columns(){_HERE} AND comment IS NOT NULL"
@@ -659,6 +655,10 @@ _NEEDS_UPDATE = sql.text(
 _PLAIN = re.compile(r"\w+")
 # Pairs of different strings. Comparing them reveals an inexact collation, whatever its name.
 _PAIRS = (("a", "A"), ("a", "á"), ("é", "e\u0301"), ("a", "a "))
+
+
+def _statements(connection: Connection, table: TableName, *lists: str) -> list[str]:
+    return [row.sql for each in lists for row in catalog.listed(connection, each, table)]
 
 
 def _is_inexact(connection: Connection, table: TableName, column: str) -> bool:
