@@ -378,6 +378,8 @@ def _csv(rows: pyarrow.Table, stream: Any, settings: Settings) -> None:
 def _csv_fields(column: pyarrow.Array, separator: str) -> pyarrow.Array:
     kind = column.type
     text = column.cast(pyarrow.string())
+    if types.is_timestamp(kind) or types.is_date(kind):
+        _refuse_farthest_years(column)
     if types.is_timestamp(kind) and kind.tz is not None:
         # pyarrow cuts the seconds off historic offsets, which would shift the time.
         text = column.cast(pyarrow.timestamp(kind.unit, "UTC")).cast(pyarrow.string())
@@ -389,6 +391,14 @@ def _csv_fields(column: pyarrow.Array, separator: str) -> pyarrow.Array:
     return compute.binary_join_element_wise(
         '"', compute.replace_substring(text, '"', '""'), '"', ""
     )
+
+
+def _refuse_farthest_years(times: pyarrow.Array) -> None:
+    """Beyond the year 32767, pyarrow prints a remark or, with a zone, another year."""
+    kind = pyarrow.timestamp(times.type.unit) if types.is_timestamp(times.type) else times.type
+    ends = pyarrow.array(compute.min_max(times.view(kind)).values(), kind).cast(pyarrow.string())
+    if compute.starts_with(ends, "<").true_count:
+        raise ValueError("a date or timestamp is beyond the year 32767")
 
 
 def _text_line(row: dict[str, Any]) -> str:

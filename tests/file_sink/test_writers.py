@@ -85,6 +85,16 @@ def test_a_format_that_cannot_hold_the_rows_is_refused(
         Bench(tmp_path / "out", format=name).sink.prepare(schema)
 
 
+@pytest.mark.parametrize("kind", [pyarrow.date32(), pyarrow.timestamp("s", "UTC")], ids=str)
+def test_a_year_that_pyarrow_would_misprint_is_refused(
+    tmp_path: Path, kind: pyarrow.DataType
+) -> None:
+    days = 70_000_000
+    times = pyarrow.array([0, days if kind == "date32" else days * 86_400], kind)
+    with pytest.raises(FrameUnsuitable, match="beyond the year 32767"):
+        Bench(tmp_path / "out", format="csv").stage(pyarrow.table({"at": times}))
+
+
 def test_a_type_that_pyarrow_cannot_write_is_named(tmp_path: Path) -> None:
     """Where only the writer knows: nothing is left."""
     table = pyarrow.table({"n": [pyarrow.MonthDayNano((1, 2, 3))]})
