@@ -30,7 +30,7 @@ from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.caller import words
-from windowlog.errors import CommitUnknown, Fenced, KitError, KitWarning, NotHeld, warn
+from windowlog.errors import CommitUnknown, Fenced, KitError, KitWarning, NotHeld, tell, warn
 from windowlog.wiring import RowCounts
 from windowlog.words import Fix
 
@@ -74,6 +74,7 @@ class Committer:
     sweeper: Sweeper | None = field(default=None, init=False)
     # The newest window at which this run has seen the ledger.
     _seen: int = field(default=-1, init=False)
+    _has_told_of_stale_rows: bool = field(default=False, init=False)
 
     def held(self) -> Held | None:
         """Return the sink's ledger row. Unless only observing, wait for a commit in flight."""
@@ -207,6 +208,14 @@ class Committer:
         if staged.rejects:
             message = "Sink %s: %d row(s) of %s went to the dead-letter table."
             logger.warning(message, sink, len(staged.rejects), named)
+        if staged.rejects and self.tables.mirrors and not self._has_told_of_stale_rows:
+            self._has_told_of_stale_rows = True
+            tell(
+                f"Sink {sink}: a mirror keeps the earlier row of a dead letter's key, and later"
+                " updates that leave out a large value keep that row's value. Copy the table again"
+                " once the cause is gone.",
+                logger,
+            )
 
     @property
     def _moves_last(self) -> bool:
