@@ -47,6 +47,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
+from windowlog.special_kinds import Special
 from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -215,6 +216,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
         check_rollup(self._settings, self._tree)
         if single_file:
             self.keeps_runs = False
+        if self._settings.format == "parquet":
+            self.lacks = Special.UNFIT | Special.INFINITE_TIME
         self._reads = OwnReads(fspath(path))
 
     def __repr__(self) -> str:

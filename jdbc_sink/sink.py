@@ -73,7 +73,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
-from windowlog.special_kinds import NOT_IN_ARROW
+from windowlog.special_kinds import NOT_IN_PYTHON
 from windowlog.sweeps import Sweeps, check_other_rows
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
@@ -271,7 +271,7 @@ class JdbcSink(
         self.tables, self.routes = self._tables.names, self._tables.template is not None
         # The user's own code would meet texts and numbers that stand for other values.
         self.lacks = (
-            database.lacks | NOT_IN_ARROW if self._tables.runs_custom_code else database.lacks
+            database.lacks | NOT_IN_PYTHON if self._tables.runs_custom_code else database.lacks
         )
         self.has_dead_letters = letters is not None
         self._letters = (

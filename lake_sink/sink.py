@@ -41,6 +41,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.retry import check_seconds
 from windowlog.sink_place import SinkPlace
+from windowlog.special_kinds import Special
 from windowlog.sweeps import Sweeps, check_other_rows
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
@@ -67,6 +68,7 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
     """
 
     takes_arrow = True
+    lacks = Special.UNFIT | Special.INFINITE_TIME
 
     def __init__(self, name: str, where: str, mode: Mode, options: Options) -> None:
         load, every = options.load, options.compact_every

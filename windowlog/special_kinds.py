@@ -27,6 +27,6 @@ class Special(Flag):
     WIDE_NAN = auto()
 
 
-# What Arrow's and Spark's types lack, and with them a sink that knows no better.
-NOT_IN_ARROW = Special.UNFIT | Special.INFINITE_TIME
+# Python's types cannot hold these, so they are kept from any sink that does not say otherwise.
+NOT_IN_PYTHON = Special.UNFIT | Special.INFINITE_TIME | Special.FAR_YEAR
 NOT_FINITE = Special.NAN | Special.INFINITY | Special.INFINITY_IN_ARRAY

@@ -170,7 +170,7 @@ class TableInput(Input, ReadsBatches):
         self.plans_afresh = self._first_value != "end"
         self._source = source_of(database, password, self._settings)
         self._aside = aside = Aside(on_bad_record)
-        self.sets_aside = aside.sets_aside
+        self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         self._full = FullLoads(self._source, named, refresh_s, aside) if self.is_full else None
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)

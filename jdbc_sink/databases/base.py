@@ -23,7 +23,7 @@ from jdbc_sink.values import broken_text, leaves
 from windowlog.access.sql.servers import Password, server_engine
 from windowlog.access.urls import redacted
 from windowlog.errors import tell
-from windowlog.special_kinds import NOT_FINITE, NOT_IN_ARROW, Special
+from windowlog.special_kinds import NOT_FINITE, NOT_IN_PYTHON
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -234,7 +234,7 @@ class Database:
     notes_origin = False
     creates_schemas = False
     nests_as_json = False
-    lacks = NOT_IN_ARROW | NOT_FINITE | Special.FAR_YEAR
+    lacks = NOT_IN_PYTHON | NOT_FINITE
     row_number_sql = "row_number() OVER ()"
 
     # Connections

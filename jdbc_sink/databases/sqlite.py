@@ -48,7 +48,7 @@ from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
 from windowlog.errors import BadArgument
 from windowlog.rows.conversion import is_bytes, is_text, shown_value
 from windowlog.rows.declared import JSON_TYPES
-from windowlog.special_kinds import NOT_IN_ARROW, Special
+from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class Sqlite(Rebuilds):
     an instant. Durations are microseconds. Nested values are JSON.
     """
 
-    lacks = NOT_IN_ARROW | Special.FAR_YEAR | Special.NAN | Special.INFINITY_IN_ARRAY
+    lacks = NOT_IN_PYTHON | Special.NAN | Special.INFINITY_IN_ARRAY
     in_file = True
     limits_texts = False
     notes_origin = True

@@ -18,7 +18,7 @@ from windowlog.caller import words
 from windowlog.contracts import InputContext, SinkContext, StateContext
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
-from windowlog.special_kinds import NOT_IN_ARROW, Special
+from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
 
 if TYPE_CHECKING:
@@ -208,8 +208,8 @@ def _lacks(parts: Parts, name: str) -> Special:
             found |= sink.lacks & Special.UNFIT
         elif not takes_only_rejects(parts, sink_name):
             found |= sink.lacks
-    # A transform may deal with any true value, but must get each column in its own type.
-    return found if parts.is_copy else found & NOT_IN_ARROW | Special.UNFIT
+    # A transform may deal with a float's NaN itself. It must get each column in its own type.
+    return found if parts.is_copy else found & NOT_IN_PYTHON | Special.UNFIT
 
 
 def open_inputs(

@@ -17,7 +17,7 @@ from windowlog.contracts.base import (
 )
 from windowlog.contracts.defaults import InputDefaults
 from windowlog.findings import Findings
-from windowlog.special_kinds import NOT_IN_ARROW, Special
+from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
 
@@ -443,7 +443,7 @@ class InputContext:
     keeps_history: bool = field(default=False, kw_only=True)
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
-    lacks: Special = field(default=NOT_IN_ARROW, kw_only=True)
+    lacks: Special = field(default=NOT_IN_PYTHON, kw_only=True)
 
 
 @known_arguments

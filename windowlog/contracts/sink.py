@@ -22,7 +22,7 @@ from windowlog.contracts.input import Input
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.sink_place import SinkPlace
-from windowlog.special_kinds import NOT_IN_ARROW, Special
+from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.window import Window
 from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
 
@@ -57,7 +57,7 @@ class Sink(SinkDefaults, Interface):
     routes: bool = False
     keeps_runs: bool = False
     takes_arrow: bool = False
-    lacks: Special = NOT_IN_ARROW
+    lacks: Special = NOT_IN_PYTHON
     has_dead_letters: bool = False
 
     @required

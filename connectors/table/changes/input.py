@@ -116,7 +116,7 @@ class ChangeInput(Input):
         self._limits = Settings("tables", None, "", None, 0, False, *limits)
         self._server = Server(_engine(database, password), lock_wait_s)
         self._aside = Aside(on_bad_record)
-        self.sets_aside = self._aside.sets_aside
+        self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         self._tables: Tables
         self._frames = Frames(None)
         self._context: InputContext | None = None

@@ -58,7 +58,10 @@ _TYPES = {
 _NUMERIC = 1700
 # char, varchar, their arrays and that of numeric. psycopg2 reports their modifier as the size.
 _SIZED = (1042, 1043, 1014, 1015, 1231)
-_ELEMENTS = sql.text("SELECT typarray, oid FROM pg_type WHERE typarray <> 0 AND typdelim = ','")
+_ELEMENTS = sql.text(
+    "SELECT a.oid, e.oid FROM pg_type a JOIN pg_type e ON (e.oid, e.typarray) = (a.typelem, a.oid)"
+    " WHERE a.oid = ANY (CAST(:types AS oid[])) AND e.typdelim = ','"
+)
 # These last for one transaction, so they also work behind pgbouncer.
 _SETTINGS = sql.text(
     "SELECT set_config('TimeZone', 'UTC', true), set_config('DateStyle', 'ISO', true),"
@@ -105,11 +108,12 @@ class PostgreSql(Source):
 
     def describe(self, connection: sql.Connection, names: Sequence[str] | None) -> list[Column]:
         """Take the types from an empty result, where a domain has its base type."""
-        elements = {row[0]: row[1] for row in connection.execute(_ELEMENTS)}
         result = connection.execute(self.select(names).limit(0))
         cursor: Any = result.cursor
         found = list(cursor.description or ())
         types = [(each.type_code, _modifier(cursor, at)) for at, each in enumerate(found)]
+        arrays = connection.execute(_ELEMENTS, {"types": [each.type_code for each in found]})
+        elements = {row[0]: row[1] for row in arrays}
         columns = []
         for at, name in enumerate(catalog.type_names(connection, types)):
             each = found[at]

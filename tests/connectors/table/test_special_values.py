@@ -2,11 +2,13 @@
 are set aside."""
 
 import json
+from contextlib import nullcontext
 
 import pytest
 
 from connectors import TableInput
 from connectors.table.errors import InfinityAsNumber, ValueUnsupported
+from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, overwrite, upsert
 from tests.connectors.table.gear import Copy, ask, url_of
 from windowed import Pipeline
@@ -171,17 +173,26 @@ def test_a_sink_with_dead_letters_gets_the_row(postgresql_url, tmp_path):
     assert ask(target, "SELECT row FROM rejected") == [('{"due":"infinity"}',)]
 
 
+@pytest.mark.parametrize("name", ["parquet", "csv"])
+def test_only_parquet_files_get_far_years(postgresql_url, tmp_path, name):
+    sinks = {"out": FileSink(tmp_path / "out", format=name, mode="overwrite")}
+    with pytest.raises(ValueUnsupported) if name == "csv" else nullcontext():
+        copy(postgresql_url, sinks, tmp_path, query="SELECT DATE '0044-03-15 BC' AS due")
+        found = ask("duckdb:///", f"SELECT due::text FROM '{tmp_path}/out/**/*.parquet'")
+        assert found == [("0044-03-15 (BC)",)]
+
+
 def test_spark_passes_an_infinity_on_with_a_warning(spark, postgresql_url, target, tmp_path):
     def transform(source, source_rejects):
         late = source.withColumn("is_late", source.c0 > "9999-12-31")
-        return {"out": late, "aside": source_rejects}
+        return {"out": late, "source_rejects": source_rejects}
 
     ask(postgresql_url, CREATE, insert(1, is_special=True))
-    sinks = {"out": JdbcSink(target, table="kinds"), "aside": ListSink()}
+    sinks = {"out": JdbcSink(target, table="kinds"), "source_rejects": ListSink()}
     options = {"table": "kinds", "cursor": "id", "lag_s": 0, "on_bad_record": "set_aside"}
     with pytest.warns(InfinityAsNumber, match="of table kinds has an infinity"):
         copy(postgresql_url, sinks, tmp_path, spark, transform, **options)
     expected = [None if each[3] == ["postgresql"] else each[2] for each in SPECIAL]
     assert ask(target, TEXTS) == [(1, *expected)]
     assert ask(target, "SELECT is_late FROM kinds") == [(True,)]
-    assert len(sinks["aside"].rows) == expected.count(None)
+    assert len(sinks["source_rejects"].rows) == expected.count(None)
