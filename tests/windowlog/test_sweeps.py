@@ -339,7 +339,7 @@ def test_recorded_outputs_are_swept_after_the_answer(place):
     job = by_hand(place)
     job.script.copy("first", {1: "a"}, {2: "b"})
     job.options = {"deterministic": False}
-    with pytest.raises(KitError, match="id=7.*other_rows='remove'"):
+    with pytest.raises(KitError, match=r"id=7.*other_rows='remove'"):
         job.run(soft_deletes)
     assert job.run(soft_deletes, other_rows="remove") == {1: "a", 2: "b"}
 
