@@ -761,6 +761,10 @@ class Database:
         """Yield a condition for the values, other than NULL, that type `kind` cannot keep."""
         yield "1 = 1"
 
+    def checks_json(self, connection: Connection, table: TableName, column: Column) -> bool:
+        """Return whether a column that `columns` shows as text takes only JSON."""
+        return False
+
     def converted_sql(self, value: str, old: str, kind: str) -> str:
         """Return SQL for a value of type `old` in any type for which it is not `unconvertible`."""
         return f"CAST(CAST({value} AS TEXT) AS {kind})"

@@ -21,13 +21,14 @@ from jdbc_sink.errors import NotFollowed
 from jdbc_sink.writing.conversions import converted_schema, for_database
 from jdbc_sink.writing.stored_rows import StoredRows
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
-from jdbc_sink.writing.widening import has_values
+from jdbc_sink.writing.widening import has_values, has_wider_sizes
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import HistoryInDoubt, tell, warn
 from windowlog.rows import history
 from windowlog.rows.changes import DELETED, BadChanges
 from windowlog.rows.conversion import is_text, lacks_type, leaves
+from windowlog.rows.declared import JSON_TYPES
 from windowlog.rows.history import DIGEST, TIMES, VALID_FROM, VALID_TO
 from windowlog.rows.migrations import confirmed, kept_name
 from windowlog.rows.widening import is_wider
@@ -231,7 +232,8 @@ class MigratingTable:
         target, kind = self.target, self._own_type(field, there)
         stored, declared = target.database.arrow_type(there.type), target.declared.get(field.name)
         if kind == there.type or not kind:
-            return None
+            is_json = target.database.checks_json(self.connection, target.name, there)
+            return kind if is_json and declared and declared.type not in JSON_TYPES else None
         if all(map(is_text, leaves(field.type))):
             # A uuid or jsonb takes any text, and refuses the values that it cannot parse.
             is_parsed = not all(map(is_text, leaves(stored)))
@@ -245,12 +247,22 @@ class MigratingTable:
 
     def _widen(self, field: pyarrow.Field, there: Column) -> None:
         database, change = self.target.database, (self.connection, self.target.name, there)
-        kind = self._longer_text(field, there)
+        kind = self._longer_text(field, there) or self._unlimited(field, there)
         kind = kind or self.target.wider_type(self.connection, field, there)
         if kind and self._may(there, f"needs the type {kind}"):
             statements = database.widening_statements(*change, kind)
             statements = statements or database.retyping_statements(*change, kind)
             self._retype(there, kind, statements)
+
+    def _unlimited(self, field: pyarrow.Field, there: Column) -> str | None:
+        """Return the type for more digits than Arrow's type shows, as of times or long numbers."""
+        kind, declared = self._own_type(field, there), self.target.declared.get(field.name)
+        stored = self.target.database.arrow_type(there.type)
+        is_long = is_text(field.type) and declared is not None and declared.is_decimal
+        is_number = arrow.is_integer(stored) or arrow.is_decimal(stored)
+        is_list = _LIMITED.match(there.type) and there.type.endswith("[]")
+        is_short = (is_long and is_number) or is_list or has_wider_sizes(kind, there.type)
+        return kind if is_short and kind != there.type else None
 
     def _longer_text(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type that a VARCHAR(n) needs. A transform may have hidden the source's."""
@@ -284,7 +296,7 @@ class MigratingTable:
         logger.info("Table %s: column %s becomes %s.", self.target.name, there.name, kind)
 
     def _clear(self, name: str, condition: str) -> None:
-        """Set a column to NULL in some rows. A history keeps all of its values in another."""
+        """Set a column to NULL in some rows. Unless a copy replaces them, all are kept first."""
         if not self._has_rows(condition):
             return
         database, stored, quoted = self.target.database, self.columns(), self._quoted(name)
@@ -292,7 +304,7 @@ class MigratingTable:
             self._drop_key(key)
         self._relax(name)
         statements = [f"UPDATE {self._table} SET {quoted} = NULL WHERE {condition}"]
-        if self.is_history:
+        if self.is_history or not self.is_copied:
             kept = kept_name(name, {*stored, *map(fold, self.schema.names)})
             kind = stored[fold(name)].type.removesuffix(" NOT NULL")
             statements[:0] = [

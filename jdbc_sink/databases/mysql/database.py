@@ -617,6 +617,11 @@ class MySql(Database):
         yield f"{mark} NOT IN (SELECT {_TRIED}.mark FROM {_TRIED})"
         execute(connection, f"DROP TEMPORARY TABLE {_TRIED}")
 
+    def checks_json(self, connection: Connection, table: TableName, column: Column) -> bool:
+        """Look for the check that MariaDB makes of the type JSON."""
+        check = f"CHECK (json_valid({quote(connection, column.name)}))"
+        return check in self.definition(connection, table).replace('"', "`")
+
     def retyping_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:

@@ -92,6 +92,15 @@ def test_rewritten_columns_get_their_types_with_the_old_rows_in_place(tmp_path, 
 
 
 @everywhere
+def test_limits_go_that_the_frames_types_do_not_show(tmp_path, database):
+    table = Table(tmp_path, database)
+    table.write({"id": "integer", "a": "jsonb", "b": "numeric(8,2)"}, (1, "[1]", Decimal("1.25")))
+    columns = {"id": "integer", "a": "text", "b": "numeric"}
+    table.write(columns, (2, "{", "0.0625"), rewritten=["a"], widened=["b"])
+    assert [(a, float(b)) for a, b in table.rows("a, b")] == [("[1]", 1.25), ("{", 0.0625)]
+
+
+@everywhere
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
 def test_a_new_key_may_be_missing_or_repeated_in_the_old_rows(tmp_path, database, mode):
     table = Table(tmp_path, database, mode=mode)
