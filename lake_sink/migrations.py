@@ -64,7 +64,8 @@ class Due:
         ]
         if self.is_copied and widens and table.by_copy:
             names = frame.names
-        rewrite.retype(names, bits, alter_widens=table.widest_evolve == "widen")
+        in_place = table.widest_evolve == "widen"
+        rewrite.retype(names, bits, alter_widens=in_place, is_copied=self.is_copied)
         if migration.has_new_key or self.is_copied:
             rewrite.rekey(table.mode.key, self.window.planned_at)
         steps = rewrite.steps

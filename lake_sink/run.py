@@ -117,6 +117,8 @@ class Run:
         self._layout: object = None
         # The columns that the table gets together with the rows of the next overwrite.
         self._next_columns: pyarrow.Schema | None = None
+        # The layout and the wider columns for which the stored values were last found unfit.
+        self._unfit: tuple[object, pyarrow.Schema] | None = None
         self._announced: tuple[Window, SinkIdentity] | None = None
         self._due: Due | None = None
         self._staged: Change | None = None
@@ -211,8 +213,8 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._renew(stored))
             self.load()
-        if self._widened(stored):
-            self._refuse_unfit(schema, self._widened(stored))
+        if wider := self._widened(stored):
+            self._refuse_unfit(schema, wider)
             self._widen(stored)
         self._next_columns, before = self._retyped(stored), table.columns
         if self._next_columns is None and self._evolved(stored) != before:
@@ -319,7 +321,8 @@ class Run:
             return None
         columns = widened(table.columns, frame, table.smallest_integer_bits)
         altered = evolved(table.columns, frame, widen=table.widest_evolve == "widen")
-        return columns if columns != altered and table.can_retype(columns) else None
+        is_due = columns != altered and (table.layout, columns) != self._unfit
+        return columns if is_due and table.can_retype(columns) else None
 
     def _widening(self, frame: pyarrow.Schema) -> Change | None:
         """Return None if a stored value would change. A window must then fit the present types."""
@@ -328,6 +331,7 @@ class Run:
         try:
             rows = Spill(as_widened(r, columns) for r in self.table.pieces(self.table.columns))
         except Changed:
+            self._unfit = self.table.layout, columns
             return None
         found = rows.table() if rows.row_count else None
         return Change(rows=found, replaces_all=True, columns=columns)

@@ -116,8 +116,10 @@ class Rewrite:
                 self.steps.append(Step(f"column {field.name!r} must lose its NOT NULL"))
                 self._fields[at] = field.with_nullable(True)
 
-    def retype(self, names: Sequence[str], smallest_bits: int, *, alter_widens: bool) -> None:
-        """Give these columns the frame's types. The values that would change become NULL."""
+    def retype(
+        self, names: Sequence[str], smallest_bits: int, *, alter_widens: bool, is_copied: bool
+    ) -> None:
+        """Give columns the frame's types. Values that would change become NULL, or are kept."""
         altered = evolved(self.columns, self._frame, widen=alter_widens)
         for name in names:
             if name not in self._frame.names or (at := self._place(name)) is None:
@@ -129,7 +131,7 @@ class Rewrite:
                 is_roomy = is_wider(stored, kind) and not types.is_floating(stored)
                 if (kind != stored and not is_roomy) or (has_lengths(theirs) and is_text(kind)):
                     self.steps.append(Step(f"column {name!r} must become {kind}"))
-                    if self._is_history and self._loses_values(at, kind):
+                    if (self._is_history or not is_copied) and self._loses_values(at, kind):
                         self._keep(at)
                     self._fields[at] = pyarrow.field(theirs.name, kind)
 
