@@ -88,6 +88,8 @@ class TargetTable:
     source_key: Sequence[str] = ()
     retyped: dict[str, Column] = dataclass_field(default_factory=dict)
     changes: list[str] = dataclass_field(default_factory=list)
+    # The columns as one `prepare` has read them since its last DDL.
+    _read: dict[str, Column] = dataclass_field(default_factory=dict)
 
     def resolved(self, connection: Connection | None, schema: pyarrow.Schema) -> TargetTable:
         """Return the target for one `prepare`. Without a connection, the table does not exist."""
@@ -107,6 +109,7 @@ class TargetTable:
             source_key=declared_key(schema) if self.is_copy and self.mode.replaces_all else (),
             retyped={},
             changes=[],
+            _read={},
         )
 
     @property
@@ -171,7 +174,9 @@ class TargetTable:
     def _columns(self, connection: Connection) -> dict[str, Column]:
         if self._is_only_planned(connection):
             return dict(self.planned or {})
-        return self.database.columns(connection, self.name) | self.retyped | (self.planned or {})
+        if not self._read:
+            self._read.update(self.database.columns(connection, self.name))
+        return self._read | self.retyped | (self.planned or {})
 
     def _plan(self, column: Column, kind: str) -> None:
         if self.planned is not None:
@@ -608,6 +613,7 @@ class TargetTable:
             return
         if self.in_window and not self.database.transactional_ddl:
             self.refuse(["it was altered while the rows were computed: start again"])
+        self._read.clear()
         try:
             execute(connection, statement)
         except sql.exc.DBAPIError as error:
