@@ -439,8 +439,12 @@ class JdbcSink(
         return proposal(self._usable(), keeps_rows=keeps_rows)
 
     def follows_migrations(self, table: str | None) -> bool:
-        """Accept `apply_changes` and `history`, in the databases that the kit knows."""
-        return self._tables.follows_migrations(table)
+        """Accept `apply_changes` and `history` in the databases that the kit knows, but no view."""
+        follows = self._tables.follows_migrations(table)
+        if not follows or self._connections.missing:
+            return follows
+        is_view = partial(self._database.is_view, table=self._tables.target_of(table).name)
+        return not self._connections.run(is_view, reads=True)
 
     def announce(self, window: Window, news: SinkNews) -> None:
         """Learn the window's copies, and the migrations that `prepare` must follow."""

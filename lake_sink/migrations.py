@@ -50,24 +50,20 @@ class Due:
     ) -> Rewrite | None:
         """Return what this version of the table needs, if anything. Raises TableUnsuitable."""
         assert table.columns is not None
-        migration = confirmed(self.migration, frame.names)
-        rewrite = Rewrite(
-            table.columns, frame, table.pieces, is_history=table.mode.name == "history"
-        )
-        bits, widens = table.smallest_integer_bits, evolve == "widen"
-        rewrite.follow_names(migration, table.mode.key, bits)
+        migration, key = confirmed(self.migration, frame.names), table.mode.key
+        is_history, bits = table.mode.name == "history", table.smallest_integer_bits
+        rewrite = Rewrite(table.columns, frame, table.pieces, bits, is_history=is_history)
+        rewrite.follow_names(migration, key)
         # Without the right to widen, the run can go on until such a value arrives.
-        rewrite.relax(migration.nullable if widens and can_rewrite(table) else ())
-        names = [
-            *migration.rewritten,
-            *(migration.widened if widens and can_rewrite(table) else ()),
-        ]
+        widens = evolve == "widen" and can_rewrite(table)
+        rewrite.relax(migration.nullable if widens else ())
+        names = [*migration.rewritten, *(migration.widened if widens else ())]
         if self.is_copied and widens and table.by_copy:
             names = frame.names
         in_place = table.widest_evolve == "widen"
-        rewrite.retype(names, bits, alter_widens=in_place, is_copied=self.is_copied)
-        if migration.has_new_key or self.is_copied:
-            rewrite.rekey(table.mode.key, self.window.planned_at)
+        rewrite.retype(names, alter_widens=in_place, is_copied=self.is_copied)
+        if migration.has_new_key or (self.is_copied and widens):
+            rewrite.rekey(key, self.window.planned_at)
         steps = rewrite.steps
         if not steps:
             return None

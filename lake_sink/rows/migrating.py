@@ -54,9 +54,16 @@ class Rewrite:
     """
 
     def __init__(
-        self, table: pyarrow.Schema, frame: pyarrow.Schema, read: Read, *, is_history: bool
+        self,
+        table: pyarrow.Schema,
+        frame: pyarrow.Schema,
+        read: Read,
+        smallest_bits: int,
+        *,
+        is_history: bool,
     ) -> None:
         self._table, self._frame, self._read, self._is_history = table, frame, read, is_history
+        self._smallest_bits = smallest_bits
         # Each new column with the stored one that has its values, or else their constant.
         self._fields = list(table)
         self._origins: list[Any] = list(table.names)
@@ -78,7 +85,7 @@ class Rewrite:
         self.kept[name] = kept_name(name, [*self.columns.names, *self._frame.names])
         return self.kept[name]
 
-    def follow_names(self, migration: Migration, key: Sequence[str], smallest_bits: int) -> None:
+    def follow_names(self, migration: Migration, key: Sequence[str]) -> None:
         """Rename and add columns, and set aside those whose name is used again."""
         places = ((self._place(old), new) for old, new in migration.renamed.items())
         names = {at: new for at, new in places if at is not None}
@@ -94,15 +101,18 @@ class Rewrite:
             self._fields[at] = self._fields[at].with_name(new)
         for name, value in migration.added.items():
             if (at := self._place(name)) is None:
-                with suppress(TypeError):  # `frame_findings` names the column
-                    kind = stored_type(self._frame.field(name).type, smallest_bits)
-                    self._fields.append(pyarrow.field(name, kind))
-                    self._origins.append(value)
+                self._add(name, value)
             elif value is not None:
                 self._origins[at] = value
             if value is not None:
                 evolve = "add_columns" if at is None else "fail"
                 self.steps.append(Step(f"column {name!r} must get a default", evolve, True))
+
+    def _add(self, name: str, value: pyarrow.Scalar | None) -> None:
+        with suppress(TypeError):  # `frame_findings` names the column
+            kind = stored_type(self._frame.field(name).type, self._smallest_bits)
+            self._fields.append(pyarrow.field(name, kind))
+            self._origins.append(value)
 
     def _has_values(self, at: int) -> bool:
         pieces = self._read(pyarrow.schema([self._table.field(at)]))
@@ -116,9 +126,7 @@ class Rewrite:
                 self.steps.append(Step(f"column {field.name!r} must lose its NOT NULL"))
                 self._fields[at] = field.with_nullable(True)
 
-    def retype(
-        self, names: Sequence[str], smallest_bits: int, *, alter_widens: bool, is_copied: bool
-    ) -> None:
+    def retype(self, names: Sequence[str], *, alter_widens: bool, is_copied: bool) -> None:
         """Give columns the frame's types. Values that would change become NULL, or are kept."""
         altered = evolved(self.columns, self._frame, widen=alter_widens)
         for name in names:
@@ -126,7 +134,7 @@ class Rewrite:
                 continue
             theirs = self._fields[at]
             with suppress(TypeError):  # `conform` decides by the values
-                kind = stored_type(self._frame.field(name).type, smallest_bits)
+                kind = stored_type(self._frame.field(name).type, self._smallest_bits)
                 stored = stored_type(altered.field(at).type)
                 is_roomy = is_wider(stored, kind) and not types.is_floating(stored)
                 if (kind != stored and not is_roomy) or (has_lengths(theirs) and is_text(kind)):
@@ -151,6 +159,8 @@ class Rewrite:
 
         A history closes them instead, and keeps a repeated key in another column.
         """
+        for name in (name for name in key if self._place(name) is None):
+            self._add(name, None)
         places = [at for name in key if (at := self._place(name)) is not None]
         if len(places) < len(key):
             return

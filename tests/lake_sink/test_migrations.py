@@ -78,3 +78,6 @@ def test_rows_that_lack_or_repeat_a_new_key_are_removed_or_closed(lake, mode, ti
     assert rows(lake, "a b", is_current=True) == [("x", "B1"), ("y", "b3")]
     if mode == "history":
         assert rows(lake, "b a_old")[1:] == [("b1", "x"), ("b2", "x"), ("b3", "y"), ("b4", None)]
+    table.key, hint = ["n"], {"added": {"n": None}, "has_new_key": True, "is_exact": False}
+    table.write({"n": "integer", "a": "text"}, (7, "x"), is_copied=True, **hint)
+    assert rows(lake, "n a", is_current=True) == [(7, "x")]

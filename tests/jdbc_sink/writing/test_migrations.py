@@ -1,6 +1,6 @@
 """Tables follow the migrations that are announced. tests/connectors/changes has a real source."""
 
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
@@ -253,6 +253,14 @@ def test_after_a_transform_values_move_only_where_the_frame_shows_it(tmp_path):
     columns = {"item": "integer", "a": "text", "b": "text", "c": "text", "d": "text"}
     table.write(columns, renamed={"id": "item", **SWAP}, added=added, is_exact=False)
     assert table.rows("item, a, b, c, d") == [(1, "a1", "b1", "c1", None)]
+
+
+def test_the_rows_behind_a_view_are_copied_again(tmp_path):
+    table = Table(tmp_path, "sqlite")
+    for statement, follows in (("SELECT 1", True), ("CREATE VIEW t AS SELECT 1 AS id", False)):
+        table.ask(statement)
+        with closing(table.story.open(table.make())) as sink:
+            assert sink.follows_migrations(None) is follows
 
 
 def test_postgresql_gives_views_their_grants_and_comments_again(tmp_path, postgresql):
