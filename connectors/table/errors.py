@@ -72,7 +72,15 @@ class ColumnLeftOut(KitWarning):
 
 
 class CopiedAgain(KitWarning):
-    """A table was rewritten, which sends no changes, so its rows are copied once more."""
+    """A table has changed in a way that sends no changes, so its rows are copied once more."""
+
+
+class MigrationFollowed(KitWarning):
+    """A column of the source has another name, a wider type or a default. No copy is needed."""
+
+
+class HistoryIncomplete(KitWarning):
+    """A history lacks some versions or values, which the source no longer has."""
 
 
 class TableLeftOut(KitWarning):

@@ -32,8 +32,10 @@ _TABLES = sql.text("""
     SELECT c.oid::bigint AS oid, c.relfilenode::bigint AS file,
         c.oid::regclass::text AS sql_name, quote_ident(nspname) AS sql_schema,
         c.relpersistence = 'p' AS is_logged, c.relreplident::text AS identity,
-        (SELECT json_agg(json_build_array(attname, attnum, a.xmin::text::bigint, atthasmissing,
-            attgenerated::text, typcategory = 'A', has_column_privilege(c.oid, attnum, 'SELECT'))
+        (SELECT json_agg(json_build_array(attname, attnum, a.xmin::text::bigint,
+            array_to_string(attmissingval, ''),
+            attgenerated::text, typcategory = 'A', has_column_privilege(c.oid, attnum, 'SELECT'),
+            atttypid::bigint, atttypmod, attnotnull)
             ORDER BY attnum) FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
           WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
         (SELECT json_agg(attname ORDER BY place)
@@ -46,7 +48,13 @@ _TABLES = sql.text("""
           UNION
             SELECT part FROM used JOIN pg_type t ON t.oid = id, unnest(ARRAY[typelem, typbasetype]
               || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid)) AS part)
-          SELECT json_object_agg(oid, enumlabel) FROM pg_enum WHERE enumtypid IN (TABLE used)
+          SELECT json_object_agg(id, label) FROM (
+            SELECT id, label FROM pg_enum, LATERAL (VALUES (oid::text, enumlabel::text),
+              (oid || ' version', xmin::text)) AS both_ (id, label) WHERE enumtypid IN (TABLE used)
+          UNION ALL
+            SELECT t.oid::text, string_agg(attnum::text, ' ' ORDER BY attnum)
+            FROM pg_type t JOIN pg_attribute ON attrelid = typrelid
+            WHERE t.oid IN (TABLE used) AND attnum > 0 AND NOT attisdropped GROUP BY t.oid) AS found
         ) AS labels,
         c.relnatts AS columns_ever, pg_has_role(relowner, 'USAGE') AS is_owned,
         has_schema_privilege(n.oid, 'USAGE') AS may_enter, row_security_active(c.oid) AS is_secured,
@@ -91,15 +99,21 @@ Excluded = Mapping[str, Mapping[str, str]]
 
 
 class Attribute(NamedTuple):
-    """A column. `version` is that of its catalog row, and `generated` is "s", "v" or empty."""
+    """A column. `version` is that of its catalog row, and `generated` is "s", "v" or empty.
+
+    `constant` is the text of its value in the rows that are older than it.
+    """
 
     name: str
     number: int
     version: int
-    has_missing: bool
+    constant: str | None
     generated: str
     is_array: bool
     may_read: bool
+    type_oid: int
+    modifier: int
+    is_required: bool
 
 
 class Member(NamedTuple):

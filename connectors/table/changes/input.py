@@ -15,15 +15,17 @@ import pyarrow
 
 from connectors.table.aside import Aside
 from connectors.table.changes.frames import Frames
+from connectors.table.changes.news import news_json, news_of, warning_of
 from connectors.table.changes.position import Position
 from connectors.table.changes.selection import Selection
+from connectors.table.changes.stored import Positions, frames_at, standing
 from connectors.table.errors import ChangesLost, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
-from windowlog.contracts import REJECTS, Input
+from windowlog.contracts import REJECTS, Input, ReportsNews
 from windowlog.errors import BadArgument, warn
 from windowlog.findings import Findings
-from windowlog.rows.changes import key_of, with_change_columns
+from windowlog.rows.changes import key_of
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
     from connectors.table.changes.rows import TableRows
     from connectors.table.changes.tables import Tables
     from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Frame, InputContext, Original, RollUp
+    from windowlog.contracts import Frame, FrameNews, InputContext, Original, RollUp
 
 # The part of a window that has no rows, and only moves the position.
 _NO_ROWS = "(position)"
@@ -49,7 +51,7 @@ _PLAIN_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 
 
 @known_arguments
-class ChangeInput(Input):
+class ChangeInput(Input, ReportsNews):
     """Copies tables of PostgreSQL 14 or later, and then reads their inserts, updates and deletes.
 
     A window has a frame for each table, and ends at a commit of the source. Its rows are recorded
@@ -118,6 +120,7 @@ class ChangeInput(Input):
         self._aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         self._tables: Tables
+        self._positions = Positions()
         self._frames = Frames(None)
         self._context: InputContext | None = None
         self._reset_state()
@@ -147,12 +150,11 @@ class ChangeInput(Input):
 
     def standing(self, position: Json) -> str | None:
         """Describe a position briefly, for `show`."""
-        return None if position is None else str(Position.from_json(position))
+        return None if position is None else standing(position)
 
     def frames_at(self, position: Json) -> Sequence[str]:
         """Name the tables that are followed at a position."""
-        tables = {} if position is None else Position.from_json(position).tables
-        return [frame for frame, table in tables.items() if table.definition is not None]
+        return [] if position is None else frames_at(position)
 
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use."""
@@ -164,6 +166,7 @@ class ChangeInput(Input):
         self._server.in_run = context.in_run
         reading = self._server, self._selection, self._limits, context.log_id
         self._tables = Tables(*reading, owns=self._publication is None)
+        self._positions = Positions(context.memory)
         self._frames = Frames(context.spark)
         self._aside.open(context)
         self._reset_state()
@@ -183,7 +186,7 @@ class ChangeInput(Input):
         """Return the position with the names that this input was given."""
         context = self._opened
         name = f"{self._prefix}{hashlib.sha256(context.log_id.encode()).hexdigest()[:8]}"
-        found = Position(name, name) if after is None else Position.from_json(after)
+        found = Position(name, name) if after is None else self._positions.read(after)
         slot, publication = self._slot or found.slot, self._publication or found.publication
         return replace(found, slot=slot, publication=publication)
 
@@ -199,10 +202,10 @@ class ChangeInput(Input):
             self._server.check_slot_rights(position.slot, is_new=position.lsn is None)
         with findings.trying():
             self._tables.check_publishing(position)
-        if (lsn := position.lsn) is None:
+        if position.lsn is None:
             return True
         self._tables.followed(position, publishes=False)
-        self._server.run("read the slot", lambda c: self._server.check_slot(c, position.slot, lsn))
+        self._server.run("read the slot", lambda c: self._server.check_position(c, position))
         findings.add("unchecked", "No changes were read, since that locks a job out of its slot.")
         return False
 
@@ -240,7 +243,8 @@ class ChangeInput(Input):
         if before.lsn is None and in_run:
             self._server.make_slot(start.slot, f"^{self._prefix}[0-9a-f]{{8}}$")
             start = replace(start, lsn=self._server.flushed_lsn())
-        planner = Planner(self._server, tables.copiers, self._limits, start)
+        is_followed = self._opened.follows_migrations
+        planner = Planner(self._server, tables.copiers, self._limits, start, is_followed)
         if before.lsn is not None:
             self._advance(before)
             # A run that drains the input also finishes its copies.
@@ -248,31 +252,41 @@ class ChangeInput(Input):
             due = (start.tables[frame].due_lsn for frame in tables.copiers)
             due_lsn = max([bounds.detail, *tables.leaving.values(), *due])
             planner.read_changes(min(flushed_lsn, due_lsn), is_visible)
-        planner.copy(waits=in_run)
+        planner.copy(waits=in_run, leaving=tables.leaving)
         read = _changed(start, planner.end)
         return None if read and tables.have_changed(before, read) else planner
 
     def _recorded(self, planner: Planner, before: Position) -> Plan | None:
         """Record the rows. Return None if they are not worth a window."""
+        self._warn_of_migrations(planner)
         end, records, size_bytes = planner.end, 0, 0
         changed = _changed(before, end)
         # A sink must see a new table or column even if it has no rows.
-        parts = {frame: Part(frame, {}) for frame in changed if end.tables[frame].definition}
+        followed = (frame for frame in changed if end.tables[frame].definition)
+        details = {frame: news_json(planner.news(frame)) for frame in followed}
         for frame, rows in planner.rows.tables.items():
             if rows.row_count:
                 self._aside.check(frame, frame, whole := rows.all())
-                parts[frame] = Part(frame, {"rows": self._opened.recorder.record(whole)})
+                details.setdefault(frame, {})["rows"] = self._opened.recorder.record(whole)
                 records += rows.row_count
                 size_bytes += rows.size_bytes
                 self._warn_transform(frame, rows)
         moved_bytes = (end.lsn or 0) - (before.lsn or 0)
         is_urgent = planner.is_cut or self._tables.leaving
         has_moved = before.lsn is None or moved_bytes >= (1 if is_urgent else _IDLE_BYTES)
-        if not (parts or has_moved or changed or end.excluded != before.excluded):
+        if not (details or has_moved or changed or end.excluded != before.excluded):
             self._server.pass_over(before.lsn, end.lsn)
             return None
-        found = tuple(parts.values()) or (Part(_NO_ROWS, {}),)
-        return Plan(found, end.to_json(), bytes=size_bytes, records=records)
+        found = tuple(Part(*each) for each in details.items()) or (Part(_NO_ROWS, {}),)
+        return Plan(found, self._positions.write(end), bytes=size_bytes, records=records)
+
+    def _warn_of_migrations(self, planner: Planner) -> None:
+        context = self._opened
+        for frame, notes in planner.take_notes().items():
+            # A table that is gone is not copied, and only a history misses single changes.
+            is_said = {"copy": frame not in self._tables.leaving, "gap": context.keeps_history}
+            if said := [note for note in notes if is_said.get(note.kind, True)]:
+                warn(warning_of(context.name, frame, said))
 
     def _warn_transform(self, table: str, rows: TableRows) -> None:
         """Warn of changes that a transform could get wrong, once for each table."""
@@ -324,11 +338,15 @@ class ChangeInput(Input):
         """Return how many values of the last read were set aside."""
         return self._aside.count
 
+    def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
+        """Return the migrations and copies that the plan has logged."""
+        return news_of(plan, {skip.part for skip in skips if skip.input == self._opened.name})
+
     def _no_rows(self, position: Position, frame: str) -> pyarrow.Table:
         table = position.tables.get(frame)
         if table is None or not (table.definition or table.key):
             table = self._tables.unread(frame, position)
-        return with_change_columns(table.schema.empty_table(), table.key, [], [], [], [])
+        return table.no_rows()
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
@@ -346,6 +364,8 @@ class ChangeInput(Input):
         for window_id, plan in windows:
             if window_id >= (self._last_committed or 0):
                 self._last_committed, self._committed = window_id, self._position(plan.end)
+                if self._opened.in_run and plan.parts:
+                    self._positions.committed(window_id, plan.end)
 
     def release_windows(self, window_id: int) -> None:
         """Advance the slot past all committed windows, since a replay reads their recordings."""
@@ -372,7 +392,7 @@ class ChangeInput(Input):
 
     def held_back_bytes(self, position: Json) -> int | None:
         """Return how much of its log the server keeps for the slot."""
-        return self._server.held_back_bytes(self._slot or Position.from_json(position).slot)
+        return self._server.held_back_bytes(self._slot or self._positions.read(position).slot)
 
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
@@ -406,7 +426,7 @@ class ChangeInput(Input):
             " history() closes the keys that it did not see"
         )
         versions = "history() keeps its versions, but gets none for the changes that are unread"
-        return Seek(end.to_json(), None, None, (note, versions))
+        return Seek(self._positions.write(end, is_whole=True), None, None, (note, versions))
 
     def removal(self, position: Json) -> RollUp:
         """Offer to drop the slot, and the publication unless its name was given."""

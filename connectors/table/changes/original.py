@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from uuid import uuid4
 
@@ -17,7 +18,7 @@ import sqlalchemy as sql
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.pgoutput import parsed
 from connectors.table.changes.position import Followed, Position
-from connectors.table.changes.rows import TableRows, WindowRows
+from connectors.table.changes.rows import WindowRows
 from connectors.table.changes.server import Server, peek
 from windowlog.contracts import Original
 from windowlog.rows.spill import Spill
@@ -31,7 +32,7 @@ def original_of(
     assert table.definition is not None
     key, slot = table.definition.key, f"windowed_compare_{uuid4().hex}"
     changed = partial(_changed, server, copier, table, held, slot)
-    if table.copying is not None:
+    if table.copying is not None or table.backlog is not None:
         yield Original(table.schema, key, None, changed)
         return
     copier.use(table)
@@ -59,19 +60,16 @@ def _rows(copier: Copier) -> Iterator[pyarrow.Table]:
 def _changed(
     server: Server, copier: Copier, table: Followed, held: Position, slot: str
 ) -> Iterator[pyarrow.Table]:
-    assert table.definition is not None
-    keys = Followed(pyarrow.schema(map(table.schema.field, table.definition.key)), table.definition)
+    keys = replace(table, schema=pyarrow.schema(map(table.schema.field, table.key)), backlog=None)
     up_to = server.flush()
 
     def read(connection: sql.Connection) -> Spill:
         if server.slot(connection, slot) is None:
             raise server.refused("the connection was lost meanwhile", "Run the command again.")
-        spill = Spill()
-        rows = TableRows(keys, copier, spill)
-        window = WindowRows({"keys": rows}, held.lsn or 0, 0, bytes_left=2**63)
+        window = WindowRows({"keys": keys}, {"keys": copier}, held.lsn or 0, 0, bytes_left=2**63)
         messages = window.counted(peek(connection, slot, held.publication, up_to, None))
         window.take(parsed(messages), lambda _: True, connection)
         window.flush()
-        return spill
+        return window.spill
 
     return iter(server.ask_slot(f"read slot {slot}", read))

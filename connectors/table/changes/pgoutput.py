@@ -14,7 +14,8 @@ Values = list[str | None]
 EPOCH_US = 946_684_800 * 10**6
 _BEGIN, _COMMIT = struct.Struct(">QqI"), struct.Struct(">BQQ")
 _COUNT, _NUMBER = struct.Struct(">H").unpack_from, struct.Struct(">I").unpack_from
-_TEXT, _NULL, _NEW = b"tnN"
+_TYPE = struct.Struct(">Ii").unpack_from
+_TEXT, _NULL, _NEW, _FULL = b"tnNf"
 _OPERATIONS = {b"I": "insert", b"U": "update", b"D": "delete"}
 
 
@@ -33,10 +34,18 @@ class Commit(NamedTuple):
 
 
 class Relation(NamedTuple):
-    """The columns that the following changes of a table have."""
+    """The columns that the following changes of a table have.
+
+    Attributes:
+        types: The id and the modifier of each column's type.
+        key: Whether each column is part of the replica identity, as all are if it `is_full`.
+    """
 
     oid: int
     columns: list[str]
+    types: list[tuple[int, int]]
+    key: list[bool]
+    is_full: bool
 
 
 class Change(NamedTuple):
@@ -78,7 +87,7 @@ def _values(data: bytes, at: int) -> tuple[Values, int]:
         if kind == _TEXT:
             start = at + 5
             at = start + _NUMBER(data, at + 1)[0]
-            values.append(data[start:at].decode())
+            values.append(data[start:at].decode(errors="surrogateescape"))
         else:
             values.append(None if kind == _NULL else UNCHANGED)
             at += 1
@@ -88,11 +97,13 @@ def _values(data: bytes, at: int) -> tuple[Values, int]:
 def _relation(data: bytes) -> Relation:
     # The schema's and the table's names are followed by one byte for the replica identity.
     at = data.index(0, data.index(0, 5) + 1) + 2
-    columns: list[str] = []
+    found = Relation(_NUMBER(data, 1)[0], [], [], [], data[at - 1] == _FULL)
     count, at = _COUNT(data, at)[0], at + 2
     for _ in range(count):
         # A name has one byte of flags before it, and its type's id and modifier after it.
         end = data.index(0, at + 1)
-        columns.append(data[at + 1 : end].decode())
+        found.columns.append(data[at + 1 : end].decode())
+        found.types.append(_TYPE(data, end + 1))
+        found.key.append(bool(data[at] & 1))
         at = end + 9
-    return Relation(_NUMBER(data, 1)[0], columns)
+    return found

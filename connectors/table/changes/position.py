@@ -2,39 +2,17 @@
 
 from __future__ import annotations
 
-import base64
-import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Literal
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal, NamedTuple
 
 import pyarrow
 
-from connectors.table.settings import Value, frame_name
-from windowlog.values import Json
+from connectors.table.changes.layout import Definition, Layout
+from connectors.table.settings import Value
+from windowlog.rows.changes import with_change_columns
 
-
-@dataclass(frozen=True, slots=True)
-class Definition:
-    """What the catalog says of a table. A difference shows what the change log does not.
-
-    Attributes:
-        file: The table's storage, which a rewrite replaces.
-        columns: Each column's number and the version of its catalog row, by name.
-        generated: The generated columns, which are not among `columns`.
-        labels: The values of the enums that its columns use, by their ids.
-        publication: The publication's id and version, or None if it does not exist.
-        member: The id of the table's entry in it, 0 if it needs none, or None if it is left out.
-    """
-
-    oid: int
-    file: int
-    columns: Mapping[str, Sequence[int]]
-    generated: Sequence[str]
-    key: Sequence[str]
-    publication: str | None
-    member: int | None
-    labels: Mapping[str, str]
+Cause = Literal["first", "reset", "source"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,15 +20,44 @@ class Copying:
     """A copy that is not finished.
 
     Attributes:
-        kind: "again" begins with a truncation. "refresh" follows a change of the columns.
-        start_lsn: It begins only when the changes up to here are read, since older ones may have
-            other columns. It is None until the table's earlier writers have ended.
+        cause: As in `TableCopy`. All but a first copy begin with a truncation.
+        skips: The table's changes are passed over until the copy begins, which has their effect.
+        start_lsn: It begins only when the changes up to here are read. It is None until the
+            table's earlier writers have ended.
         after: The key of the last copied row, or None before the first.
+        position: The `_position` by which the sinks know the copy, once they do.
+        is_read: All rows are read. It ends at `start_lsn`, now the moment of the last. Before
+            that, a row that was deleted meanwhile would count as one that the source never had.
     """
 
-    kind: Literal["first", "again", "refresh"]
+    cause: Cause
+    skips: bool = False
     start_lsn: int | None = None
     after: Sequence[Value] | None = None
+    position: int | None = None
+    is_read: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """What is kept of a table while its unread changes may be older than its definition.
+
+    Attributes:
+        layout: The columns that its frame has reached.
+        oldest: No unread change is older than this definition. None if there is no such one.
+        until_lsn: No change from here on is older than the table's own. The planner sets it.
+    """
+
+    layout: Layout
+    oldest: Definition | None
+    until_lsn: int | None = None
+
+
+class Note(NamedTuple):
+    """A clause of the warning about a table: what was followed, why it is copied, or a gap."""
+
+    kind: Literal["followed", "dropped", "copy", "gap"]
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +65,11 @@ class Followed:
     """One table. Without a `definition`, it is to be copied again.
 
     Attributes:
+        schema: The columns that are read, as the definition has them. See also `layout`.
         settled_lsn: Changes before it may be older than the rows that were copied.
         reread_lsn: A key that changes before it may carry a value that was read too late.
+        is_read_late: The user knows that large values were read late during the last copy.
+        untold: What the planner has yet to warn of. It is not stored.
     """
 
     schema: pyarrow.Schema
@@ -67,37 +77,79 @@ class Followed:
     copying: Copying | None = None
     settled_lsn: int = 0
     reread_lsn: int = 0
-    former_key: Sequence[str] = ()
+    backlog: Backlog | None = None
+    is_read_late: bool = False
+    untold: tuple[Note, ...] = ()
 
     @property
-    def key(self) -> Sequence[str]:
-        """The key, also of a table that is to be copied again."""
-        return self.definition.key if self.definition else self.former_key
+    def latest(self) -> Layout:
+        """The columns that the frame has once the backlog is read."""
+        return Layout.of(self.schema, self.definition)
+
+    @property
+    def layout(self) -> Layout:
+        """The columns that the frame has now."""
+        return self.backlog.layout if self.backlog else self.latest
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        """The key that the frame has now."""
+        return self.layout.key_names
 
     @property
     def takes_changes(self) -> bool:
-        """False until the copy begins, which has the effect of all earlier changes."""
-        copying = self.copying
-        is_due = copying is not None and copying.after is None and copying.kind != "refresh"
-        return self.definition is not None and not is_due
+        """False while a copy is due that replaces the changes."""
+        return self.definition is not None and not (self.copying and self.copying.skips)
+
+    @property
+    def is_copy_due(self) -> bool:
+        """Whether a copy has yet to begin."""
+        return bool(self.copying and self.copying.after is None and not self.copying.is_read)
 
     @property
     def due_lsn(self) -> int:
-        """How far the changes must be read for the copy to begin, or to agree with them."""
-        return (self.copying.start_lsn or 0) if self.copying else self.settled_lsn
+        """How far the changes must be read for the copy to go on, or to agree with them."""
+        lsn = (self.copying.start_lsn or 0) if self.copying else self.settled_lsn
+        return max(lsn, self.backlog.until_lsn or 0) if self.backlog else lsn
 
-    def forgotten(self) -> Followed:
-        """Return the state from which the table is copied again."""
-        return Followed(self.schema, None, former_key=self.key)
+    def no_rows(self) -> pyarrow.Table:
+        """Return its frame for a window in which it has no rows."""
+        layout = self.layout
+        return with_change_columns(layout.schema.empty_table(), layout.key_names, [], [], [], [])
+
+    def noting(self, *notes: Note) -> Followed:
+        """Return it with more to warn of."""
+        return replace(self, untold=tuple(dict.fromkeys((*self.untold, *notes))))
+
+    def copied_again(self, reason: str, *, skips: bool = False) -> Followed:
+        """Return it with a copy that has yet to begin. One that is under way is given up."""
+        if self.copying is not None and self.is_copy_due:
+            return replace(self, copying=replace(self.copying, skips=skips or self.copying.skips))
+        again = replace(self, copying=Copying("source", skips), is_read_late=False)
+        return again.noting(Note("copy", reason))
+
+    def forgotten(self, *, is_asked: bool = False) -> Followed:
+        """Return the state from which it is copied again, in place of its unread changes."""
+        if self.definition is None and not is_asked:
+            return self
+        due = self.copying.cause if self.copying and self.is_copy_due else "source"
+        oldest = self.definition or (self.backlog.oldest if self.backlog else None)
+        layout, copying = self.layout, Copying("reset" if is_asked else due, skips=True)
+        return Followed(layout.schema, None, copying, backlog=Backlog(layout, oldest))
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Where the next window starts.
+    """Where the next window starts. All fields but `tables` are stored as they are.
 
     Attributes:
         lsn: All transactions whose commit record starts before it have been read. None starts anew.
         sequence: The `_position` of the last row.
+        tables: By the names of their frames.
+        timeline: The server's, which a promotion changes.
+        excluded: The numbers of the excluded columns, by table.
+        may_ask: As in `TableCopy`.
+        is_partial: Some tables are missing, because the input's memory was lost with its log.
     """
 
     slot: str
@@ -105,57 +157,23 @@ class Position:
     lsn: int | None = None
     sequence: int = 0
     tables: Mapping[str, Followed] = field(default_factory=dict)
-    excluded: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    timeline: int | None = None
+    excluded: Mapping[str, Any] = field(default_factory=dict)
+    may_ask: bool = True
+    is_partial: bool = False
+
+    @property
+    def seen_lsn(self) -> int:
+        """The furthest place in the server's log whose effect the sinks may have."""
+        places = (max(each.settled_lsn, each.reread_lsn) for each in self.tables.values())
+        return max([self.lsn or 0, *places])
 
     def forgetting(self, names: Sequence[str]) -> Position:
-        """Return the position from which these tables are copied again."""
-        tables = {n: each.forgotten() if n in names else each for n, each in self.tables.items()}
-        return replace(self, tables=tables)
-
-    def to_json(self) -> Json:
-        """Return the form that the log stores."""
-        tables: dict[str, Any] = {
-            name: {
-                "columns": base64.b64encode(zlib.compress(each.schema.serialize())).decode(),
-                "definition": each.definition and asdict(each.definition),
-                "copying": each.copying and asdict(each.copying),
-                "settled_lsn": each.settled_lsn,
-                "reread_lsn": each.reread_lsn,
-                "former_key": each.former_key,
-            }
-            for name, each in self.tables.items()
-        }
-        names = {"slot": self.slot, "publication": self.publication, "excluded": self.excluded}
-        return {**names, "lsn": self.lsn, "sequence": self.sequence, "tables": tables}
-
-    @classmethod
-    def from_json(cls, stored: Any) -> Position:
-        """Undo `to_json`."""
-        tables = {frame_name(name): _followed(each) for name, each in stored["tables"].items()}
-        return cls(**{**stored, "tables": tables})
-
-    def __str__(self) -> str:
-        if self.lsn is None:
-            return "before the first copy"
-        due = [name for name, each in self.tables.items() if each.copying]
-        return f"at {lsn_text(self.lsn)} of slot {self.slot}" + (
-            f", copying {', '.join(due)}" if due else ""
-        )
+        """Return the position from which these tables are copied again, as the user has asked."""
+        forgotten = {name: self.tables[name].forgotten(is_asked=True) for name in names}
+        return replace(self, tables={**self.tables, **forgotten})
 
 
 def lsn_text(lsn: int) -> str:
     """Return a place in the write-ahead log as PostgreSQL writes it."""
     return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-
-
-def _followed(stored: Any) -> Followed:
-    packed = pyarrow.py_buffer(zlib.decompress(base64.b64decode(stored["columns"])))
-    definition, copying = stored["definition"], stored["copying"]
-    return Followed(
-        pyarrow.ipc.read_schema(packed),
-        definition and Definition(**definition),
-        copying and Copying(**copying),
-        stored["settled_lsn"],
-        stored["reread_lsn"],
-        stored.get("former_key", ()),
-    )

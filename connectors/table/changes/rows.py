@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from typing import Any
 
 import pyarrow
 
 from connectors.table.changes.copier import Copier
+from connectors.table.changes.layout import Layout
+from connectors.table.changes.migrations import reading
 from connectors.table.changes.pgoutput import UNCHANGED, Begin, Change, Commit, Relation, Values
-from connectors.table.changes.position import Followed
-from connectors.table.databases.base import INSTANT, Column
-from connectors.table.databases.postgresql import decoded
+from connectors.table.changes.position import Followed, Note
+from connectors.table.databases.base import INSTANT
 from windowlog.rows.changes import with_change_columns
 from windowlog.rows.pieces import slices
+from windowlog.rows.postgresql_texts import decoded
 from windowlog.rows.spill import Spill
+from windowlog.rows.unfit import joined, table_of
 
 # Python's objects take about ten times the memory of Arrow's.
 _PENDING_VALUES, _PENDING_BYTES = 200_000, 8 * 2**20
+_READ_LATE = Note(
+    "gap",
+    "may have later values in some versions, or lack these, because large values that updates left"
+    " out during a copy were read from the table. REPLICA IDENTITY FULL avoids that",
+)
 
 
 class TableRows:
@@ -28,14 +36,13 @@ class TableRows:
         unchanged: The columns of which some row lacks a value.
     """
 
-    def __init__(self, table: Followed, copier: Copier, spill: Spill) -> None:
-        assert table.definition is not None
-        self.table, self.copier, self._spill = table, copier, spill
+    def __init__(self, layout: Layout, copier: Copier, spill: Spill) -> None:
+        self.layout, self.copier, self._spill = layout, copier, spill
+        self.schema, self._key = layout.schema, layout.key_names
         self.row_count = self.size_bytes = 0
-        self.names: list[str] = table.schema.names
-        self.key_at = [self.names.index(name) for name in table.definition.key]
+        self.names: list[str] = self.schema.names
+        self.key_at = [self.names.index(name) for name in self._key]
         self.unchanged: set[str] = set()
-        self._key = table.definition.key
         self._pending: list[tuple[Values, str, int, int, list[str] | None]] = []
 
     def add(self, values: Values, operation: str, position: int, time_us: int) -> None:
@@ -62,7 +69,7 @@ class TableRows:
 
     def all(self) -> pyarrow.Table:
         """Return the flushed rows, of which there must be some."""
-        return pyarrow.Table.from_batches(self._spill.batches_of([id(self)]))
+        return joined(self._spill.batches_of([id(self)]))
 
     def flush(self) -> None:
         """Convert the pending changes to Arrow."""
@@ -70,50 +77,60 @@ class TableRows:
         if pending:
             values, *more = zip(*pending, strict=True)
             texts = zip(*values, strict=True)
-            arrays = list(map(self._array, self.table.schema, texts))
-            rows = pyarrow.table(arrays, schema=self.table.schema)
+            rows = table_of(list(map(decoded, texts, self.schema.types)), self.schema)
             self._keep(with_change_columns(rows, self._key, *more))
 
-    def _array(self, field: pyarrow.Field, texts: Sequence[str | None]) -> pyarrow.Array:
-        try:
-            return decoded(texts, field.type)
-        except ValueError as error:
-            raise self.copier.unsupported(Column(field.name, field.type), error) from None
 
-
-@dataclass
 class WindowRows:
     """The rows of a window, and how far they reach.
 
     Attributes:
+        states: The tables, with what their changes have shown of their columns.
+        tables: The rows of those that have any.
         lsn: The end of the last transaction that was taken.
         sequence: The `_position` of the last row.
         reread: The tables from which large values were read.
         unsettled: Those of them in which a changed row was not found.
-        renamed: The tables whose changes have a column that the catalog no longer has.
         is_held_back: Whether a transaction was not taken because queries do not see it yet.
+        migration_lsn: The commit of a transaction that gives other columns to a table with rows.
+            The rows are then of no use, but `states` has the columns of that transaction's end.
     """
 
-    tables: Mapping[str, TableRows]
-    lsn: int
-    sequence: int
-    bytes_left: int
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        states: Mapping[str, Followed],
+        copiers: Mapping[str, Copier],
+        lsn: int,
+        sequence: int,
+        bytes_left: int,
+    ) -> None:
+        self.states, self._copiers = dict(states), copiers
+        self.lsn, self.sequence, self.bytes_left = lsn, sequence, bytes_left
+        self.tables: dict[str, TableRows] = {}
+        self.spill = Spill()
         self.reread: set[str] = set()
         self.unsettled: set[str] = set()
-        self.renamed: set[str] = set()
         self.is_held_back = False
+        self.migration_lsn: int | None = None
         self.message_count = 0
         self._pending_values = self._pending_bytes = 0
         self._begin = Begin(0, 0, 0)
         self._names = {
-            rows.table.definition.oid: name
-            for name, rows in self.tables.items()
-            if rows.table.definition is not None and rows.table.takes_changes
+            table.definition.oid: name
+            for name, table in states.items()
+            if table.definition is not None and name in copiers and table.takes_changes
         }
+        # The messages that no change has followed yet, and the columns that no frame takes.
+        self._relations: dict[int, Relation] = {}
+        self._unread: dict[str, list[str]] = {}
         # For each table, where its columns are among a change's values, unless they are the same.
         self._places: dict[int, list[int | None] | None] = {}
+
+    def of(self, name: str) -> TableRows:
+        """Return a table's rows. Its layout cannot change in this window from then on."""
+        if name not in self.tables:
+            self.tables[name] = TableRows(self.states[name].layout, self._copiers[name], self.spill)
+        return self.tables[name]
 
     def counted(self, messages: Iterable[bytes]) -> Iterable[bytes]:
         """Pass the messages on, and count them."""
@@ -122,40 +139,66 @@ class WindowRows:
             self._pending_bytes += len(data)
             yield data
 
-    def take(self, events: Iterable[Any], is_visible: Callable[[int], bool], reread: Any) -> bool:
+    def take(
+        self,
+        events: Iterable[Any],
+        is_visible: Callable[[int], bool],
+        reread: Any,
+        end_lsn: int | None = None,
+    ) -> bool:
         """Take whole transactions, and return whether the window had room for all.
 
-        `reread` is the connection on which large values are read from the tables.
+        `reread` is the connection on which large values are read from the tables. The window ends
+        before the transaction that commits at `end_lsn`.
         """
         start = self.lsn
         for event in events:
             kind = type(event)
             if kind is Change:
                 if event.oid in self._names and self._begin.commit_lsn >= start:
-                    self._add(event, reread)
+                    self._take_change(event, reread)
             elif kind is Begin:
                 self._begin, self.is_held_back = event, not is_visible(event.xid)
                 is_full = self._pending_bytes >= self.bytes_left and self.lsn > start
-                if self.is_held_back or is_full:
+                if self.is_held_back or is_full or event.commit_lsn == end_lsn:
                     return False
             elif kind is Commit:
-                self.lsn = max(self.lsn, event.end_lsn)
+                if self.migration_lsn is not None:
+                    return False
+                self._commit(event)
             elif kind is Relation and event.oid in self._names:
-                self._note_columns(event)
+                self._relations[event.oid] = event
         return True
 
+    def _take_change(self, change: Change, reread: Any) -> None:
+        if self._relations and change.oid in self._relations:
+            self._note_columns(self._relations.pop(change.oid))
+        if self.migration_lsn is None and change.oid in self._names:
+            self._add(change, reread)
+
+    def _commit(self, commit: Commit) -> None:
+        """A column that comes and goes within a transaction is in no version of a row."""
+        self.lsn = max(self.lsn, commit.end_lsn)
+        while self._unread:
+            name, columns = self._unread.popitem()
+            gaps = (Note("gap", f"lacks values of the dropped column {each}") for each in columns)
+            self.states[name] = self.states[name].noting(*gaps)
+
     def _note_columns(self, relation: Relation) -> None:
-        name, theirs = self._names[relation.oid], relation.columns
-        ours, definition = self.tables[name].names, self.tables[name].table.definition
-        assert definition is not None
-        places = [theirs.index(column) if column in theirs else None for column in ours]
-        self._places[relation.oid] = None if ours == theirs else places
-        if set(theirs) - {*ours, *definition.generated}:
-            self.renamed.add(name)
+        name = self._names[relation.oid]
+        table, places, unread = reading(self.states[name], relation, self._begin.commit_lsn)
+        self.states[name], self._unread[name] = table, unread
+        is_same = places == list(range(len(relation.columns)))
+        self._places[relation.oid] = None if is_same else places
+        if not table.takes_changes:
+            del self._names[relation.oid]
+        rows = self.tables.get(name)
+        if rows is not None and not (table.takes_changes and table.layout == rows.layout):
+            self.migration_lsn = self._begin.commit_lsn
 
     def _sink_has_values(self, name: str, *, moves: bool) -> bool:
         """Tell whether the row that this change finds in the sink is sure to be the right one."""
-        table, lsn = self.tables[name].table, self._begin.commit_lsn
+        table, lsn = self.states[name], self._begin.commit_lsn
         if table.copying or lsn < table.settled_lsn or name in self.unsettled:
             return False
         # A value that was read late may be that of another row, which has taken this one's key.
@@ -163,9 +206,9 @@ class WindowRows:
 
     def _add(self, change: Change, reread: Any) -> None:
         name = self._names[change.oid]
-        rows, old, new, operation = self.tables[name], change.old, change.new, change.operation
+        rows, old, new, operation = self.of(name), change.old, change.new, change.operation
         if operation != "truncate" and (places := self._places[change.oid]) is not None:
-            old, new = (v and [None if at is None else v[at] for at in places] for v in (old, new))
+            old, new = (each and _arranged(each, places, rows.layout) for each in (old, new))
         if old is not None and new is not None:
             new = _completed(new, old)
             if any(old[at] != new[at] for at in rows.key_at):
@@ -173,13 +216,37 @@ class WindowRows:
                 operation = "insert"
         lacks = new is not None and UNCHANGED in new
         if lacks and not self._sink_has_values(name, moves=operation == "insert"):
-            self.reread.add(name)
-            if (new := _reread(rows, new or [], reread)) is None:
-                # A later change deletes or moves it. Until then, the sink may lack it.
+            if (new := self._read_late(name, new or [], reread)) is None:
+                # A later change deletes or moves it, or a copy brings it. The sink may lack it.
                 self.unsettled.add(name)
                 return
             self._pending_bytes += sum(map(len, filter(None, new)))
         self._emit(rows, new or old or [None] * len(rows.names), operation)
+
+    def _read_late(self, name: str, new: Values, connection: Any) -> Values | None:
+        """Fill in large values from the table, since the sink may not have the row in a copy."""
+        table, rows = self.states[name], self.tables[name]
+        if name not in self.reread:
+            self.reread.add(name)
+            rows.copier.use(table)
+            # Once for each copy is enough.
+            if not table.is_read_late:
+                self.states[name] = replace(table, is_read_late=True).noting(_READ_LATE)
+        ours = rows.layout.columns
+        theirs = table.latest if table.backlog else rows.layout
+        lacking = [number for number, value in zip(ours, new, strict=True) if value is UNCHANGED]
+        left = {n: theirs.columns[n] for n in (*lacking, *theirs.key) if n in theirs.columns}
+        if rows.layout.key != theirs.key or not all(ours[n].has_type_of(left[n]) for n in left):
+            return None
+        numbers = [number for number in lacking if number in left] or list(theirs.key)
+        names = [left[number].field.name for number in numbers]
+        found = rows.copier.texts(connection, [new[at] for at in rows.key_at], names)
+        if found is None:
+            return None
+        texts = dict(zip(numbers, found, strict=True))
+        return [
+            texts.get(n) if each is UNCHANGED else each for n, each in zip(ours, new, strict=True)
+        ]
 
     def _emit(self, rows: TableRows, values: Values, operation: str) -> None:
         position = self.next_position(self._begin.commit_lsn)
@@ -201,19 +268,15 @@ class WindowRows:
         self._pending_values = self._pending_bytes = 0
 
 
+def _arranged(values: Values, places: Sequence[int | None], layout: Layout) -> Values:
+    """Return a change's values for the frame. A column that came later has its constant."""
+    pairs = zip(places, layout.columns.values(), strict=True)
+    return [each.column.constant if at is None else values[at] for at, each in pairs]
+
+
 def _completed(new: Values, old: Values) -> Values:
     """Take large values from the old row, which has its key or, if the identity is FULL, all."""
     if UNCHANGED not in new:
         return new
     pairs = zip(new, old, strict=True)
     return [was if now is UNCHANGED and was is not None else now for now, was in pairs]
-
-
-def _reread(rows: TableRows, new: Values, connection: Any) -> Values | None:
-    """Fill in large values from the table, since the sink may not have the row during a copy."""
-    lacking = [name for name, value in zip(rows.names, new, strict=True) if value is UNCHANGED]
-    found = rows.copier.texts(connection, [new[at] for at in rows.key_at], lacking)
-    if found is None:
-        return None
-    texts = iter(found)
-    return [next(texts) if value is UNCHANGED else value for value in new]

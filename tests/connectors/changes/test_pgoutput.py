@@ -47,4 +47,5 @@ def test_relations(oid, schema, table, columns):
     data += struct.pack(">H", len(columns))
     for is_key, name, kind in columns:
         data += bytes([is_key]) + f"{name}\0".encode() + struct.pack(">Ii", kind, -1)
-    assert list(parsed([data])) == [Relation(oid, [name for _, name, _ in columns])]
+    key, names, kinds = ([each[at] for each in columns] for at in range(3))
+    assert list(parsed([data])) == [Relation(oid, names, [(k, -1) for k in kinds], key, False)]

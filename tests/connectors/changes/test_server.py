@@ -14,6 +14,7 @@ from connectors.table.errors import (
     ChangesRefused,
     ColumnLeftOut,
     CopiedAgain,
+    MigrationFollowed,
     SlotLeftBehind,
     TableUnavailable,
     TableUnreadable,
@@ -124,16 +125,12 @@ def test_an_administrators_slot_and_publication_are_used_but_not_altered(mirror)
     assert (len(mirror.check()), mirror.slot()) == (1, "theirs")
 
 
-@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     ("statement", "said", "to"),
     [
         ("SELECT pg_drop_replication_slot('{0}')", "does not exist", "beginning"),
         ("SELECT pg_replication_slot_advance('{0}', pg_current_wal_lsn())", "moved", "beginning"),
         ("DROP PUBLICATION {0}", "dropped or altered", "beginning"),
-        ("ALTER TABLE orders ALTER id TYPE bigint USING id - 9", "rewritten", "copy:orders"),
-        ("ALTER TABLE orders ALTER state TYPE int USING length(state)", "rewritten", "copy:orders"),
-        ("ALTER TABLE orders RENAME body TO note", "renamed column body", "copy:orders"),
     ],
 )
 def test_a_gap_stops_the_input_until_the_table_is_copied_again(mirror, tell, statement, said, to):
@@ -172,23 +169,17 @@ def test_added_columns_reach_the_sink_with_their_defaults(mirror):
     mirror.run()
     mirror.change("INSERT INTO orders VALUES (3)", "ALTER TABLE orders ADD plain int")
     mirror.change("INSERT INTO orders (id, plain) VALUES (4, 4)", "VACUUM FULL orders")
-    mirror.check()
+    with pytest.warns(CopiedAgain, match="rewritten.* column plain"):
+        mirror.check()
     mirror.change("DELETE FROM orders WHERE id = 1", "ALTER TABLE orders ADD n int DEFAULT 7")
-    assert [row[-1] for row in mirror.check()] == [7, 7, 7]
+    with pytest.warns(MigrationFollowed, match="n was added with a default"):
+        assert [row[-1] for row in mirror.check()] == [7, 7, 7]
     mirror.change("ALTER TABLE orders DROP state", "UPDATE orders SET n = 8")
-    with pytest.warns(ColumnLeftOut, match="state of table orders was dropped"):
+    with pytest.warns(ColumnLeftOut, match="column state was dropped"):
         mirror.check(columns="id, plain, n")
 
 
-def test_a_column_that_is_rewritten_in_its_type_is_copied_again(mirror):
-    mirror.change(TWO)
-    mirror.run()
-    mirror.change("UPDATE orders SET state = 'c' WHERE id = 1")
-    mirror.change("ALTER TABLE orders ALTER state TYPE text USING upper(state)")
-    with pytest.warns(CopiedAgain, match="column state"):
-        assert [row[1] for row in mirror.check()] == ["C", "B"]
-
-
+@pytest.mark.filterwarnings("ignore::connectors.table.errors.CopiedAgain")
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.ColumnLeftOut")
 @pytest.mark.parametrize(
     "steps",
@@ -206,7 +197,9 @@ def test_a_migration_between_two_runs(mirror, steps):
     for step in ("run", *steps.split("; ")):
         verb = "UPDATE" if step.startswith("SET") else "ALTER TABLE"
         mirror.run() if step == "run" else mirror.change(f"{verb} orders {step}")
-    assert len(mirror.check()) == 2
+    names = "SELECT attname FROM pg_attribute WHERE attrelid = 'orders'::regclass AND atttypid > 0"
+    names += " AND attnum > 0 ORDER BY attnum"
+    assert len(mirror.check(columns=", ".join(n for (n,) in mirror.change(names)))) == 2
 
 
 def test_a_table_may_be_given_with_its_schema_later(mirror):
@@ -225,20 +218,6 @@ def test_an_existing_slot_begins_after_a_transaction_that_is_older_than_the_publ
         with pytest.raises(TableUnavailable, match="is still open"):
             mirror.run()
     assert len(mirror.check()) == 2
-
-
-@pytest.mark.parametrize(("kind", "value"), [("mood", "calm"), ("moods[]", "{calm}")])
-def test_renaming_an_enums_value_stops_the_input_and_adding_one_does_not(mirror, kind, value):
-    mirror.change("CREATE TYPE mood AS ENUM ('calm'); CREATE DOMAIN moods AS mood")
-    mirror.change(
-        f"ALTER TABLE orders ADD m {kind}", f"INSERT INTO orders VALUES (1, '', '', '{value}')"
-    )
-    mirror.run()
-    mirror.change("ALTER TYPE mood ADD VALUE 'glad'")
-    mirror.run()
-    mirror.change("ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'")
-    with pytest.raises(ChangesLost, match=r"(?s)renamed the value 'calm'.*copy:orders"):
-        mirror.run()
 
 
 def test_the_slot_follows_while_only_other_tables_are_written(mirror, tell, tmp_path):
