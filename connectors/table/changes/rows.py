@@ -11,17 +11,27 @@ import pyarrow
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.layout import Layout
 from connectors.table.changes.migrations import reading
-from connectors.table.changes.pgoutput import UNCHANGED, Begin, Change, Commit, Relation, Values
+from connectors.table.changes.pgoutput import (
+    UNCHANGED,
+    Begin,
+    Change,
+    Commit,
+    Relation,
+    Run,
+    Values,
+    by_columns,
+    packed,
+)
 from connectors.table.changes.position import Followed, Note
 from connectors.table.databases.base import INSTANT
 from windowlog.rows.changes import with_change_columns
 from windowlog.rows.pieces import slices
-from windowlog.rows.postgresql_texts import decoded
+from windowlog.rows.postgresql_texts import decoded, is_special
 from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import joined, table_of
 
-# Python's objects take about ten times the memory of Arrow's.
-_PENDING_VALUES, _PENDING_BYTES = 200_000, 8 * 2**20
+# Converting messages takes several times their memory, and a null is only one byte of them.
+_PENDING_VALUES, _PENDING_BYTES = 400_000, 8 * 2**20
 _READ_LATE = Note(
     "gap",
     "may have later values in some versions, or lack these, because large values that updates left"
@@ -43,16 +53,17 @@ class TableRows:
         self.names: list[str] = self.schema.names
         self.key_at = [self.names.index(name) for name in self._key]
         self.unchanged: set[str] = set()
-        self._pending: list[tuple[Values, str, int, int, list[str] | None]] = []
+        self._pending: list[bytes] = []
+        self._runs: list[tuple[str, int, int, int]] = []
 
     def add(self, values: Values, operation: str, position: int, time_us: int) -> None:
         """Append a change, whose values are in the order of `names`."""
-        lacking = None
-        if UNCHANGED in values:
-            lacking = [self.names[at] for at, each in enumerate(values) if each is UNCHANGED]
-            values = [None if each is UNCHANGED else each for each in values]
-            self.unchanged.update(lacking)
-        self._pending.append((values, operation, position, time_us, lacking))
+        self.add_run([packed(values)], operation, position, time_us)
+
+    def add_run(self, messages: list[bytes], operation: str, position: int, time_us: int) -> None:
+        """Append such changes as they were sent, with consecutive positions."""
+        self._pending += messages
+        self._runs.append((operation, position, time_us, len(messages)))
 
     def add_copied(self, rows: pyarrow.Table, position: int, time_us: int) -> None:
         """Append rows that were read from the table at this time."""
@@ -73,12 +84,29 @@ class TableRows:
 
     def flush(self) -> None:
         """Convert the pending changes to Arrow."""
-        pending, self._pending = self._pending, []
-        if pending:
-            values, *more = zip(*pending, strict=True)
-            texts = zip(*values, strict=True)
-            rows = table_of(list(map(decoded, texts, self.schema.types)), self.schema)
-            self._keep(with_change_columns(rows, self._key, *more))
+        if not self._pending:
+            return
+        texts, unchanged = by_columns(self._pending)
+        operations, positions, times = list[str](), list[int](), list[int]()
+        for operation, position, time_us, count in self._runs:
+            operations += [operation] * count
+            positions += range(position, position + count)
+            times += [time_us] * count
+        self._pending, self._runs = [], []
+        rows = table_of(list(map(decoded, texts, self.schema.types)), self.schema)
+        more = operations, positions, times, self._lacking(unchanged, len(rows))
+        self._keep(with_change_columns(rows, self._key, *more))
+
+    def _lacking(self, unchanged: Mapping[int, list[int]], count: int) -> list[Any] | None:
+        """Return the names of the columns that each row lacks."""
+        if not unchanged:
+            return None
+        lacking: list[Any] = [None] * count
+        for number, rows in unchanged.items():
+            self.unchanged.add(name := self.names[number])
+            for row in rows:
+                lacking[row] = [*(lacking[row] or ()), name]
+        return lacking
 
 
 class WindowRows:
@@ -154,7 +182,7 @@ class WindowRows:
         start = self.lsn
         for event in events:
             kind = type(event)
-            if kind is Change:
+            if kind is Run or kind is Change:
                 if event.oid in self._names and self._begin.commit_lsn >= start:
                     self._take_change(event, reread)
             elif kind is Begin:
@@ -170,11 +198,20 @@ class WindowRows:
                 self._relations[event.oid] = event
         return True
 
-    def _take_change(self, change: Change, reread: Any) -> None:
+    def _take_change(self, change: Change | Run, reread: Any) -> None:
         if self._relations and change.oid in self._relations:
             self._note_columns(self._relations.pop(change.oid))
-        if self.migration_lsn is None and change.oid in self._names:
+        if self.migration_lsn is not None or (name := self._names.get(change.oid)) is None:
+            return
+        if isinstance(change, Change):
             self._add(change, reread)
+        elif self._places[change.oid] is None and (
+            change.operation != "update" or self._sink_has_values(name, moves=False)
+        ):
+            self._emit_run(self.of(name), change.messages, change.operation)
+        else:
+            for each in change.changes():
+                self._add(each, reread)
 
     def _commit(self, commit: Commit) -> None:
         """A column that comes and goes within a transaction is in no version of a row."""
@@ -215,7 +252,10 @@ class WindowRows:
                 self._emit(rows, old, "delete")
                 operation = "insert"
         lacks = new is not None and UNCHANGED in new
-        if lacks and not self._sink_has_values(name, moves=operation == "insert"):
+        moves = operation == "insert"
+        # A row with such a key may have been set aside.
+        is_absent = lacks and moves and any(old and is_special(old[at] or "") for at in rows.key_at)
+        if is_absent or (lacks and not self._sink_has_values(name, moves=moves)):
             if (new := self._read_late(name, new or [], reread)) is None:
                 # A later change deletes or moves it, or a copy brings it. The sink may lack it.
                 self.unsettled.add(name)
@@ -249,9 +289,13 @@ class WindowRows:
         ]
 
     def _emit(self, rows: TableRows, values: Values, operation: str) -> None:
+        self._emit_run(rows, [packed(values)], operation)
+
+    def _emit_run(self, rows: TableRows, messages: list[bytes], operation: str) -> None:
         position = self.next_position(self._begin.commit_lsn)
-        rows.add(values, operation, position, self._begin.committed_us)
-        self._pending_values += len(values)
+        self.sequence += len(messages) - 1
+        rows.add_run(messages, operation, position, self._begin.committed_us)
+        self._pending_values += len(rows.names) * len(messages)
         if self._pending_values >= _PENDING_VALUES or self._pending_bytes >= _PENDING_BYTES:
             self.flush()
 

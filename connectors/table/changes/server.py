@@ -15,7 +15,7 @@ import sqlalchemy as sql
 
 from connectors.table.changes.position import Position, lsn_text
 from connectors.table.changes.stream import NoReplication, Session, Stream
-from connectors.table.databases.postgresql import fix_settings
+from connectors.table.databases.postgresql import fix_settings, sent_encoding
 from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind
 from connectors.table.link import Link
 from windowlog.access.sql.server_errors import RIGHTS, Trouble
@@ -444,6 +444,7 @@ class Server(Link):
         if not self.in_run or time.monotonic() < self._stream_due_s:
             return None
         settings = {row[0]: row[1] for row in connection.execute(_SET)}
+        settings["client_encoding"] = sent_encoding(connection.connection.driver_connection)
         is_ours = self.version >= _FAILOVER_FROM and _OWN_SLOT.fullmatch(start.slot)
         fails_over = bool(is_ours and not connection.scalar(_FAILS_OVER, {"slot": start.slot}))
         with ExitStack() as opened:
@@ -540,6 +541,11 @@ def peek(
     """Yield the messages up to `lsn`, or up to the first commit after `limit` of them."""
     names = {"slot": slot, "publication": publication, "cursor": f"changes_{uuid4().hex}"}
     connection.exec_driver_sql(_PEEK.format(end=lsn_text(lsn), limit=limit or "NULL", **names))
-    rows: Any
-    while rows := connection.exec_driver_sql(_FETCH.format(**names)).scalars().all():
+    # The first FETCH decodes all messages.
+    encoding = sent_encoding(connection.connection.driver_connection)
+    connection.exec_driver_sql(f"SET LOCAL client_encoding = '{encoding}'")
+    rows: Any = connection.exec_driver_sql(_FETCH.format(**names)).scalars().all()
+    connection.exec_driver_sql("SET LOCAL client_encoding = 'UTF8'")
+    while rows:
         yield from map(bytes, filter(None, rows))
+        rows = connection.exec_driver_sql(_FETCH.format(**names)).scalars().all()
