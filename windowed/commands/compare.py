@@ -88,9 +88,12 @@ def compare(
 
 
 def _mirrors(opened: Opened) -> Iterator[_Mirror]:
-    """Pair the tables with the frames as a copy does."""
-    inputs = opened.parts.inputs.items()
-    origins = {frame: (name, frame) for name, each in inputs for frame in each.named_frames}
+    """Open the inputs that name their frames, and pair the tables with those as a copy does."""
+    positions, origins = opened.facts.positions(), {}
+    for name, source in opened.parts.inputs.items():
+        if source.named_frames or source.frames_vary:
+            frames = open_input(opened, name).original_frames(positions.get(name))
+            origins |= {frame: (name, frame) for frame in frames}
     sole = next(iter(origins.values())) if len(origins) == 1 else None
     for name, sink in opened.parts.sinks.items():
         for table in origins if sink.routes else sink.tables or (None,):
@@ -104,13 +107,16 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> bool:
     if mirror.origin is None:
         return _not_compared(mirror, "no table of the inputs has its name.")
     name, frame = mirror.origin
-    offer = open_input(opened, name).original(frame, held.positions.get(name) if held else None)
+    offer = opened.parts.inputs[name].original(frame, held.positions.get(name) if held else None)
     if offer is None:
         return _not_compared(mirror, f"input {name} cannot read the source's tables.")
     try:
         with offer as original:
             if original.rows is None:
-                return _not_compared(mirror, "its copy is not finished. Let the job run.")
+                return _not_compared(
+                    mirror,
+                    "its copy is not finished, or a migration is under way. Let the job run.",
+                )
             return _compare(opened, mirror, original, examples_max)
     except KitError as error:
         error.call_pipeline(opened.parts.locator, opened.parts.locator_note)

@@ -343,6 +343,10 @@ class Input(InputDefaults, Interface):
         """Describe what the input keeps at its source, with the function that removes it."""
         return ["this input keeps nothing at its source"], None
 
+    def original_frames(self, position: Json) -> Sequence[str]:
+        """Name the frames for `compare`, also those that the source has gained since `position`."""
+        return self.named_frames
+
     def original(self, frame: str, position: Json) -> AbstractContextManager[Original] | None:
         """Offer the table behind a frame of changes to `compare`, or return None.
 

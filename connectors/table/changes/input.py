@@ -394,6 +394,13 @@ class ChangeInput(Input, ReportsNews):
         """Return how much of its log the server keeps for the slot."""
         return self._server.held_back_bytes(self._slot or self._positions.read(position).slot)
 
+    def original_frames(self, position: Json) -> Sequence[str]:
+        """Name the tables that a run would follow now."""
+        if not self.frames_vary:
+            return self.named_frames
+        self._tables.followed(self._position(position), publishes=False)
+        return sorted(self._tables.copiers)
+
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
