@@ -14,8 +14,8 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.changes import History, Transact
-from jdbc_sink.databases.base import RowSecurity, execute, fold
-from jdbc_sink.errors import DeleteInDoubt
+from jdbc_sink.databases.base import RowSecurity, execute, fold, quote
+from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.tables import ONLY
 from jdbc_sink.writing.rejects import sift_values
@@ -73,6 +73,8 @@ class Sweeper:
                 _warn_of_hidden_rows(connection, writer.target)
             if not sweep.allows(unseen, partial(self._is_shared, connection, writer.target)):
                 continue
+            count = partial(_count, connection, writer.target, isinstance(derived, History))
+            expected = count() - len(unseen)
             keys = map_slices(pyarrow.Table.drop_null, unseen)
             if len(keys):
                 derived.remove(connection, writer, sweep.deletes(keys), window)
@@ -81,6 +83,10 @@ class Sweeper:
                 if isinstance(derived, History):
                     end = derived.time_of(writer, sweep.template)
                 _remove_null_keys(connection, writer.target, sweep.mode.key, end)
+            if (kept := count() - expected) > 0:
+                reason = f"{kept:,} row(s) that the copy of its source lacks are still there"
+                target = writer.target
+                raise DeleteFiltered(sink=target.sink, table=str(target.name), reason=reason)
 
     def _is_shared(self, connection: Connection, target: TargetTable) -> bool:
         place = partial(target.database.place_of, connection)
@@ -103,6 +109,14 @@ def _unseen(table: StoredRows, writer: Writer, derived: Changes, sweep: Sweep) -
     if not (len(every) and len(seen)):
         return every
     return without_keys(every, table.find(seen, schema, derived.open_end)[1])
+
+
+def _count(connection: Connection, target: TargetTable, is_history: bool) -> int:
+    """Count the current rows. A trigger or rule may keep some from a DELETE without an error."""
+    query = f"SELECT count(*) FROM {target.name.quoted(connection)}"
+    if is_history:
+        query += f" WHERE {quote(connection, target.stored[VALID_TO].name)} IS NULL"
+    return int(execute(connection, target.database.latest_sql(query)).scalar_one())
 
 
 def _warn_of_hidden_rows(connection: Connection, target: TargetTable) -> None:

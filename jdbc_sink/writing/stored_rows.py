@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.base import ROWS_PER_PIECE, Merge, execute, fold
@@ -17,7 +18,7 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import RANK, Terms, repeated_key_sql
 from windowlog.caller import words
 from windowlog.rows.changes import BadChanges
-from windowlog.rows.conversion import is_bytes
+from windowlog.rows.conversion import is_bytes, is_text
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, VALID_FROM, VALID_TO
 from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.row_numbers import numbered
@@ -57,8 +58,16 @@ class StoredRows:
         both = pyarrow.schema([(RANK, pyarrow.int64()), *((e.name, e.type) for e in schema)])
         with closing(pieces):
             typed = (pyarrow.table([*map(_typed, each, both)], both.names) for each in pieces)
-            found = Spill(typed).table(both)
+            found = Spill(map(self._unpadded, typed)).table(both)
         return found[0], found.remove_column(0)
+
+    def _unpadded(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """The writer sends the values of a CHAR(n) without their padding."""
+        for at, field in enumerate(rows.schema):
+            column = self.target.stored.get(fold(field.name))
+            if column and is_text(field.type) and self.target.database.form(column).padded:
+                rows = rows.set_column(at, field, compute.ascii_rtrim(rows[at], " "))
+        return rows
 
     def _joined(
         self,

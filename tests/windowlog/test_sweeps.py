@@ -12,6 +12,7 @@ import pytest
 from sqlalchemy import make_url
 
 from jdbc_sink import JdbcSink, apply_changes, history
+from jdbc_sink.errors import DeleteFiltered
 from tests.connectors.table.gear import ask
 from tests.jdbc_sink.generic import conftest as _dialects  # noqa: F401 (registers "elephant")
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
@@ -368,6 +369,17 @@ def test_a_role_that_may_only_change_rows_can_end_a_copy(postgresql_url):
     job.script.copy("source", {1: "a"}, {2: "b"})
     job.pipeline().run(None, progress=False)
     assert sorted(ask(postgresql_url, "SELECT id FROM orders")) == [(1,), (2,)]
+
+
+@pytest.mark.filterwarnings("ignore::jdbc_sink.errors.MirrorHasTrigger")
+def test_rows_that_a_trigger_keeps_stop_the_copy(place):
+    job = by_hand(place)
+    ask(place, "CREATE TRIGGER stays BEFORE DELETE ON orders BEGIN SELECT RAISE(IGNORE); END")
+    job.script.copy("reset", {1: "a"})
+    with pytest.raises(DeleteFiltered, match=r"1 row\(s\) that the copy"):
+        job.run()
+    ask(place, "DROP TRIGGER stays")
+    assert job.run() == {1: "a"}
 
 
 def test_an_unknown_answer_is_refused(tmp_path):
