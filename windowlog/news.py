@@ -6,7 +6,7 @@ form stays the same for transforms and for sinks that only append the changes.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
@@ -92,8 +92,11 @@ class SinkNews:
         tables: The news of the frame that each table gets, if it has any. None is the sole table.
         copies: The copies of all frames. After a transform, a sink finds them by their `position`.
         is_exact: The frames arrive as they were read. Otherwise `tables` is guessed from the names.
+        passed_on: The tables for which a transform has returned an input's frame itself. If a later
+            copy begins, the sink is told a second time, with these.
     """
 
     tables: Mapping[str | None, FrameNews] = field(default_factory=dict)
     copies: Sequence[TableCopy] = ()
     is_exact: bool = True
+    passed_on: Collection[str | None] = ()

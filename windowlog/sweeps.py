@@ -144,7 +144,11 @@ class Sweeps:
                 if earlier is not None:
                     self._keys.end(earlier, keeps_rows=False)
                 return rows, None
-            note = self._begun(table, copy, rows, mode, earlier)
+            # A transform may join several sources, or keep deleted rows. So may an older program.
+            is_own = copy.may_ask and (self._news.is_exact or frame in self._news.passed_on)
+            is_sure = is_own and _has_truncation(rows, copy) and (not earlier or earlier.is_sure)
+            times = _times(rows, copy, mode, self._planned_at)
+            note = Note(table, copy.position, is_sure or copy.cause == "reset", times)
             is_theirs = compute.field(POSITION).isin([each.position for each in begun])
             rows = filtered(rows, lambda _: ~(_IS_TRUNCATION & is_theirs))
         elif earlier is not None and (going_on := _copy_of(earlier, copies)):
@@ -182,20 +186,6 @@ class Sweeps:
         if copy.cause == "first":
             return len(_at(rows, copy, OPERATION)) > 0
         return _has_truncation(rows, copy)
-
-    def _begun(
-        self,
-        table: str,
-        copy: TableCopy,
-        rows: pyarrow.Table,
-        mode: WriteMode,
-        earlier: Note | None,
-    ) -> Note:
-        # A transform may join several sources, or keep deleted rows. So may an older program.
-        is_sure = self._news.is_exact and copy.may_ask and _has_truncation(rows, copy)
-        is_sure &= earlier is None or earlier.is_sure
-        times = _times(rows, copy, mode, self._planned_at)
-        return Note(table, copy.position, is_sure or copy.cause == "reset", times)
 
     def _sweep(
         self,

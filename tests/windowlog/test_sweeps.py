@@ -208,6 +208,12 @@ def test_after_a_transform_only_a_reset_removes_rows_unasked(place):
         job.run(soft_deletes)
 
 
+def test_a_frame_that_the_transform_passes_on_is_swept_unasked(place):
+    job = filled(place)
+    job.script.copy("source", {1: "a"}, {2: "b"})
+    assert job.run(lambda orders: orders) == {1: "a", 2: "b"}
+
+
 @pytest.mark.filterwarnings("ignore::windowed.errors.ChangesDropped")
 def test_a_transform_that_drops_truncations_keeps_the_rows(place):
     job = filled(place)

@@ -8,12 +8,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from windowed.copying import tables_of_frame
+from windowed.spark.frames import frames_of
 from windowlog.contracts import stages_as_given
 from windowlog.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowlog.contracts import Sink
+    from windowlog.contracts import Output, Sink
     from windowlog.window import Window
 
 # The mode in a sink's identity, alone or after a table's name.
@@ -53,6 +54,15 @@ def news_for(
             for table in tables_of_frame(parts, name, frame, sink_name)
         }
         yield sink_name, SinkNews(tables, copies, is_exact)
+
+
+def with_passed_on(news: SinkNews, frames: Mapping[str, Output], output: Output) -> SinkNews:
+    """Add the tables for which a sink's output has one of the frames that were read."""
+    given = set(map(id, frames_of(frames)))
+    tables = output.items() if isinstance(output, Mapping) else [(None, output)]
+    # A table with another name may get this frame now, and another in the next window.
+    own = [table for table, frame in tables if id(frame) in given and table in news.tables]
+    return replace(news, passed_on=own)
 
 
 def _as_hint(news: FrameNews) -> FrameNews:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from windowed.engine.announcing import news_for
+from windowed.engine.announcing import news_for, with_passed_on
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
@@ -56,7 +56,7 @@ class Staging:
         self, window: Window, sinks: Mapping[str, Sink], compute: Compute, phases: TwoPhases | None
     ) -> None:
         """Stage the window in these sinks and the state. Calls `compute` only if it is needed."""
-        self._announce(window, sinks)
+        compute = self._announce(window, sinks, compute)
         if phases is not None:
             self._stage_made(window, sinks, self._recorded(window, sinks, compute, phases))
         elif not self._stage_batches(window):
@@ -65,11 +65,23 @@ class Staging:
                 made = made.with_shared_rows(self._parts.pipeline)
             self._stage_made(window, sinks, made)
 
-    def _announce(self, window: Window, sinks: Mapping[str, Sink]) -> None:
-        for name, news in news_for(self._parts, window, sinks):
+    def _announce(self, window: Window, sinks: Mapping[str, Sink], compute: Compute) -> Compute:
+        """Tell the sinks the news. The result also tells them what the transform has left alone."""
+        told = dict(news_for(self._parts, window, sinks))
+        for name, news in told.items():
             sinks[name].announce(window, news)
             if any(each.migration for each in news.tables.values()):
                 self._stager.forget(name)
+
+        def compute_and_tell() -> tuple[Mapping[str, Frame], Made]:
+            frames, made = compute()
+            for name, news in told.items():
+                begins = any(copy.begins and copy.cause == "source" for copy in news.copies)
+                if begins and not news.is_exact and stages_as_given(sinks[name]):
+                    sinks[name].announce(window, with_passed_on(news, frames, made.outputs[name]))
+            return frames, made
+
+        return compute_and_tell
 
     def _recorded(
         self, window: Window, sinks: Mapping[str, Sink], compute: Compute, phases: TwoPhases
