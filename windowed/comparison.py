@@ -26,6 +26,7 @@ import pyarrow.types as arrow
 
 from windowlog.contracts import Original
 from windowlog.rows.conversion import is_bytes, is_number, is_text, leaves
+from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.special import has_infinity, is_beyond_python, printed
 from windowlog.rows.unfit import unmixed
@@ -171,6 +172,9 @@ class _Notation:
         if unfit.null_count < len(unfit):
             raw = (text and text.decode(errors="backslashreplace") for text in unfit.to_pylist())
             texts = compute.coalesce(pyarrow.array(raw, _TEXT), texts)
+        if is_text(field.type) and (declared := declared_type(field)) and declared.is_decimal:
+            # SQLite's numbers lose their final zeros, even if their column later becomes text.
+            texts = compute.replace_substring_regex(texts, r"\.0+$|(\.\d*[1-9])0+$", r"\1")
         if field.name in self._numbers:
             return pyarrow.array([text and _plain(text) for text in texts.to_pylist()], _TEXT)
         return texts
