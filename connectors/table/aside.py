@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 import pyarrow.compute as compute
+import pyarrow.types as arrow
 
 from connectors.table.errors import InfinityAsNumber, ValueUnsupported
 from connectors.tasks import as_dataframe
@@ -31,7 +32,7 @@ from windowlog.rows.special import PRINTED, marked, may_have, printed
 from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import is_mixed, own_field, unmixed
 from windowlog.spark.versions import spark_schema
-from windowlog.special_kinds import Special
+from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -88,13 +89,17 @@ class Aside:
 
     def check(self, table: str | None, frame: str | None, rows: pyarrow.Table) -> None:
         """Stop before rows are recorded, while the user can still correct them in the source."""
-        if not self.sets_aside:
+        if not self.sets_aside and self.may_object(rows):
             self.fitted(table, frame, rows, ())
 
     def may_object(self, rows: pyarrow.Table) -> bool:
-        """Tell whether `fitted` may change or refuse these rows, without asking the sinks."""
+        """Tell whether `fitted` may set aside or refuse a value, without asking the sinks."""
         lacks = self._opened.lacks
-        return any(is_mixed(field.type) or _has(field, rows, lacks) for field in rows.schema)
+        return any(is_mixed(f.type) or _has(f, rows, lacks) for f in _own_fields(rows))
+
+    def printed_names(self, rows: pyarrow.Table) -> list[str]:
+        """Name the columns that the sinks get as text because of these rows."""
+        return [field.name for field in _own_fields(rows) if self._is_printed(field, rows, ())]
 
     def fitted(
         self,
@@ -111,7 +116,7 @@ class Aside:
         """
         own = _own_fields(rows)
         lacking = {field.name: self._lacking(frame, field, rows) for field in own}
-        texts = [field.name for field in own if self._is_printed(field, as_text)]
+        texts = [field.name for field in own if self._is_printed(field, rows, as_text)]
         lacking = {
             name: kinds
             for name, kinds in lacking.items()
@@ -150,17 +155,22 @@ class Aside:
         target = context.target() if frame is None else context.target_of(frame)
         stored = {name.lower(): kind for name, kind in target.types.items()}.get(field.name.lower())
         # A column of text takes any value that is not nested.
-        is_plain = stored is not None and not pyarrow.types.is_nested(own_field(field).type)
+        is_plain = stored is not None and not arrow.is_nested(own_field(field).type)
         return Special.NONE if is_plain and is_text(stored) else context.lacks
 
-    def _is_printed(self, field: pyarrow.Field, as_text: Collection[str]) -> bool:
+    def _is_printed(
+        self, field: pyarrow.Field, rows: pyarrow.Table, as_text: Collection[str]
+    ) -> bool:
         """Tell whether the sinks get this column as text, and parse it themselves."""
-        if not (is_mixed(field.type) or field.name in as_text):
+        if Special.UNFIT in self._opened.lacks:
             return False
-        declared = declared_type(field)
-        is_theirs = declared is not None and declared.database == "postgresql"
-        parses = Special.UNFIT not in self._opened.lacks
-        return is_theirs and parses and not is_text(own_field(field).type)
+        kind, declared = own_field(field).type, declared_type(field)
+        may_be_unfit = arrow.is_list(kind) or arrow.is_decimal(kind) or arrow.is_timestamp(kind)
+        if not may_be_unfit or declared is None or declared.database != "postgresql":
+            return False
+        # PostgreSQL's drivers cannot read such times back from an array.
+        has_odd_times = arrow.is_list(kind) and _has(field, rows, NOT_IN_PYTHON)
+        return is_mixed(field.type) or field.name in as_text or has_odd_times
 
     def _fitted(
         self,

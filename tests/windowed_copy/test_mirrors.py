@@ -65,3 +65,19 @@ def test_a_misspelt_column_is_corrected_by_the_printed_command(copy, source):
     assert "--exclude-columns orders.hash" in copy.commands[0]
     copy(f"{source} {copy.commands[0].split(' ', 2)[2]}")
     assert rows(columns="*") == FIRST
+
+
+@pytest.mark.parametrize("tables", ["'public.*'", "orders --table stock"])
+@pytest.mark.sample(1)
+def test_the_printed_command_sets_a_value_aside(copy, source, monkeypatch, tables):
+    monkeypatch.setenv("APP", source)
+    fill(source, "orders", "stock")
+    ask(source, "ALTER TABLE orders ADD price numeric(5, 2)")
+    copy(line := f"$APP {SHOP} --changes --table {tables}")
+    ask(source, "UPDATE orders SET price = 'NaN', item = 'nib' WHERE id = 1", "DELETE FROM stock")
+    assert "column price of table orders" in copy(line, 1)
+    assert "-s on_bad_record=set_aside" in copy.paste()
+    assert "1 record set aside" in copy.said
+    assert rows("orders", SHOP, "item, price") == [("ink", None), ("nib", None)]
+    assert rows("stock", SHOP, "*") == []
+    assert rows("changes_rejects", SHOP, "table_name, value") == [("orders", "NaN")]

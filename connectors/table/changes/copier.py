@@ -10,7 +10,7 @@ import sqlalchemy as sql
 from connectors.table.changes.position import Followed
 from connectors.table.changes.server import Server
 from connectors.table.databases.base import Column, schema_of
-from connectors.table.databases.postgresql import PostgreSql
+from connectors.table.databases.postgresql import PostgreSql, sent_encoding
 from connectors.table.settings import Limit, Settings, Value
 from windowlog.rows.declared import declared_type, without_declarations
 
@@ -88,7 +88,11 @@ class Copier(PostgreSql):
             self.column(name) == self.bound(Column(name, pyarrow.string()), str(text))
             for name, text in zip(self._order, key, strict=True)
         )
-        return connection.execute(sql.select(*texts).where(*equal)).one_or_none()
+        # As bytes, since the server refuses to send a text that is not UTF-8.
+        encoding = sent_encoding(connection.connection.driver_connection)
+        encoded = (sql.func.convert_to(text, sql.literal_column(f"'{encoding}'")) for text in texts)
+        found = connection.execute(sql.select(*encoded).where(*equal)).one_or_none()
+        return found and [v if v is None else str(v, errors="surrogateescape") for v in found]
 
     def unsupported(self, column: Column, reason: object) -> Exception:
         """Build the error for a value that its column's type in a frame cannot hold."""

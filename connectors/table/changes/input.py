@@ -267,6 +267,7 @@ class ChangeInput(Input, ReportsNews):
         for frame, rows in planner.rows.tables.items():
             if rows.row_count:
                 self._aside.check(frame, frame, whole := rows.all())
+                end = end.printing(frame, self._aside.printed_names(whole))
                 details.setdefault(frame, {})["rows"] = self._opened.recorder.record(whole)
                 records += rows.row_count
                 size_bytes += rows.size_bytes
@@ -328,11 +329,12 @@ class ChangeInput(Input, ReportsNews):
                 rows = context.recorder.rows(parts[frame]["rows"])
                 frames[frame] = self._frames.of(self._fitted(position, frame, rows))
             else:
-                frames[frame] = self._frames.of(no_rows())
+                frames[frame] = self._frames.of(self._fitted(position, frame, no_rows()))
         return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
 
     def _fitted(self, position: Position, frame: str, rows: pyarrow.Table) -> pyarrow.Table:
-        return self._aside.fitted(frame, frame, rows, key_of(rows.schema))
+        as_text = position.printed_names(frame)
+        return self._aside.fitted(frame, frame, rows, key_of(rows.schema), as_text)
 
     def set_aside_count(self) -> int:
         """Return how many values of the last read were set aside."""

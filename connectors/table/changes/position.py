@@ -148,6 +148,7 @@ class Position:
         tables: By the names of their frames.
         timeline: The server's, which a promotion changes.
         excluded: The numbers of the excluded columns, by table.
+        printed: The numbers of the columns that travel as text for good, by their table's id.
         may_ask: As in `TableCopy`.
         is_partial: Some tables are missing, because the input's memory was lost with its log.
     """
@@ -159,6 +160,7 @@ class Position:
     tables: Mapping[str, Followed] = field(default_factory=dict)
     timeline: int | None = None
     excluded: Mapping[str, Any] = field(default_factory=dict)
+    printed: Mapping[str, Any] = field(default_factory=dict)
     may_ask: bool = True
     is_partial: bool = False
 
@@ -167,6 +169,28 @@ class Position:
         """The furthest place in the server's log whose effect the sinks may have."""
         places = (max(each.settled_lsn, each.reread_lsn) for each in self.tables.values())
         return max([self.lsn or 0, *places])
+
+    def printed_names(self, frame: str) -> list[str]:
+        """Name a frame's columns that are in `printed`."""
+        table = self.tables.get(frame)
+        if table is None or table.definition is None:
+            return []
+        numbers = self.printed.get(str(table.definition.oid), ())
+        return [each.field.name for n, each in table.layout.columns.items() if n in numbers]
+
+    def printing(self, frame: str, names: Sequence[str]) -> Position:
+        """Add a frame's columns to `printed`.
+
+        A sink now has values in them that it could not read back in the columns' own types, as it
+        does for a later update that lacks a large value, and for the keys at the end of a copy.
+        """
+        table = self.tables[frame]
+        if not names or table.definition is None:
+            return self
+        oid = str(table.definition.oid)
+        numbers = {n for n, each in table.layout.columns.items() if each.field.name in names}
+        both = sorted(numbers.union(self.printed.get(oid, ())))
+        return replace(self, printed={**self.printed, oid: both})
 
     def forgetting(self, names: Sequence[str]) -> Position:
         """Return the position from which these tables are copied again, as the user has asked."""

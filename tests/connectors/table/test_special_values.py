@@ -79,6 +79,7 @@ def target(postgresql):
 
 
 @pytest.mark.parametrize("cursor", [None, "id"])
+@pytest.mark.sample(1)
 def test_postgresql_gets_every_value_and_keeps_its_types(postgresql_url, target, tmp_path, cursor):
     types = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = {}"
     options, found = {"cursor": cursor, "lag_s": 0} if cursor else {}, []
@@ -114,6 +115,7 @@ def test_a_value_that_is_corrected_in_the_source_lets_the_run_go_on(postgresql_u
     ],
 )
 @pytest.mark.parametrize("cursor", [None, "id"])
+@pytest.mark.sample(2)
 def test_the_advised_argument_sets_a_value_aside(request, tmp_path, name, kind, good, bad, cursor):
     source, target = url_of(request, name), f"sqlite:///{tmp_path}/copy.db"
     ask(source, f"CREATE TABLE orders (id integer PRIMARY KEY, c {kind})")
@@ -142,6 +144,7 @@ def test_the_advised_argument_sets_a_value_aside(request, tmp_path, name, kind, 
         ("duckdb", "timestamp", ["-infinity", "0044-03-15 (BC) 12:00:00", "infinity"]),
     ],
 )
+@pytest.mark.sample(1)
 def test_a_window_can_end_at_a_special_key(request, target, tmp_path, name, kind, values):
     source = url_of(request, name)
     ask(source, f"CREATE TABLE orders (id int, k {kind}, PRIMARY KEY (id, k))")
@@ -174,6 +177,7 @@ def test_a_sink_with_dead_letters_gets_the_row(postgresql_url, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["parquet", "csv"])
+@pytest.mark.sample(1)
 def test_only_parquet_files_get_far_years(postgresql_url, tmp_path, name):
     sinks = {"out": FileSink(tmp_path / "out", format=name, mode="overwrite")}
     with pytest.raises(ValueUnsupported) if name == "csv" else nullcontext():
