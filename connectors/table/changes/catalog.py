@@ -7,7 +7,7 @@ the publication. All of these show in the catalog.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 import sqlalchemy as sql
@@ -59,7 +59,9 @@ _TABLES = sql.text("""
         c.relnatts AS columns_ever, pg_has_role(relowner, 'USAGE') AS is_owned,
         has_schema_privilege(n.oid, 'USAGE') AS may_enter, row_security_active(c.oid) AS is_secured,
         to_jsonb(p) ->> 'pubgencols' AS published_generated,
-        p.oid::text || '/' || p.xmin::text AS publication,
+        p.oid::text || '/' || p.xmin::text AS publication, p.pubviaroot AS is_via_root,
+        ARRAY(SELECT inhrelid::bigint FROM pg_inherits
+          WHERE inhparent = c.oid AND c.relkind = 'r' ORDER BY 1) AS heirs,
         p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AS has_all_operations,
         details, r.oid::bigint AS member
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -67,6 +69,19 @@ _TABLES = sql.text("""
     LEFT JOIN pg_publication_rel r ON (prpubid, prrelid) = (p.oid, c.oid)
     LEFT JOIN listed ON (schemaname, tablename) = (nspname, relname)
     WHERE c.oid = ANY (CAST(:oids AS oid[]))
+""")
+# A mark has the transactions that attached a partition and its parents, and its oldest entry in the
+# publication.
+_PARTITIONS = sql.text("""
+    WITH RECURSIVE tree (root, id, path, mark) AS (
+        SELECT id, id, ARRAY[id], '' FROM unnest(CAST(:oids AS oid[])) AS id
+      UNION ALL
+        SELECT root, inhrelid, path || inhrelid, mark || i.xmin || '/'
+        FROM tree JOIN pg_inherits i ON inhparent = id WHERE NOT inhdetachpending)
+    SELECT root::bigint, id::bigint, relkind::text, mark || coalesce(
+        (SELECT min(r.oid) FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid
+          WHERE pubname = :publication AND prrelid = ANY (path)), 0)
+    FROM tree JOIN pg_class c ON c.oid = id WHERE relkind <> 'p' AND id <> root ORDER BY id
 """)
 _PUBLICATION = sql.text("""
     SELECT p.oid::text || '/' || p.xmin::text,
@@ -134,6 +149,10 @@ class Table:
         hidden: The excluded columns, which are not among `columns`.
         exclusions: The entries of `exclude_columns` that are about this table.
         details: Its row in pg_publication_tables, if it is published.
+        key: Empty if it has none, or if REPLICA IDENTITY FULL stands in for one that is of no use.
+        heirs: The ids of the tables that inherit from it.
+        partitions: Those that hold its rows, at any depth, or None if it is not partitioned.
+        mark: That of a `Partition`.
     """
 
     frame: str
@@ -160,11 +179,24 @@ class Table:
     has_all_operations: bool | None
     details: Mapping[str, Any] | None
     member: int | None
+    is_via_root: bool | None
+    heirs: Sequence[int]
+    partitions: Sequence[Table] | None = None
+    mark: str = ""
 
     @property
     def members(self) -> list[Member]:
-        """What the publication must have for this table."""
-        return [Member(self.oid, self.sql_name, self.details is not None)]
+        """What the publication must have for this table.
+
+        A partitioned table would bring its later partitions along, even if their updates then fail.
+        """
+        tables = [self] if self.partitions is None else self.partitions
+        return [Member(each.oid, each.sql_name, each.details is not None) for each in tables]
+
+    def with_partitions(self, partitions: Sequence[Table]) -> Table:
+        """Return it with just these. To publish it, a role must own them."""
+        is_owned = all(each.is_owned or each.details is not None for each in partitions)
+        return replace(self, partitions=partitions, is_owned=is_owned)
 
     def hides(self, column: str) -> bool:
         """Tell whether a column of this name would be excluded."""
@@ -238,6 +270,8 @@ class Catalog:
             self._server.begin(connection)
             reading = self._read(connection, publication, excluded)
             oids = [*(each.oid for each in reading.tables), *connection.scalars(_COMPOSITES)]
+            partitions = (one for each in reading.tables for one in each.partitions or ())
+            oids += [each.oid for each in partitions if each.identity == "i"]
             self._asked = {"snapshot": "", "oids": _array(oids)}
             return reading, self._version_now(connection)[1]
 
@@ -261,6 +295,7 @@ class Catalog:
             if oid in present
         }
         tables = self._tables(connection, choices, publication, kept)
+        tables = self._with_partitions(connection, tables, publication)
         version, may_alter, members = connection.execute(
             _PUBLICATION, {"publication": publication}
         ).one()
@@ -278,7 +313,34 @@ class Catalog:
     ) -> Table | None:
         """Return a table as this transaction sees it, or None if it is gone."""
         choice = Choice(table.frame, table.name, table.is_named, table.relation)
-        return next(iter(self._tables(connection, [choice], publication, dict(excluded))), None)
+        found = self._tables(connection, [choice], publication, dict(excluded))
+        only = {each.oid for each in table.members}
+        return next(iter(self._with_partitions(connection, found, publication, only)), None)
+
+    def _with_partitions(
+        self,
+        connection: sql.Connection,
+        tables: list[Table],
+        publication: str,
+        only: set[int] | None = None,
+    ) -> list[Table]:
+        """Give the partitioned tables their partitions, or `only` some."""
+        roots = {each.oid: each for each in tables if each.relation.kind == "p"}
+        if not roots:
+            return tables
+        values = {"oids": _array(list(roots)), "publication": publication}
+        leaves = [
+            e for e in connection.execute(_PARTITIONS, values) if only is None or e[1] in only
+        ]
+        values["oids"] = _array([each[1] for each in leaves])
+        rows = {row["oid"]: row for row in connection.execute(_TABLES, values).mappings()}
+        found: dict[int, list[Table]] = {oid: [] for oid in roots}
+        for root, oid, kind, mark in (each for each in leaves if each[1] in rows):
+            row = {**rows[oid], "key": rows[oid]["key"] or [], "labels": {}, "mark": mark}
+            row["columns"] = [Attribute(*each) for each in row["columns"] or ()]
+            relation = roots[root].relation._replace(oid=oid, kind=kind)
+            found[root].append(replace(roots[root], relation=relation, hidden=[], **row))
+        return [e.with_partitions(found[e.oid]) if e.oid in roots else e for e in tables]
 
     def _tables(
         self,
@@ -307,6 +369,9 @@ class Catalog:
             if pattern := self._selection.excluding(relation, each.name) or earlier.get(number):
                 now[number] = pattern
         excluded[str(relation.oid)] = earlier | now
+        key = [each for each in columns if each.name in (row["key"] or ())]
+        if row["identity"] == "f" and any(each.generated or each.is_array for each in key):
+            row["key"] = None
         patterns = self._selection.exclude_columns
         return Table(
             choice.frame,

@@ -1,24 +1,33 @@
-"""Reads a table itself: its rows in the order of the key, and single large values."""
+"""Reads a table itself: its rows, by the key or all at once, and single large values."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import pyarrow
 import sqlalchemy as sql
 
 from connectors.table.changes.position import Followed
 from connectors.table.changes.server import Server
+from connectors.table.changes.shape import Snapshot
 from connectors.table.databases.base import Column, schema_of
 from connectors.table.databases.postgresql import PostgreSql, sent_encoding
 from connectors.table.settings import Limit, Settings, Value
 from windowlog.rows.declared import declared_type, without_declarations
+from windowlog.rows.spill import Spill
+from windowlog.rows.unfit import joined
 
 _WRITERS = sql.text(
     "SELECT virtualtransaction, pid FROM pg_locks WHERE mode = 'RowExclusiveLock' AND granted"
-    " AND relation = CAST(:table AS oid)"
+    " AND relation = ANY (CAST(:oids AS oid[]))"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 )
+_BOUNDS = sql.text(
+    "SELECT coalesce(pg_get_partition_constraintdef(id), 'true')"
+    " FROM unnest(CAST(:oids AS oid[])) AS id"
+)
+_SNAPSHOT = sql.text("SELECT pg_current_snapshot()::text")
+_SESSION = sql.text("SELECT pg_backend_pid()")
 
 
 class Copier(PostgreSql):
@@ -30,6 +39,7 @@ class Copier(PostgreSql):
         super().__init__(server.engine, settings)
         self.link = server
         self._awaited: set[str] | None = None
+        self._written: set[int] = set()
 
     def begin(self, connection: sql.Connection) -> None:
         """Use the settings with which the changes are read."""
@@ -43,22 +53,41 @@ class Copier(PostgreSql):
     def use(self, table: Followed) -> None:
         """Read with these columns from now on."""
         assert table.definition is not None
-        self._oid = table.definition.oid
+        self._followed, shape = table, table.shape
+        written = set(shape.new) if table.awaits_partitions else set(shape.partitions or ())
+        if (written := written or {table.definition.oid}) != self._written:
+            self._written, self._awaited = written, None
         self._columns = {
             each.name: Column(each.name, each.type, declared=declared_type(each))
             for each in table.schema
         }
         self._order = self._primary_key = list(table.definition.key)
-        own = self.relation(table.schema.names)
-        # A table that inherits from this one has changes of its own.
-        self._relation = sql.select(own).with_hint(own, "ONLY", "postgresql").subquery("own")
+        self._relation = self._whole = self.relation(table.schema.names)
+        if shape.partitions is None:
+            # A table that inherits from this one has changes of its own.
+            own = sql.select(self._whole).with_hint(self._whole, "ONLY", "postgresql")
+            self._relation = self._whole = own.subquery("own")
+
+    def _keep_to_partitions(self) -> None:
+        """Have a copy read only its partitions, whatever has been attached since."""
+        shape = self._followed.shape
+        if shape.partitions is None or self._followed.copying is None:
+            return
+        oids = _array(shape.copied)
+        rows = sql.select(self._whole).where(sql.literal_column(f"tableoid = ANY ('{oids}')"))
+        if shape.part is not None:
+            # Unlike the ids, the bounds let the server skip the other partitions.
+            bounds = self._read(lambda each: each.scalars(_BOUNDS, {"oids": oids}).all())
+            within = (sql.literal_column(f"({each})") for each in bounds)
+            rows = rows.where(sql.or_(sql.false(), *within))
+        self._relation = rows.subquery("own")
 
     def earlier_writer(self) -> str | None:
         """Name a transaction that was already writing at the first call, while there is one.
 
         What it wrote before the table was published is in no change, so the copy must see it.
         """
-        rows = self._read(lambda each: each.execute(_WRITERS, {"table": self._oid}).all())
+        rows = self._read(lambda c: c.execute(_WRITERS, {"oids": _array(self._written)}).all())
         pids = {row[0]: row[1] for row in rows}
         self._awaited = set(pids) if self._awaited is None else self._awaited & pids.keys()
         if not self._awaited:
@@ -71,9 +100,29 @@ class Copier(PostgreSql):
         self, after: Sequence[Value] | None
     ) -> tuple[pyarrow.Table | None, list[Value] | None]:
         """Return the rows after this key that fit a window, and their last key if more follow."""
+        self._keep_to_partitions()
         rows = self._window([] if after is None else [Limit(">", after)], [])
         last = None if rows is None else self.position_of(rows)
         return rows, last if last is not None and self.count([Limit(">", last)], 1) else None
+
+    def all_rows(self) -> tuple[pyarrow.Table, Snapshot]:
+        """Return all rows as one snapshot has them. Without a key, a copy cannot be continued."""
+        self._keep_to_partitions()
+
+        def read(connection: sql.Connection) -> tuple[Spill, str, int]:
+            connection.rollback()
+            connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            self.begin(connection)
+            rows = Spill()
+            self.fetch_all(connection, list(self._columns.values()), rows.add)
+            return rows, connection.scalar(_SNAPSHOT), connection.scalar(_SESSION)
+
+        while True:
+            rows, snapshot, session = self.link.run(f"read {self.settings.source}", read)
+            end_lsn = self.link.flush()
+            # A crash before that takes commits back, and gives their ids to other transactions.
+            if self.link.run("name the session", lambda each: each.scalar(_SESSION)) == session:
+                return joined(rows.tables()), Snapshot(snapshot, end_lsn)
 
     def texts(
         self, connection: sql.Connection, key: Sequence[str | None], names: Sequence[str]
@@ -82,10 +131,10 @@ class Copier(PostgreSql):
         # A cast would drop the padding of char(n), and IS NOT NULL looks into a composite value.
         texts = (
             sql.case((sql.func.num_nonnulls(column) == 1, sql.func.concat(column)))
-            for column in map(self.column, names)
+            for column in (self._whole.c[name] for name in names)
         )
         equal = (
-            self.column(name) == self.bound(Column(name, pyarrow.string()), str(text))
+            self._whole.c[name] == self.bound(Column(name, pyarrow.string()), str(text))
             for name, text in zip(self._order, key, strict=True)
         )
         # As bytes, since the server refuses to send a text that is not UTF-8.
@@ -104,3 +153,7 @@ class Copier(PostgreSql):
         """Forget the columns and the awaited transactions."""
         super().close()
         self._awaited = None
+
+
+def _array(oids: Iterable[int]) -> str:
+    return f"{{{','.join(map(str, sorted(oids)))}}}"

@@ -42,6 +42,18 @@ class Notices:
             warn(TableLeftOut(text))
         self._left_out = obstacles
 
+    def heirs(self, reading: Reading) -> None:
+        """Name the tables whose rows a SELECT of a named table has, but its frame has not."""
+        read = {each.oid for each in reading.tables}
+        for table in (each for each in reading.tables if each.is_named and each.heirs):
+            unread = set(table.heirs) - read
+            if names := ", ".join(str(each) for each in reading.relations if each.oid in unread):
+                text = (
+                    f"table {table.name} is read without the rows of those that inherit from it."
+                    f" Add them to its tables to get these too: {names}"
+                )
+                self._once(TableLeftOut, text)
+
     def ended(self, frame: str, oid: int, now: Relation | None, successor: Table | None) -> None:
         """Say what has become of a table whose changes are no longer read."""
         if successor is not None and successor.oid == oid:

@@ -17,10 +17,12 @@ from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations import migration, prepared, settled
 from connectors.table.changes.pgoutput import parsed
 from connectors.table.changes.position import Followed, Note, Position
+from connectors.table.changes.reshaping import Reshaping
 from connectors.table.changes.rows import WindowRows
 from connectors.table.changes.server import Server
 from connectors.table.settings import Settings
 from windowlog.contracts import FrameNews, Migration, TableCopy
+from windowlog.rows.keyless import with_key
 
 # Most transactions end at once, and the run's own pauses are longer.
 _WRITER_WAITS_S = (0.01, 0.02, 0.05, 0.1, 0.2)
@@ -126,9 +128,13 @@ class Planner:
         connection: sql.Connection,
     ) -> None:
         start, self.rows = self._start, (rows := self._no_rows(tables))
+        reshaping = Reshaping(tables, rows.lsn)
         with self._server.changes(connection, start, up_to, self._limits.max_rows) as messages:
-            has_all = rows.take(parsed(rows.counted(messages)), is_visible, connection, end_lsn)
+            events = parsed(reshaping.messages(rows.counted(messages)))
+            has_all = rows.take(events, is_visible, connection, end_lsn)
             rows.flush()
+        for name, reason in reshaping.outdated.items():
+            rows.states[name] = rows.states[name].copied_again(reason)
         self._server.filling_count = rows.message_count if rows.bytes_left <= 0 else 0
         self.is_cut = not has_all or messages.is_cut
         self.waiting = list(messages.waiting)
@@ -159,7 +165,7 @@ class Planner:
             told = copying.cause, begins, ends, self._start.may_ask
             self._copies[name] = TableCopy(copying.position, *told)
         if ends:
-            self.rows.states[name] = replace(table, copying=None)
+            self.rows.states[name] = replace(table, copying=None).with_new_partitions()
 
     def _copy(self, name: str, *, waits: bool) -> bool:
         """Add a table's next rows, and return whether that was possible yet."""
@@ -199,10 +205,20 @@ class Planner:
         now_us, position = self._server.clock_us(), window.next_position(window.lsn)
         if begins := table.is_copy_due:
             self._server.decode_anew()
-            copying = replace(copying, skips=False, position=position)
-        if begins and copying.cause != "first":
+            copying = replace(copying, skips=False, position=None if copying.is_part else position)
+            table = replace(table, shape=table.shape.begun(is_whole=not copying.is_part))
+            rows.copier.use(table)
+        if begins and copying.cause != "first" and not copying.is_part:
             rows.add([None] * len(rows.names), "truncate", position, now_us)
             position = window.next_position(window.lsn)
+        if not table.key:
+            found, snapshot = rows.copier.all_rows()
+            # The sinks number the rows of new partitions, as they do those of inserts.
+            rows.add_copied(found if copying.is_part else with_key(found), position, now_us)
+            table = replace(table, shape=replace(table.shape, snapshot=snapshot))
+            # It ends at once, since the next changes are numbered by what the sinks have.
+            copying = replace(copying, is_read=True)
+            return replace(table, copying=copying, settled_lsn=snapshot.end_lsn)
         found, last = rows.copier.next_rows(copying.after)
         if found is not None:
             rows.add_copied(found, position, now_us)

@@ -9,8 +9,9 @@ from typing import Any, Literal, NamedTuple
 import pyarrow
 
 from connectors.table.changes.layout import Definition, Layout
+from connectors.table.changes.shape import Shape
 from connectors.table.settings import Value
-from windowlog.rows.changes import with_change_columns
+from windowlog.rows.keyless import as_changes
 
 Cause = Literal["first", "reset", "source"]
 
@@ -28,6 +29,7 @@ class Copying:
         position: The `_position` by which the sinks know the copy, once they do.
         is_read: All rows are read. It ends at `start_lsn`, now the moment of the last. Before
             that, a row that was deleted meanwhile would count as one that the source never had.
+        is_part: It only adds the rows of new partitions, so the sinks need not know of it.
     """
 
     cause: Cause
@@ -36,6 +38,7 @@ class Copying:
     after: Sequence[Value] | None = None
     position: int | None = None
     is_read: bool = False
+    is_part: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +82,7 @@ class Followed:
     reread_lsn: int = 0
     backlog: Backlog | None = None
     is_read_late: bool = False
+    shape: Shape = field(default_factory=Shape)
     untold: tuple[Note, ...] = ()
 
     @property
@@ -107,6 +111,11 @@ class Followed:
         return bool(self.copying and self.copying.after is None and not self.copying.is_read)
 
     @property
+    def awaits_partitions(self) -> bool:
+        """Whether the sinks have all rows but those of new partitions, whose copy is due."""
+        return bool(self.copying and self.copying.is_part and self.is_copy_due)
+
+    @property
     def due_lsn(self) -> int:
         """How far the changes must be read for the copy to go on, or to agree with them."""
         lsn = (self.copying.start_lsn or 0) if self.copying else self.settled_lsn
@@ -115,7 +124,7 @@ class Followed:
     def no_rows(self) -> pyarrow.Table:
         """Return its frame for a window in which it has no rows."""
         layout = self.layout
-        return with_change_columns(layout.schema.empty_table(), layout.key_names, [], [], [], [])
+        return as_changes(layout.schema.empty_table(), layout.key_names, [], [], [], [])
 
     def noting(self, *notes: Note) -> Followed:
         """Return it with more to warn of."""
@@ -123,10 +132,15 @@ class Followed:
 
     def copied_again(self, reason: str, *, skips: bool = False) -> Followed:
         """Return it with a copy that has yet to begin. One that is under way is given up."""
-        if self.copying is not None and self.is_copy_due:
+        if self.copying is not None and self.is_copy_due and not self.awaits_partitions:
             return replace(self, copying=replace(self.copying, skips=skips or self.copying.skips))
         again = replace(self, copying=Copying("source", skips), is_read_late=False)
         return again.noting(Note("copy", reason))
+
+    def with_new_partitions(self) -> Followed:
+        """Return it with a copy of its new partitions, if it has any and no other copy."""
+        is_due = self.shape.new and self.copying is None
+        return replace(self, copying=Copying("source", is_part=True)) if is_due else self
 
     def forgotten(self, *, is_asked: bool = False) -> Followed:
         """Return the state from which it is copied again, in place of its unread changes."""

@@ -76,7 +76,8 @@ class Publication:
         for name in needless:
             self._alter(f"ALTER PUBLICATION {self._name} DROP TABLE ONLY {name}", lambda _: True)
         self._refuse_foreign(tables)
-        added = [(table, name) for table in tables for name in _unpublished([table])]
+        singles = (one for table in tables for one in _singly(table))
+        added = [(table, name) for table in singles for name in _unpublished([table])]
         for table, name in added:
             self._alter(self._statement([name], self._name), lambda c, t=table: suits(c, t))
         return bool(needless or added)
@@ -107,6 +108,13 @@ class Publication:
 
         with self._server.needing(lambda: statement):
             self._server.ask("alter the publication", work, commits=True)
+
+
+def _singly(table: Table) -> list[Table]:
+    """Return a table once for each of its members."""
+    if table.partitions is None:
+        return [table]
+    return [table.with_partitions([each]) for each in table.partitions]
 
 
 def _unpublished(tables: Iterable[Table]) -> list[str]:

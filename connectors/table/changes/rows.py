@@ -24,7 +24,7 @@ from connectors.table.changes.pgoutput import (
 )
 from connectors.table.changes.position import Followed, Note
 from connectors.table.databases.base import INSTANT
-from windowlog.rows.changes import with_change_columns
+from windowlog.rows.keyless import as_changes
 from windowlog.rows.pieces import slices
 from windowlog.rows.postgresql_texts import decoded, is_special
 from windowlog.rows.spill import Spill
@@ -71,7 +71,7 @@ class TableRows:
         same = "copy", position, pyarrow.scalar(time_us, INSTANT)
         for some in slices(rows):
             more = (pyarrow.repeat(value, len(some)) for value in same)
-            self._keep(with_change_columns(some, self._key, *more, None))
+            self._keep(as_changes(some, self._key, *more, None))
 
     def _keep(self, rows: pyarrow.Table) -> None:
         self._spill.add(rows, id(self))
@@ -95,7 +95,7 @@ class TableRows:
         self._pending, self._runs = [], []
         rows = table_of(list(map(decoded, texts, self.schema.types)), self.schema)
         more = operations, positions, times, self._lacking(unchanged, len(rows))
-        self._keep(with_change_columns(rows, self._key, *more))
+        self._keep(as_changes(rows, self._key, *more))
 
     def _lacking(self, unchanged: Mapping[int, list[int]], count: int) -> list[Any] | None:
         """Return the names of the columns that each row lacks."""
@@ -236,7 +236,8 @@ class WindowRows:
     def _sink_has_values(self, name: str, *, moves: bool) -> bool:
         """Tell whether the row that this change finds in the sink is sure to be the right one."""
         table, lsn = self.states[name], self._begin.commit_lsn
-        if table.copying or lsn < table.settled_lsn or name in self.unsettled:
+        is_copied = table.copying is not None and not table.awaits_partitions
+        if is_copied or lsn < table.settled_lsn or name in self.unsettled:
             return False
         # A value that was read late may be that of another row, which has taken this one's key.
         return not (moves and (lsn < table.reread_lsn or name in self.reread))

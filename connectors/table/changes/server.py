@@ -14,6 +14,7 @@ from uuid import uuid4
 import sqlalchemy as sql
 
 from connectors.table.changes.position import Position, lsn_text
+from connectors.table.changes.shape import seen_by
 from connectors.table.changes.stream import NoReplication, Session, Stream
 from connectors.table.databases.postgresql import fix_settings, sent_encoding
 from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind
@@ -81,7 +82,6 @@ _OWN_SLOT = re.compile(r"windowed_\w*_[0-9a-f]{8}")
 _STREAM_AGAIN_S = 60.0
 # The session of a job that has just ended may still hold the slot.
 _FREED_S = 1.0
-_XIDS = 2**32
 _POLL_S = 0.01
 
 
@@ -528,11 +528,7 @@ def visibility(connection: sql.Connection) -> Callable[[int], bool]:
 
     A commit is in the log before it is visible, and for long if it waits for a standby.
     """
-    text = connection.exec_driver_sql("SELECT pg_current_snapshot()::text").scalar_one()
-    _, upper, listed = text.split(":")
-    first_new, running = int(upper), {int(xid) % _XIDS for xid in listed.split(",") if xid}
-    # The log has only the low 32 bits of an id.
-    return lambda xid: xid not in running and (xid - first_new) % _XIDS >= _XIDS // 2
+    return seen_by(connection.exec_driver_sql("SELECT pg_current_snapshot()::text").scalar_one())
 
 
 def peek(

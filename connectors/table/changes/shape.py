@@ -45,7 +45,7 @@ class Shape:
 
     partitions: Mapping[int, Partition] | None = None
     new: frozenset[int] = frozenset()
-    part: frozenset[int] = frozenset()
+    part: frozenset[int] | None = None
     snapshot: Snapshot | None = None
 
     def __bool__(self) -> bool:
@@ -56,9 +56,14 @@ class Shape:
         """The partitions whose changes are taken."""
         return set(self.partitions or ()) - self.new
 
+    @property
+    def copied(self) -> set[int]:
+        """The partitions that the last copy was to read."""
+        return self.joined if self.part is None else self.joined & self.part
+
     def begun(self, *, is_whole: bool) -> Shape:
         """Return the shape once a copy of the table, or of its new partitions, has begun."""
-        return replace(self, new=frozenset(), part=frozenset() if is_whole else self.new)
+        return replace(self, new=frozenset(), part=None if is_whole else self.new)
 
     def to_json(self) -> Json:
         """Return the form that the log stores."""
@@ -66,7 +71,7 @@ class Shape:
         return {
             "partitions": None if partitions is None else [[n, *p] for n, p in partitions.items()],
             "new": sorted(self.new),
-            "part": sorted(self.part),
+            "part": None if self.part is None else sorted(self.part),
             "snapshot": self.snapshot and list(self.snapshot),
         }
 
@@ -77,8 +82,8 @@ class Shape:
             return cls()
         listed, snapshot = stored["partitions"], stored["snapshot"]
         partitions = None if listed is None else {n: Partition(*rest) for n, *rest in listed}
-        new, part = frozenset(stored["new"]), frozenset(stored["part"])
-        return cls(partitions, new, part, snapshot and Snapshot(*snapshot))
+        part = None if stored["part"] is None else frozenset(stored["part"])
+        return cls(partitions, frozenset(stored["new"]), part, snapshot and Snapshot(*snapshot))
 
 
 def seen_by(snapshot: str) -> Callable[[int], bool]:

@@ -17,6 +17,7 @@ import pyarrow
 
 from connectors.table.changes.layout import Definition, Layout, Numbered, Type, Typed
 from connectors.table.changes.position import Backlog, Copying, Followed, Position, lsn_text
+from connectors.table.changes.shape import Shape
 from connectors.table.settings import frame_name
 
 if TYPE_CHECKING:
@@ -150,6 +151,8 @@ def _followed_json(table: Followed) -> Any:
         "reread_lsn": table.reread_lsn,
         "is_read_late": table.is_read_late,
     }
+    if table.shape:
+        found["shape"] = table.shape.to_json()
     if backlog is not None:
         found["backlog"] = {
             "columns": packed(backlog.layout.schema.serialize()),
@@ -174,6 +177,7 @@ def _followed(stored: Any) -> Followed:
         stored["reread_lsn"],
         backlog and _backlog(backlog),
         stored.get("is_read_late", False),
+        Shape.from_json(stored.get("shape")),
     )
 
 

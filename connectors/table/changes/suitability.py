@@ -6,11 +6,12 @@ from typing import NamedTuple
 
 from connectors.table.changes.catalog import Table
 from windowlog.caller import words
-from windowlog.rows.changes import RESERVED
+from windowlog.rows.changes import RESERVED, ROW_KEY
 from windowlog.words import Fix
 
 # From this version on, a replica identity may have only generated columns that are published.
 GENERATED_FROM = 18
+_RUN = "Run: "
 
 
 class Obstacle(NamedTuple):
@@ -35,15 +36,56 @@ def obstacle(table: Table, publication: str, version: int) -> Obstacle | None:
         _of_kind(table)
         or _of_identity(table, version)
         or _of_columns(table)
+        or _of_partitions(table, publication, version)
         or _of_publication(table, publication)
+    )
+
+
+def _of_partitions(table: Table, publication: str, version: int) -> Obstacle | None:
+    if table.partitions is None:
+        return None
+    if table.is_via_root and not all(each.is_published for each in table.members):
+        reason = (
+            f"is partitioned, and with publish_via_partition_root, publication {publication} would"
+            " not say when a partition is truncated"
+        )
+        statement = f"ALTER PUBLICATION {publication} SET (publish_via_partition_root = false)"
+        return Obstacle(reason, f"Pass another one or, if nothing else reads it, run: {statement}")
+    found = {
+        each.sql_name: one
+        for each in table.partitions
+        if (one := of_partition(each, table, publication, version))
+    }
+    if not found:
+        return None
+    name, first = next(iter(found.items()))
+    remedy = first.remedy
+    if remedy.startswith(_RUN):
+        remedies = (each.remedy for each in found.values() if each.remedy.startswith(_RUN))
+        remedy = _RUN + "; ".join(each.removeprefix(_RUN) for each in remedies)
+    return Obstacle(f"has the partition {name}, which {first.reason}", remedy)
+
+
+def of_partition(partition: Table, table: Table, publication: str, version: int) -> Obstacle | None:
+    """Return what keeps a partition's changes from being those of its table."""
+    if partition.relation.kind == "f":
+        return Obstacle("is a foreign table", "Pass the other partitions, or use TableInput.")
+    identity = partition.identity
+    has_key = identity != "n" and table.key and set(partition.key) == set(table.key)
+    if not (has_key or identity == "f"):
+        reason = "has no key" if not table.key else "does not log its table's key"
+        kind = "DEFAULT" if table.key and table.identity != "i" else "FULL"
+        remedy = f"{_RUN}ALTER TABLE {partition.sql_name} REPLICA IDENTITY {kind}"
+        return Obstacle(reason, remedy, blocks_writes=identity == "n" or not partition.key)
+    return (
+        _of_kind(partition)
+        or _of_generated(partition, version)
+        or _of_publication(partition, publication)
     )
 
 
 def _of_kind(table: Table) -> Obstacle | None:
     relation = table.relation
-    if relation.kind == "p":
-        reason = "has partitions, and attaching, dropping or truncating one sends no changes"
-        return Obstacle(reason, "Pass the partitions as tables, or use TableInput.")
     if relation.kind not in "rp":
         remedy = "Pass the tables behind it, or use TableInput."
         return Obstacle("is a view or a foreign table", remedy)
@@ -56,24 +98,32 @@ def _of_kind(table: Table) -> Obstacle | None:
 
 def _of_identity(table: Table, version: int) -> Obstacle | None:
     alter = f"ALTER TABLE {table.sql_name} REPLICA IDENTITY"
-    columns, is_full = [*table.columns, *table.hidden], table.identity == "f"
-    key = [each for each in columns if each.name in table.key]
-    if table.identity == "n":
+    key = [each for each in (*table.columns, *table.hidden) if each.name in table.key]
+    if odd := [each.name for each in key if each.generated or each.is_array]:
+        reason = f"has {odd[0]} in its key, which is generated or an array"
+        return Obstacle(reason, f"Give it another primary key, or run: {alter} FULL")
+    if table.partitions is not None:
+        return None  # Each partition has an identity of its own.
+    if table.identity == "n" and key:
         reason = "has no replica identity, so publishing it would make its updates fail"
         return Obstacle(reason, f"Run: {alter} DEFAULT", blocks_writes=True)
-    if not key or any(each.generated for each in key):
-        reason = "has no primary key, or one that is deferrable or generated"
-        remedy = f"Add one, or name a unique index with: {alter} USING INDEX name"
-        return Obstacle(reason, remedy, blocks_writes=not (key or is_full))
-    if arrays := [each.name for each in key if each.is_array]:
-        return Obstacle(f"has the array {arrays[0]} in its key", "Give it another primary key.")
+    if not key and table.identity != "f":
+        reason = "has no primary key, or one that is deferrable"
+        return Obstacle(reason, f"Add one, or run: {alter} FULL", blocks_writes=True)
+    return _of_generated(table, version)
+
+
+def _of_generated(table: Table, version: int) -> Obstacle | None:
+    alter = f"ALTER TABLE {table.sql_name} REPLICA IDENTITY"
+    columns, is_full = [*table.columns, *table.hidden], table.identity == "f"
     published = ("", table.published_generated or "s")
     if version >= GENERATED_FROM and is_full and any(c.generated not in published for c in columns):
         reason = (
             "has REPLICA IDENTITY FULL and a generated column that would not be published, with"
             " which a publication makes its updates fail"
         )
-        return Obstacle(reason, f"Run: {alter} DEFAULT", blocks_writes=True)
+        first = _RUN if table.key else "Add a primary key, and run: "
+        return Obstacle(reason, f"{first}{alter} DEFAULT", blocks_writes=True)
     return None
 
 
@@ -83,7 +133,8 @@ def _of_columns(table: Table) -> Obstacle | None:
         return Obstacle(f"has the excluded column {hidden[0]} in its key", remedy)
     if not table.columns:
         return Obstacle("has no column that can be read", "Exclude it.")
-    if taken := [each.name for each in table.columns if each.name.lower() in RESERVED]:
+    reserved = RESERVED if table.key else (*RESERVED, *ROW_KEY)
+    if taken := [each.name for each in table.columns if each.name.lower() in reserved]:
         option = words().passing(Fix("", source={"exclude_columns": [f"{table.name}.{taken[0]}"]}))
         return Obstacle(
             f"has a column {taken[0]}, as each change has", f"Rename it, or pass {option}"

@@ -6,7 +6,7 @@ name comes back. The sinks keep its rows, and the other tables go on.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -20,7 +20,14 @@ from connectors.table.changes.position import Followed, Position
 from connectors.table.changes.publication import Publication
 from connectors.table.changes.selection import Selection, fits_column
 from connectors.table.changes.server import Server
-from connectors.table.changes.suitability import MISSING, Obstacle, missing_grants, obstacle
+from connectors.table.changes.shape_changes import known_partitions, reshaped
+from connectors.table.changes.suitability import (
+    MISSING,
+    Obstacle,
+    missing_grants,
+    obstacle,
+    of_partition,
+)
 from connectors.table.settings import Settings
 from windowlog.rows.declared import has_declarations
 from windowlog.templates import plain_name
@@ -89,8 +96,11 @@ class Tables:
                 continue
             if frame not in self.leaving and table.oid not in busy:
                 copier = self._copier(frame, table.name)
-                found[frame] = self._agreed[frame] = self._definitions.followed(old, table, copier)
+                found[frame] = self._agreed[frame] = self._followed(old, table, copier)
         return found
+
+    def _followed(self, old: Followed | None, table: Table, copier: Copier) -> Followed:
+        return reshaped(old, table, partial(self._definitions.followed, old, copier=copier))
 
     def _copier(self, frame: str, name: str) -> Copier:
         if frame not in self.copiers or self.copiers[frame].settings.table != name:
@@ -109,7 +119,7 @@ class Tables:
             return True
         self._look_up(position, publishes=False)
         self._catalog.forget()  # Nothing was published.
-        return any(before.get(frame) != self._wanted.get(frame) for frame in frames)
+        return any(_differ(before.get(frame), self._wanted.get(frame)) for frame in frames)
 
     def check_publishing(self, position: Position) -> None:
         """Raise ChangesRefused if a run would have to publish tables, and may not."""
@@ -123,7 +133,7 @@ class Tables:
         if (table := self._wanted.get(frame)) is None:
             raise self._server.refused(f"table {frame} is left out", "Remove it from tables=.")
         copier = Copier(self._server, replace(self._limits, table=table.name))
-        return self._definitions.followed(None, table, copier)
+        return self._followed(None, table, copier)
 
     # ------------------------------------------------------------------------
     # The catalog and the publication
@@ -142,7 +152,7 @@ class Tables:
             self._catalog.forget()
             raise
         if publishes:
-            self._postpone_unpublished(publication)
+            self._postpone_unpublished(publication, position)
         return publication
 
     def _read(self, position: Position) -> Publication:
@@ -156,7 +166,8 @@ class Tables:
         # Of two tables that would share a sink's table, the one that was there first goes on.
         known = {_oid(each) for each in position.tables.values()}
         frames, rivals = {_folded(frame): frame for frame in position.tables}, dict[str, Table]()
-        for table in sorted(reading.tables, key=lambda t: (not t.is_named, t.oid not in known)):
+        admitted = [self._admitted(each, publication, position) for each in reading.tables]
+        for table in sorted(admitted, key=lambda t: (not t.is_named, t.oid not in known)):
             found = self._obstacle(table, publication, position, is_new=table.oid not in known)
             name = _folded(table.frame)
             if found is None and (rival := rivals.setdefault(name, table)) is not table:
@@ -178,6 +189,21 @@ class Tables:
         self._notices.idle_arguments(reading, is_first=not (position.lsn or position.tables))
         return publication
 
+    def _admitted(self, table: Table, publication: Publication, position: Position) -> Table:
+        """Leave out a new partition that does not suit, since the others can go on without it."""
+        if (known := known_partitions(table, position)) is None:
+            return table
+        kept = []
+        for each in table.partitions or ():
+            found = of_partition(each, table, position.publication, self._server.version)
+            if each.oid in known or not (
+                found := found or _needs(publication.for_administrator(each))
+            ):
+                kept.append(each)
+            else:
+                self._left_out[each.oid] = found
+        return table.with_partitions(kept)
+
     def _obstacle(
         self, table: Table, publication: Publication, position: Position, *, is_new: bool
     ) -> Obstacle | None:
@@ -188,10 +214,7 @@ class Tables:
             return None
         statements = missing_grants(table, self._server.role) if is_new else []
         statements += publication.for_administrator(table)
-        if found is None and statements:
-            remedy = f"Have an administrator run: {'; '.join(statements)}"
-            return Obstacle("cannot be read or published by this input", remedy)
-        return found
+        return found or _needs(statements)
 
     def _suits(self, position: Position, connection: sql.Connection, table: Table) -> bool:
         now = self._catalog.again(connection, table, position.publication, position.excluded)
@@ -200,13 +223,18 @@ class Tables:
         # Another table may have taken the name.
         return now.members != table.members
 
-    def _postpone_unpublished(self, publication: Publication) -> None:
-        """A table that is locked joins later, and the others go on meanwhile."""
+    def _postpone_unpublished(self, publication: Publication, position: Position) -> None:
+        """A table or partition that is locked joins later, and the others go on meanwhile."""
         tables = list(self._wanted.values())
         late = [one for one in tables if not all(each.is_published for each in one.members)]
         self.waiting = [f"a lock on table {each.name}, to publish it" for each in late]
         for table in late:
-            del self._wanted[table.frame]
+            ready = [each for each in table.partitions or () if each.details is not None]
+            locked = {each.oid for each in table.members if not each.is_published}
+            if (known := known_partitions(table, position)) is None or locked & known:
+                del self._wanted[table.frame]
+            else:
+                self._wanted[table.frame] = table.with_partitions(ready)
         if late or publication.needless(tables):
             self._catalog.forget()
 
@@ -217,14 +245,17 @@ class Tables:
         found = {
             n: MISSING for f, n in reading.missing.items() if not position.tables[f].definition
         }
-        for table in reading.tables:
+        for table in (one for each in reading.tables for one in (each, *(each.partitions or ()))):
             if (each := self._left_out.get(table.oid)) is None:
                 continue
             if each.blocks_writes and table.details is not None:
                 reason = f"{each.reason}. In {position.publication}, its updates and deletes fail"
                 each = each._replace(reason=reason)
-            found[table.name] = each
+            found[f"partition {table.sql_name} of {table.name}" if table.mark else table.name] = (
+                each
+            )
         self._notices.left_out(found)
+        self._notices.heirs(reading)
 
     # ------------------------------------------------------------------------
     # Tables that leave
@@ -264,6 +295,19 @@ def _oid(table: Followed) -> int:
 def _folded(frame: str) -> str:
     """Return what a template makes of a name, in a database that ignores the case."""
     return plain_name(frame).lower()
+
+
+def _differ(was: Table | None, now: Table | None) -> bool:
+    """A new partition does not count, since no copy has read it."""
+    if was is not None and now is not None and now.partitions is not None:
+        known = {each.oid for each in was.members}
+        now = now.with_partitions([each for each in now.partitions if each.oid in known])
+    return was != now
+
+
+def _needs(statements: Sequence[str]) -> Obstacle | None:
+    remedy = f"Have an administrator run: {'; '.join(statements)}"
+    return Obstacle("cannot be read or published by this input", remedy) if statements else None
 
 
 def _too_alike(rival: Table) -> Obstacle:

@@ -54,7 +54,7 @@ def test_a_server_without_a_change_log_is_named(mirror, postgresql_url):
         ("CREATE TABLE t (id int)", "no primary key"),
         ("CREATE TABLE t (id int PRIMARY KEY DEFERRABLE)", "deferrable"),
         ("CREATE TABLE t (id int PRIMARY KEY); ALTER TABLE t REPLICA IDENTITY NOTHING", "identity"),
-        ("CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)", "has partitions"),
+        ("CREATE TABLE t (id int[] PRIMARY KEY)", "an array"),
         ("CREATE UNLOGGED TABLE t (id int PRIMARY KEY)", "SET LOGGED"),
         ("CREATE TABLE t (id int PRIMARY KEY, _op text)", "a column _op"),
         ("CREATE VIEW t AS TABLE orders", "is a view"),
