@@ -51,7 +51,9 @@ _KEEP = "INSERT INTO kept SELECT side, key, checksum, texts FROM ({}) SEMI JOIN 
 _PARTS = "CREATE TABLE parts AS SELECT part FROM sums GROUP BY 1 HAVING sum(side * checksum) <> 0"
 _UNEQUAL = """
     CREATE TABLE unequal AS
-    SELECT key, key IN (FROM changed) OR EXISTS (FROM changed WHERE key[1] IS NULL) AS is_under_way
+    SELECT key, key IN (FROM changed) OR EXISTS (FROM changed WHERE key[1] IS NULL)
+        OR key[1] IN (SELECT key[1] FROM changed WHERE len(key) = 2 AND key[2] IS NULL)
+        AS is_under_way
     FROM kept GROUP BY key HAVING sum(side * checksum::HUGEINT) <> 0
 """
 _EXAMPLES = """

@@ -458,7 +458,7 @@ class Original:
     Attributes:
         rows: Reads all present rows in pieces. It is None while the mirror's copy is unfinished.
         changed: Yields the keys of all changes so far that the mirror may have lacked when it was
-            read. A truncation has NULL as its key.
+            read. A truncation has NULL as its key, and a change without a key as its number.
     """
 
     schema: pyarrow.Schema

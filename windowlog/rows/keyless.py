@@ -27,7 +27,7 @@ from windowlog.rows.changes import (
     with_change_columns,
 )
 from windowlog.rows.history import digests
-from windowlog.rows.pieces import by_key, slices
+from windowlog.rows.pieces import by_key, map_slices, slices
 from windowlog.rows.row_numbers import filtered, zeros
 
 FIELDS = (pyarrow.field(ROW_DIGEST, pyarrow.string()), pyarrow.field(ROW_NUMBER, pyarrow.int64()))
@@ -67,15 +67,19 @@ def with_key(rows: pyarrow.Table) -> pyarrow.Table:
 def numbered(
     changes: pyarrow.Table, key: Sequence[str], stored: Stored, where: str | None = None
 ) -> pyarrow.Table:
-    """Fill in the numbers that changes lack, unless the mode has a `key` of its own.
+    """Fill in the numbers that changes lack. If the mode has a `key` of its own, no row repeats.
 
     A delete that finds no row gets the number 0, which no row has. A transform may filter in that
     way. Without one, pass `where`, with which the warning of such a delete begins.
     """
     if ROW_NUMBER not in changes.column_names or not changes[ROW_NUMBER].null_count:
         return changes
+    place = changes.column_names.index(ROW_NUMBER)
     if checked_key(changes.schema, key) != ROW_KEY:
-        return changes
+        ones = map_slices(
+            lambda some: pyarrow.table({"n": some[0].fill_null(1)}), changes.select([place])
+        )
+        return changes.set_column(place, ROW_NUMBER, ones[0])
     order = row_numbers.numbered(changes.select([ROW_DIGEST, POSITION, OPERATION, ROW_NUMBER]), _AT)
     is_truncation = compute.field(OPERATION) == "truncate"
     truncations = filtered(order, lambda _: is_truncation)[POSITION].drop_null().sort().to_pylist()
@@ -101,7 +105,7 @@ def numbered(
             " no equal row. Unless they were set aside, check it with `windowed compare`."
         )
         warn(KeyInDoubt(text))
-    return changes.set_column(changes.column_names.index(ROW_NUMBER), FIELDS[1], column)
+    return changes.set_column(place, FIELDS[1], column)
 
 
 def _digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:

@@ -129,6 +129,24 @@ def test_a_table_with_the_default_identity_is_refused_until_the_remedy_is_run(vi
     assert check(visits) == 10
 
 
+def test_compare_finds_a_lost_row_among_equal_ones(visits, tell):
+    visits.run()
+    assert "equals its source (10 rows)" in tell("compare")
+    visits.change(f"UPDATE visits SET page = 'b' WHERE {ONE('n = 2')}")
+    assert "Not compared: 2 rows with changes under way" in tell("compare")
+    ask(visits.target, "DELETE FROM visits WHERE n = 1 AND _row_number = 2")
+    assert "differs from its source (10 rows) in 1 row" in tell("compare", status=1)
+
+
+def test_the_mode_may_name_a_key_that_the_source_does_not_declare(visits, tell):
+    visits.change("DELETE FROM visits WHERE n IS DISTINCT FROM 1 OR page = 'a'")
+    visits.key = "page"
+    visits.run()
+    visits.change("UPDATE visits SET n = 2", "UPDATE visits SET page = 'b' WHERE page = 'A'")
+    assert check(visits) == 2
+    assert "equals its source" in tell("compare")
+
+
 def test_a_history_keeps_the_versions_of_rows_that_a_new_copy_finds_again(visits, tell):
     def sinks():
         return {"copy": JdbcSink(visits.target, tables={"visits": history()})}

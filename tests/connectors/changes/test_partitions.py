@@ -104,6 +104,14 @@ def test_rows_leave_with_their_partition(events):
     assert events.change("SELECT tablename FROM pg_publication_tables") == [("events_3",)]
 
 
+def test_compare_knows_the_changes_of_partitions(events, tell):
+    events.run()
+    events.change("UPDATE events SET note = 'new' WHERE year = 3")
+    assert "Not compared: 2 rows with changes under way" in tell("compare")
+    events.change("TRUNCATE events_1")
+    assert "Not compared: 4 rows with changes under way" in tell("compare")
+
+
 def test_migrations_reach_the_rows_of_all_partitions(events, copied):
     events.run()
     copied.clear()
