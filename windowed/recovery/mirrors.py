@@ -37,6 +37,16 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     return is_same and added <= named - followed and (may_remove if removed else bool(added))
 
 
+def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
+    """Tell whether a template has lost only tables that a copy no longer follows."""
+    assert sink.held is not None
+    own, followed = parts.sinks[sink.name], _followed(parts, facts, sink.held.window_id)
+    are_mirrors = all(source.frames_at(None) is not None for source in parts.inputs.values())
+    if not (followed and own.routes and parts.is_copy and are_mirrors):
+        return False
+    return all(own.target_columns(frame).types for frame in followed)
+
+
 def takes_only_new_frames(parts: Parts, facts: Facts, name: str) -> bool:
     """Tell whether a new sink, or each of its tables, is named after a table that joins now."""
     held = [sink.held.window_id for sink in facts.sinks if sink.held and sink.name != name]

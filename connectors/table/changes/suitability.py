@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from connectors.table.changes.catalog import Table
@@ -161,3 +162,22 @@ def missing_grants(table: Table, role: str) -> list[str]:
         f"ALTER ROLE {role} BYPASSRLS": table.is_secured,
     }
     return [statement for statement, is_needed in needs.items() if is_needed]
+
+
+def of_lookalike(table: Table, others: Iterable[Table]) -> Obstacle | None:
+    """Return an obstacle if a table seems to have the excluded values of another.
+
+    A migration may fill a copy and then swap the two, and a partition may be detached.
+    """
+    names = {each.name for each in (*table.columns, *table.hidden)}
+    for other in others:
+        theirs = {each.name for each in (*other.columns, *other.hidden)}
+        is_alike = theirs == names or (
+            theirs < names and other.relation.name in table.relation.name
+        )
+        shown = {each.name for each in other.hidden} & {each.name for each in table.columns}
+        if is_alike and shown:
+            option = words().passing(Fix("", source={"exclude_columns": sorted(shown)}))
+            reason = f"looks like a copy of {other.name}, whose column {min(shown)} is excluded"
+            return Obstacle(reason, f"Name it among the tables to read all of it, or add {option}")
+    return None

@@ -26,6 +26,7 @@ from connectors.table.changes.suitability import (
     Obstacle,
     missing_grants,
     obstacle,
+    of_lookalike,
     of_partition,
 )
 from connectors.table.settings import Settings
@@ -179,15 +180,16 @@ class Tables:
             else:
                 frame = frames.get(name, table.frame)
                 self._wanted[frame] = replace(table, frame=frame)
-        versions = {
-            old.definition.publication for old in position.tables.values() if old.definition
-        }
-        if versions - {reading.publication.version}:
-            raise self._server.lost(
-                f"publication {position.publication} has been dropped or altered"
-            )
+        self._check_publication(position, reading.publication.version)
         self._notices.idle_arguments(reading, is_first=not (position.lsn or position.tables))
         return publication
+
+    def _check_publication(self, position: Position, version: str | None) -> None:
+        definitions = (each.definition for each in position.tables.values())
+        is_altered = any(each and each.publication != version for each in definitions)
+        if is_altered or (position.lsn and version is None):
+            reason = f"publication {position.publication} has been dropped or altered"
+            raise self._server.lost(reason)
 
     def _admitted(self, table: Table, publication: Publication, position: Position) -> Table:
         """Leave out a new partition that does not suit, since the others can go on without it."""
@@ -212,6 +214,9 @@ class Tables:
             if found is not None:
                 raise self._server.refused(f"table {table.name} {found.reason}", found.remedy)
             return None
+        if found is None and is_new and not table.is_named and self._selection.exclude_columns:
+            assert self._reading is not None
+            found = of_lookalike(table, (each for each in self._reading.tables if each.hidden))
         statements = missing_grants(table, self._server.role) if is_new else []
         statements += publication.for_administrator(table)
         return found or _needs(statements)

@@ -13,7 +13,7 @@ from tests import servers
 from tests.connectors.changes.gear import Mirror
 from tests.connectors.table.gear import Waits, ask
 from windowed import Pipeline
-from windowed.errors import TargetChanged
+from windowed.errors import TargetChanged, TargetLost
 from windowlog.errors import BadArgument
 from windowlog.retry import RetryPolicy
 
@@ -29,7 +29,7 @@ class Whole(Mirror):
 
     def pipeline(self, **more):
         changes = ChangeInput(self.source, tables=self.tables, **self.options)
-        sink = JdbcSink(self.target, table=self.template, mode=apply_changes())
+        sink = JdbcSink(self.target, table=self.template, mode=apply_changes(), **self.sink_options)
         parts = {"inputs": {"changes": changes}, "sinks": {"copy": sink}, "log": self.log}
         return Pipeline("shop", **parts | more)
 
@@ -232,6 +232,7 @@ def test_a_migration_in_the_middle_of_a_copy(whole, monkeypatch, statement):
     migrate, seen = Once(whole, statement), []
     whole.tables, whole.options = ["public.ord*", "notes"], {"max_records_per_window": 1}
     whole.change(NOTES)
+    whole.sink_options = {"other_rows": "remove"}
     monkeypatch.setattr(Copier, "next_rows", next_rows)
 
     def transform(changes):
@@ -293,6 +294,19 @@ def test_an_excluded_column_is_stored_nowhere_under_any_name(whole, tmp_path):
     assert any(isinstance(one, ColumnLeftOut) and "orders.digest" in str(one) for one in seen)
 
 
+def test_the_copy_that_a_migration_makes_of_a_table_does_not_show_its_excluded_column(whole):
+    whole.options = {"exclude_columns": ["orders.state"]}
+    whole.run()
+    whole.change(LIKE.format("orders_new"), "ALTER TABLE orders_new ADD n int")
+    whole.change("INSERT INTO orders_new SELECT *, 7 FROM orders")
+    with pytest.warns(TableLeftOut, match="orders_new looks like a copy of orders"):
+        whole.run()
+    assert whole.published() == ["orders"]
+    whole.change("DROP TABLE orders; ALTER TABLE orders_new RENAME TO orders")
+    whole.warned()
+    assert whole.rows() == [(1, None, 7), (2, None, 7)]
+
+
 @pytest.mark.parametrize(
     ("column", "said"),
     [("orders.bdy", "to 'orders.body'"), ("id", "excluded column id in its key")],
@@ -331,6 +345,19 @@ def test_tables_are_added_and_removed_without_adopt(mirror, monkeypatch):
     assert len(mirror.check()) == 1
 
 
+def test_a_sinks_table_may_be_dropped_only_once_the_sources_is(whole):
+    whole.change(NOTES)
+    whole.run()
+    whole.change("DROP TABLE notes")
+    whole.warned()
+    ask(whole.target, "DROP TABLE notes")
+    whole.change("DELETE FROM orders WHERE id = 1")
+    assert len(whole.check()) == 1
+    ask(whole.target, "DROP TABLE orders")
+    with pytest.raises(TargetLost):
+        whole.run()
+
+
 def test_a_new_sink_for_a_new_table_needs_no_adopt(mirror, tmp_path):
     def run(*tables):
         mirror.tables = list(tables)
@@ -358,3 +385,19 @@ def test_a_table_that_would_lack_earlier_rows_still_needs_adopt(mirror, tell, mo
     tell("adopt", "copy", "--from", window, "--apply", sinks=sinks())
     mirror.pipeline(sinks=sinks()).run(None, progress=False)
     assert [row[0] for row in mirror.rows()] == [2]
+
+
+def test_idle_tables_reach_the_sink_only_once_in_a_run(mirror, monkeypatch):
+    def stage(sink, window, frames, original=JdbcSink.stage):
+        staged.append(sorted(frames))
+        original(sink, window, frames)
+
+    staged = []
+    mirror.tables = ["orders", "notes"]
+    mirror.change(NOTES)
+    mirror.run()
+    mirror.change(*(f"INSERT INTO orders VALUES ({number})" for number in range(3)))
+    mirror.options = {"max_records_per_window": 1}
+    monkeypatch.setattr(JdbcSink, "stage", stage)
+    assert len(mirror.check()) == 3
+    assert staged == [["notes", "orders"], ["orders"], ["orders"]]
