@@ -20,7 +20,7 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
-from windowlog.contracts import NeedsWhole
+from windowlog.contracts import NeedsWhole, stages_as_given
 from windowlog.errors import RecordingLost
 from windowlog.window import Window
 
