@@ -23,6 +23,7 @@ _SERVERS = (
     "postgresql_log",
     "table_input",
     "change_input",
+    "change_load",
     "replace",
     "mariadb_append",
     "server_small_windows",

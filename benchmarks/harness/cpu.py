@@ -9,7 +9,7 @@ from pathlib import Path
 from benchmarks.harness.memory import descendants
 
 # Of /proc/PID/stat, behind the name: own time in user and system, and that of ended children.
-_OWN, _CHILDREN = slice(11, 13), slice(11, 15)
+_OWN, _CHILDREN, _ENDED = slice(11, 13), slice(11, 15), slice(13, 15)
 # The last reading of each Python worker. An idle one exits, and its parent does not count its time.
 _WORKERS_S: dict[int, float] = {}
 
@@ -54,6 +54,16 @@ def spent() -> Cpu:
 def own_seconds(pid: int) -> float:
     """Return the CPU time of a process without its children, or 0 if it has ended."""
     return _seconds(pid, _OWN)
+
+
+def exact_seconds(pid: int) -> float:
+    """Return the CPU time of a living process's main thread, without the steps of 10 ms."""
+    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
+
+
+def ended_children_seconds(pid: int) -> float:
+    """Return the CPU time of the children that a process has waited for."""
+    return _seconds(pid, _ENDED)
 
 
 def _seconds(pid: int, fields: slice) -> float:

@@ -1,9 +1,10 @@
-"""ChangeInput: a backlog against Debezium's engine, a copy against TableInput, and latency."""
+"""ChangeInput: a backlog against Debezium and pg_recvlogical, a first copy, and latency."""
 
 from __future__ import annotations
 
 import multiprocessing
 import random
+import subprocess
 import tempfile
 import time
 from collections.abc import Mapping
@@ -36,12 +37,13 @@ class Sizes:
     commits: int
 
 
-FULL = Sizes(rows=1_000_000, rounds=3, commits=100)
+FULL = Sizes(rows=1_000_000, rounds=2, commits=60)
 QUICK = Sizes(rows=100_000, rounds=1, commits=20)
 _ROWS_PER_TRANSACTION = 10
 _NAMES = {"publication.name": "shop", "snapshot.mode": "no_data"}
 _TUNED = {"max.batch.size": 32_768, "max.queue.size": 131_072, "poll.interval.ms": 10}
 _RIVALS: Mapping[str, Mapping[str, object]] = {"Debezium": {}, "Debezium, tuned": _TUNED}
+_FLOOR = "pg_recvlogical"
 _DROP_SLOTS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active"
 )
@@ -56,11 +58,18 @@ def measure(sizes: Sizes, folder: Path) -> Result:
         create_table(url)
         ask(url, f"ALTER TABLE {TABLE} ADD PRIMARY KEY (id)")
         ask(url, f"CREATE PUBLICATION shop FOR TABLE {TABLE}")
-        backlogs, copies = _backlogs(url, sizes, folder), _copies(url, sizes, folder)
+        backlogs, copies = _backlogs(server, url, sizes, folder), _copies(url, sizes, folder)
         ask(url, _DROP_SLOTS)
         ask(url, f"TRUNCATE {TABLE}")
         delays = _delays(url, server.create_database(), sizes.commits, folder)
     return _result(sizes, backlogs, copies, delays)
+
+
+def receiver(server: PostgresService, url: str, slot: str) -> list[str]:
+    """Return the command with which pg_recvlogical reads the publication `shop` from a slot."""
+    options = ["--option=proto_version=1", "--option=publication_names=shop", "--fsync-interval=0"]
+    program = str(server.program.with_name(_FLOOR))
+    return [program, f"--dbname={url}", f"--slot={slot}", "--start", "--no-loop", *options]
 
 
 def _changes(url: str) -> ChangeInput:
@@ -82,7 +91,9 @@ def _seconds(pipeline: Pipeline, rows: int) -> float:
     return time.perf_counter() - start_s
 
 
-def _backlogs(url: str, sizes: Sizes, folder: Path) -> dict[str, list[float]]:
+def _backlogs(
+    server: PostgresService, url: str, sizes: Sizes, folder: Path
+) -> dict[str, list[float]]:
     """Every reading has a slot of its own, from before the same changes."""
     pipelines = [_pipeline(_changes(url), None, folder) for _ in range(sizes.rounds)]
     for each in pipelines:
@@ -93,9 +104,15 @@ def _backlogs(url: str, sizes: Sizes, folder: Path) -> dict[str, list[float]]:
     with psycopg.connect(url, autocommit=True, options="-c synchronous_commit=off") as writer:
         for statement in (f"DO $$ BEGIN {loop}; END $$", "VACUUM ANALYZE", "CHECKPOINT"):
             writer.execute(statement.encode())
-    seconds: dict[str, list[float]] = {name: [] for name in ("ChangeInput", *_RIVALS)}
+        [(end,)] = writer.execute("SELECT pg_current_wal_flush_lsn()::text")
+    seconds: dict[str, list[float]] = {name: [] for name in ("ChangeInput", _FLOOR, *_RIVALS)}
     for at, each in enumerate(pipelines):
         seconds["ChangeInput"].append(_seconds(each, sizes.rows))
+        ask(url, f"SELECT pg_copy_logical_replication_slot('start', 'floor_{at}')")
+        command = [*receiver(server, url, f"floor_{at}"), f"--endpos={end}", "--file=-"]
+        start_s = time.perf_counter()
+        subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+        seconds[_FLOOR].append(time.perf_counter() - start_s)
         for number, (name, options) in enumerate(_RIVALS.items()):
             slot = f"rival_{at}_{number}"
             ask(url, f"SELECT pg_copy_logical_replication_slot('start', '{slot}')")
@@ -160,17 +177,20 @@ def _result(
         return Grid(title, ("", "median s", "least s", "most s"), rows)
 
     backlog = median(backlogs["ChangeInput"]) / min(median(backlogs[name]) for name in _RIVALS)
+    floor = median(backlogs["ChangeInput"]) / median(backlogs[_FLOOR])
     copy = median(copies["ChangeInput"]) / median(copies["TableInput"])
     method = (
-        f"Both sides count inserts of eight columns, {_ROWS_PER_TRANSACTION} in each transaction."
+        f"All sides read inserts of eight columns, {_ROWS_PER_TRANSACTION} in each transaction."
         f" Debezium {VERSION} runs without a converter, and is timed from its first record."
+        f" {_FLOOR} discards the messages unparsed, so it is the floor."
         " ChangeInput's time is a whole run, which also records the rows in its log."
     )
     return Result(
         "change_input",
         f"How fast does ChangeInput read {sizes.rows:,} changes, and copy as many rows?",
         [
-            Figure("backlog, time against the faster Debezium", backlog, "x", 1),
+            Figure("backlog, time against the faster Debezium", backlog, "x", 0.5),
+            Figure(f"backlog, time against {_FLOOR}", floor, "x"),
             Figure("first copy, time against TableInput", copy, "x", 1.2),
             Figure("commit to visible row, median", median(delays) * 1000, "ms"),
             Figure("commit to visible row, 99th percentile", percentile(delays, 99) * 1000, "ms"),

@@ -23,6 +23,7 @@ from benchmarks.pipelines import recording, session_start, state_windows
 from benchmarks.queues import kafka_arrival, kafka_debezium, kafka_keyed, rabbit_input
 from benchmarks.sql import (
     change_input,
+    change_load,
     mariadb_append,
     postgresql_append,
     postgresql_upsert,
@@ -184,6 +185,7 @@ def test_recorded_rows(spark, postgresql_url, tmp_path, monkeypatch):
 def test_change_input(postgresql, tmp_path, monkeypatch):
     """Each side has counted all changes, and each commit has become visible."""
     _check(change_input.measure(change_input.Sizes(100, 1, 2), tmp_path), tmp_path, monkeypatch)
+    _check(change_load.measure(change_load.Sizes(100, 2, 1, 1), tmp_path), tmp_path, monkeypatch)
 
 
 @pytest.mark.soak
