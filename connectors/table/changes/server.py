@@ -37,10 +37,10 @@ _SERVER = sql.text(
 )
 _SLOT = sql.text(
     "SELECT confirmed_flush_lsn - '0/0', restart_lsn - '0/0', wal_status = 'lost',"
-    " plugin = 'pgoutput' AND database = current_database(), active_pid"
+    " plugin = 'pgoutput' AND database = current_database(), active_pid,"
+    " pg_current_wal_flush_lsn() - '0/0', pg_walfile_name(pg_current_wal_flush_lsn())"
     " FROM pg_replication_slots WHERE slot_name = :slot"
 )
-_END = sql.text("SELECT lsn - '0/0', pg_walfile_name(lsn) FROM pg_current_wal_flush_lsn() AS lsn")
 _FAILS_OVER = sql.text("SELECT failover FROM pg_replication_slots WHERE slot_name = :slot")
 # What `begin` and the user's engine have set, by which a stream must print its values too.
 _SET = sql.text(
@@ -86,12 +86,20 @@ _POLL_S = 0.01
 
 
 class Slot(NamedTuple):
-    """A replication slot. The server keeps its log from `restart_lsn` on, and `pid` reads it."""
+    """A replication slot.
+
+    Attributes:
+        restart_lsn: The server keeps its log from here on.
+        pid: The server's process that reads the slot.
+        end_lsn: The end of the log on disk, which is on this `timeline`.
+    """
 
     confirmed_lsn: int
     restart_lsn: int
     is_lost: bool
     pid: int | None
+    end_lsn: int
+    timeline: int
 
 
 @dataclass
@@ -246,7 +254,9 @@ class Server(Link):
             raise self.refused(reason, "Pass another name as slot=.")
         if found is None or found[0] is None:
             return None
-        return Slot(int(found[0]), int(found[1] or 0), bool(found[2]), found[4])
+        confirmed, restart, is_lost, _, pid, end, file = found
+        timeline = int(file[:8], 16)
+        return Slot(int(confirmed), int(restart or 0), bool(is_lost), pid, int(end), timeline)
 
     def _usable_slot(self, connection: sql.Connection, name: str) -> Slot:
         slot = self.slot(connection, name)
@@ -268,20 +278,16 @@ class Server(Link):
             if self._was_shared or slot.pid not in (None, self._stream and self._stream.pid):
                 raise self.unavailable(0, reason, "Run again, or stop the other one first.")
             raise self.lost(reason)
-        if self._read_end(connection) < lsn:
+        if slot.end_lsn < lsn:
             raise self.lost(f"the server's log ends before the position {lsn_text(lsn)}")
         return slot
-
-    def _read_end(self, connection: sql.Connection) -> int:
-        lsn, file = connection.execute(_END).one()
-        self.timeline = int(file[:8], 16)
-        return int(lsn)
 
     def check_position(self, connection: sql.Connection, position: Position) -> Slot:
         """Like `check_slot`. After a failover, the server must also have all that was read."""
         slot = self.check_slot(connection, position.slot, position.lsn or 0)
-        was, now = position.timeline, self.timeline
-        if was is None or now is None or was == now or (was, now) == self._checked_timelines:
+        self.timeline = slot.timeline
+        was, now = position.timeline, slot.timeline
+        if was is None or was == now or (was, now) == self._checked_timelines:
             return slot
         remedy = "Its synchronized_standby_slots should name the standbys that may take over"
         try:
@@ -334,7 +340,7 @@ class Server(Link):
                 connection.exec_driver_sql(
                     f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput'{more})"
                 )
-            self._read_end(connection)
+            self.timeline = self._usable_slot(connection, name).timeline
             return list(connection.scalars(_SIMILAR, {"slot": name, "pattern": similar}))
 
         self._end_stream()
@@ -350,7 +356,7 @@ class Server(Link):
     def held_back_bytes(self, name: str) -> int:
         """Return how much of the log is kept for the slot, or raise ChangesLost."""
         slot = self.run(f"read slot {name}", lambda each: self._usable_slot(each, name))
-        return max(0, self.flushed_lsn() - slot.restart_lsn)
+        return max(0, slot.end_lsn - slot.restart_lsn)
 
     def copy_slot(self, name: str, copy: str) -> None:
         """Make a copy of the slot that ends with this connection."""

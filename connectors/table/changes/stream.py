@@ -267,7 +267,7 @@ class Stream(Session):
             take = line.get_copy_data
             size, data = take(1)
             while size > 0:
-                add(bytes(data[_HEADER_BYTES:] if data[0] == _DATA else data))
+                add((data[_HEADER_BYTES:] if data[0] == _DATA else data).tobytes())
                 size, data = take(1)
             if size < 0:
                 raise _error_of(line.get_result())

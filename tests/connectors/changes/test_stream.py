@@ -1,5 +1,6 @@
 """A run streams its slot: what that costs the server, what is confirmed, and who else may read."""
 
+import secrets
 import sys
 import threading
 import time
@@ -10,8 +11,10 @@ import pytest
 from connectors.table.changes import stream
 from connectors.table.errors import ChangesLost, TableUnavailable
 from tests import servers
+from tests.authority import Authority
 from tests.connectors.changes.gear import LARGE, Mirror
 from tests.connectors.table.gear import ask
+from tests.jdbc_sink.connecting.test_tls import serving
 from tests.pgbouncer import pooled
 from windowed import forever
 from windowed.testing.services import PostgresService
@@ -293,3 +296,20 @@ def test_a_server_shuts_down_during_a_slow_window_and_the_run_goes_on(outside, t
             is_up.set()
             run.stop()
             run.wait()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+def test_the_session_has_the_engines_certificates(mirror, logical, tmp_path, driver):
+    authority, phrase, source = Authority(tmp_path / "ca"), secrets.token_hex(8), mirror.source
+    issued = authority.issue(names="DNS:localhost")
+    options = (
+        f"sslmode=verify-ca&sslrootcert={authority.file}&sslcert={issued.certificate}"
+        f"&sslkey={issued.encrypted_key(phrase)}&sslpassword={phrase}"
+    )
+    mirror.source = f"{source.replace(':', f'+{driver}:', 1)}?{options}"
+    with serving(logical, authority), running(mirror) as run:
+        ask(source, "INSERT INTO orders VALUES (1, '', repeat('x', 5000000))")
+        assert step(run) == [1]
+        has_certificate = f"SELECT client_dn IS NOT NULL FROM pg_stat_ssl WHERE pid IN ({SENDER})"
+        assert ask(source, has_certificate) == [(True,)]
