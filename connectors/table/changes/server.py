@@ -239,9 +239,8 @@ class Server(Link):
         """Build ChangesLost, for one table or for all. `first` must be done before the copy."""
         to, what = (f"copy:{table}", f"table {table}") if table else ("beginning", "all tables")
         command = pipeline_command("reset", self.input, "--to", to)
-        choice = f"{first}copy {what} again, which first empties {'it' if table else 'them'}"
         values = {"input": self.input, "database": self.name, "reason": reason}
-        return ChangesLost(choices=[(f"{choice} in a mirror", command)], **values)
+        return ChangesLost(choices=[(f"{first}copy {what} again", command)], **values)
 
     # ------------------------------------------------------------------------
     # The slot
