@@ -25,6 +25,7 @@ from windowed.commands._common import (
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
 from windowlog.errors import KitError
+from windowlog.rows.changes import ROW_KEY
 
 if TYPE_CHECKING:
     from windowed.comparison import Comparison, Difference
@@ -148,8 +149,7 @@ def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: 
     if lacking:
         typer.echo(f"  It lacks these columns, which were not compared: {', '.join(lacking)}")
     for each in found.examples:
-        key = ", ".join(map("{}={}".format, original.key, map(_shown, each.key)))
-        typer.echo(f"  {key}: {_finding(each, original.schema.names)}")
+        typer.echo(f"  {_row_name(each, original)}: {_finding(each, original.schema.names)}")
     if (more := found.different - len(found.examples)) > 0:
         typer.echo(f"  Raise --rows to see the other {more:,}.")
     if found.different and mirror.origin is not None:
@@ -167,6 +167,15 @@ def _verdict(found: Comparison) -> str:
     if found.under_way:
         text += f". Not compared: {count_text(found.under_way, 'row')} with changes under way"
     return f"{text}."
+
+
+def _row_name(difference: Difference, original: Original) -> str:
+    """Name a row by its key, or by its values if the source has no key."""
+    values = dict(zip(original.key, difference.key, strict=True))
+    if tuple(original.key) == ROW_KEY:
+        row = difference.source or (difference.mirror or [()])[0]
+        values = {n: v for n, v in zip(original.schema.names, row, strict=True) if n not in values}
+    return ", ".join(f"{name}={_shown(value)}" for name, value in values.items())
 
 
 def _finding(difference: Difference, names: list[str]) -> str:

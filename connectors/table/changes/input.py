@@ -412,7 +412,8 @@ class ChangeInput(Input, ReportsNews):
         tables = self._tables.followed(held, publishes=False).tables
         if (copier := self._tables.copiers.get(frame)) is None:
             raise self._server.refused(f"table {frame} is gone or left out", "Let the job run.")
-        with original_of(self._server, copier, tables[frame], held) as found:
+        is_altered = partial(self._tables.have_changed, held, [frame])
+        with original_of(self._server, copier, tables[frame], held, is_altered) as found:
             yield self._aside.expected(frame, found)
 
     def seek(self, to: str, after: Json) -> Seek:

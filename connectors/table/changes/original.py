@@ -6,7 +6,7 @@ every change that the mirror may lack, wherever a running job moves the slot its
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -26,16 +26,21 @@ from windowlog.rows.changes import ROW_KEY
 from windowlog.rows.keyless import FIELDS, with_key
 from windowlog.rows.spill import Spill
 
+_FRAME = "keys"
+_AGAIN = "Run the command again when the job has caught up."
+
 
 @contextmanager
 def original_of(
-    server: Server, copier: Copier, table: Followed, held: Position
+    server: Server, copier: Copier, table: Followed, held: Position, is_altered: Callable[[], bool]
 ) -> Iterator[Original]:
-    """Offer a table, as the catalog has it now, for a mirror that has reached `held`."""
-    assert table.definition is not None
-    key, slot = table.definition.key or ROW_KEY, f"windowed_compare_{uuid4().hex}"
-    schema = table.schema if table.definition.key else pyarrow.schema([*table.schema, *FIELDS])
-    changed = partial(_changed, server, copier, table, held, slot)
+    """Offer a table, as the catalog has it now, for a mirror that has reached `held`.
+
+    `is_altered` tells whether a migration has come to it since.
+    """
+    slot, key = f"windowed_compare_{uuid4().hex}", table.key or ROW_KEY
+    schema = table.schema if table.key else pyarrow.schema([*table.schema, *FIELDS])
+    changed = partial(_changed, server, copier, table, replace(held, slot=slot), is_altered)
     if table.copying is not None or table.backlog is not None:
         yield Original(schema, key, None, changed)
         return
@@ -43,7 +48,7 @@ def original_of(
     server.copy_slot(held.slot, slot)
     copier.may_disconnect = False
     try:
-        yield Original(schema, key, partial(_rows if table.key else _keyless, copier), changed)
+        yield Original(schema, key, partial(_rows if table.key else _numbered, copier), changed)
     finally:
         copier.may_disconnect = True
         # Behind a pooler, the server's session outlives the connection.
@@ -61,28 +66,30 @@ def _rows(copier: Copier) -> Iterator[pyarrow.Table]:
             return
 
 
-def _keyless(copier: Copier) -> Iterator[pyarrow.Table]:
+def _numbered(copier: Copier) -> Iterator[pyarrow.Table]:
     yield with_key(copier.all_rows()[0])
 
 
 def _changed(
-    server: Server, copier: Copier, table: Followed, held: Position, slot: str
+    server: Server, copier: Copier, table: Followed, start: Position, is_altered: Callable[[], bool]
 ) -> Iterator[pyarrow.Table]:
-    fields = map(table.schema.field, table.key or table.schema.names)
-    keys = replace(table, schema=pyarrow.schema(fields), backlog=None)
-    up_to = server.flush()
+    # Without a key, all columns make a row's digest.
+    schema = pyarrow.schema(map(table.schema.field, table.key or table.schema.names))
+    states, lsn, up_to = {_FRAME: replace(table, schema=schema)}, start.lsn or 0, server.flush()
 
     def read(connection: sql.Connection) -> Spill:
-        if server.slot(connection, slot) is None:
-            raise server.refused("the connection was lost meanwhile", "Run the command again.")
-        window = WindowRows({"keys": keys}, {"keys": copier}, held.lsn or 0, 0, bytes_left=2**63)
-        messages = window.counted(peek(connection, slot, held.publication, up_to, None))
-        reshaping = Reshaping({"keys": keys}, held.lsn or 0)
+        if server.slot(connection, start.slot) is None:
+            raise server.refused("the connection was lost meanwhile", _AGAIN)
+        window = WindowRows(states, {_FRAME: copier}, lsn, 0, bytes_left=2**63)
+        reshaping = Reshaping({_FRAME: table}, lsn)
+        messages = window.counted(peek(connection, start.slot, start.publication, up_to, None))
         window.take(parsed(reshaping.messages(messages)), lambda _: True, connection)
-        if reshaping.outdated:
-            rows = window.of("keys")
-            rows.add([None] * len(rows.names), "truncate", 0, 0)
         window.flush()
+        if reshaping.outdated or window.states[_FRAME].copying or window.migration_lsn:
+            raise server.refused("the table has changes that need a new copy", _AGAIN)
         return window.spill
 
-    return iter(server.ask_slot(f"read slot {slot}", read))
+    keys = server.ask_slot(f"read slot {start.slot}", read)
+    if is_altered():
+        raise server.refused("a migration has changed the table meanwhile", _AGAIN)
+    return iter(keys)
