@@ -96,7 +96,7 @@ def test_unread_changes_of_each_kind_of_table_excuse_only_their_own_rows(shop, d
     told = shop.compare(1)
     assert "in 1 row. Not compared: 3 rows" in told["visits"]
     assert "page='help', seconds='2': only in the source" in told["visits"]
-    assert told["sales"].startswith("was not compared")
+    assert told["sales"].startswith("shows no difference")
 
 
 @pytest.mark.parametrize("database", ["duckdb"])

@@ -84,9 +84,10 @@ def _changed(
         reshaping = Reshaping({_FRAME: table}, lsn)
         messages = window.counted(peek(connection, start.slot, start.publication, up_to, None))
         window.take(parsed(reshaping.messages(messages)), lambda _: True, connection)
-        window.flush()
         if reshaping.outdated or window.states[_FRAME].copying or window.migration_lsn:
-            raise server.refused("the table has changes that need a new copy", _AGAIN)
+            # Any row may have changed, as in a truncation.
+            window.of(_FRAME).add([None] * len(schema), "truncate", 0, 0)
+        window.flush()
         return window.spill
 
     keys = server.ask_slot(f"read slot {start.slot}", read)
