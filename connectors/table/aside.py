@@ -97,9 +97,9 @@ class Aside:
         lacks = self._opened.lacks
         return any(is_mixed(f.type) or _has(f, rows, lacks) for f in _own_fields(rows))
 
-    def printed_names(self, rows: pyarrow.Table) -> list[str]:
+    def printed_names(self, frame: str, rows: pyarrow.Table) -> list[str]:
         """Name the columns that the sinks get as text because of these rows."""
-        return [field.name for field in _own_fields(rows) if self._is_printed(field, rows, ())]
+        return [each.name for each in _own_fields(rows) if self._is_printed(frame, each, rows, ())]
 
     def fitted(
         self,
@@ -116,7 +116,7 @@ class Aside:
         """
         own = _own_fields(rows)
         lacking = {field.name: self._lacking(frame, field, rows) for field in own}
-        texts = [field.name for field in own if self._is_printed(field, rows, as_text)]
+        texts = [field.name for field in own if self._is_printed(frame, field, rows, as_text)]
         lacking = {
             name: kinds
             for name, kinds in lacking.items()
@@ -150,16 +150,17 @@ class Aside:
         context = self._opened
         if not _has(field, rows, context.lacks):
             return Special.NONE
-        if not context.is_copy:
-            return context.lacks
-        target = context.target() if frame is None else context.target_of(frame)
-        stored = {name.lower(): kind for name, kind in target.types.items()}.get(field.name.lower())
         # A column of text takes any value that is not nested.
-        is_plain = stored is not None and not arrow.is_nested(own_field(field).type)
-        return Special.NONE if is_plain and is_text(stored) else context.lacks
+        stored = None if arrow.is_nested(own_field(field).type) else self._stored(frame, field)
+        return Special.NONE if stored is not None and is_text(stored) else context.lacks
+
+    def _stored(self, frame: str | None, field: pyarrow.Field) -> pyarrow.DataType | None:
+        """Return the column's type in the target of a copy, if that is known."""
+        target = self._opened.target() if frame is None else self._opened.target_of(frame)
+        return {name.lower(): kind for name, kind in target.types.items()}.get(field.name.lower())
 
     def _is_printed(
-        self, field: pyarrow.Field, rows: pyarrow.Table, as_text: Collection[str]
+        self, frame: str | None, field: pyarrow.Field, rows: pyarrow.Table, as_text: Collection[str]
     ) -> bool:
         """Tell whether the sinks get this column as text, and parse it themselves."""
         if Special.UNFIT in self._opened.lacks:
@@ -168,9 +169,15 @@ class Aside:
         may_be_unfit = arrow.is_list(kind) or arrow.is_decimal(kind) or arrow.is_timestamp(kind)
         if not may_be_unfit or declared is None or declared.database != "postgresql":
             return False
+        if field.name in as_text:
+            return True
         # PostgreSQL's drivers cannot read such times back from an array.
         has_odd_times = arrow.is_list(kind) and _has(field, rows, NOT_IN_PYTHON)
-        return is_mixed(field.type) or field.name in as_text or has_odd_times
+        if not (is_mixed(field.type) or has_odd_times):
+            return False
+        # A column of another kind, such as jsonb for an array, would misread the text.
+        stored = self._stored(frame, field)
+        return stored is None or stored.id == kind.id
 
     def _fitted(
         self,

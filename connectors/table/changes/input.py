@@ -267,7 +267,7 @@ class ChangeInput(Input, ReportsNews):
         for frame, rows in planner.rows.tables.items():
             if rows.row_count:
                 self._aside.check(frame, frame, whole := rows.all())
-                end = end.printing(frame, self._aside.printed_names(whole))
+                end = end.printing(frame, self._aside.printed_names(frame, whole))
                 details.setdefault(frame, {})["rows"] = self._opened.recorder.record(whole)
                 records += rows.row_count
                 size_bytes += rows.size_bytes

@@ -170,6 +170,30 @@ def test_a_special_key_is_updated_and_swept(request, mirror, tell, target, kind,
 
 
 @pytest.mark.usefixtures("into_postgresql")
+@pytest.mark.soak
+def test_a_copy_sweeps_a_key_that_has_its_first_nan_in_the_last_window(mirror, tell):
+    mirror.options = {"max_records_per_window": 1}
+    mirror.change("ALTER TABLE orders ALTER id TYPE numeric(12, 9)")
+    mirror.change("INSERT INTO orders VALUES (0), (1.5), (3)")
+    mirror.run()
+    mirror.change("UPDATE orders SET id = 'NaN' WHERE id = 3")
+    tell("reset", "changes", "--to", "beginning", "--apply")
+    assert len(mirror.check(columns="id::text")) == 3
+
+
+@pytest.mark.soak
+def test_an_infinite_interval_is_set_aside_for_duckdb(mirror):
+    # Only PostgreSQL 17 and later have one.
+    has_infinity = int(mirror.change("SHOW server_version_num")[0][0]) >= 170_000
+    pause = "-infinity" if has_infinity else "1 day"
+    mirror.change("ALTER TABLE orders ADD pause interval")
+    mirror.change(f"INSERT INTO orders (id, pause) VALUES (1, '{pause}')")
+    run(mirror, setting_aside(mirror))
+    assert mirror.rows(columns="id, pause::text") == [(1, None if has_infinity else pause)]
+    assert ask(mirror.target, REJECTS) == [("pause", pause)] * has_infinity
+
+
+@pytest.mark.usefixtures("into_postgresql")
 @pytest.mark.parametrize(
     ("kind", "value"),
     [("int", "array_fill(7, '{40, 40}')"), ("date", "array_fill('infinity'::date, '{900}')")],

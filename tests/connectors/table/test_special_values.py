@@ -167,6 +167,18 @@ def test_no_zone_or_rounding_moves_an_infinity(target, tmp_path):
     assert sorted(found) == [("-infinity",) * 4, ("infinity",) * 4]
 
 
+def test_a_column_of_another_kind_never_gets_the_text_of_an_array(target, tmp_path):
+    ask(target, "CREATE TABLE orders (grid jsonb)")
+    sinks = {
+        "out": JdbcSink(target, table="orders", mode=overwrite()),
+        "source_rejects": ListSink(),
+    }
+    query = "VALUES ('{}'::int[]), ('{{1}}')"
+    query = f"SELECT column1 AS grid FROM ({query}) AS given"
+    copy(target, sinks, tmp_path, query=query, on_bad_record="set_aside")
+    assert ask(target, "SELECT grid::text FROM orders ORDER BY 1") == [("[]",), (None,)]
+
+
 def test_a_sink_with_dead_letters_gets_the_row(postgresql_url, tmp_path):
     target = f"sqlite:///{tmp_path}/copy.db"
     sink = JdbcSink(target, table="orders", mode=overwrite(), dead_letters="rejected")
