@@ -289,3 +289,19 @@ def test_a_dead_letter_in_a_mirror_is_said_to_leave_a_stale_row(mirror, tmp_path
     mirror.run()
     assert mirror.rows(columns="state") == [("new",)]
     assert "a mirror keeps the earlier row" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("target", ["postgresql", "duckdb"])
+@pytest.mark.sample(1)
+def test_a_table_without_a_key_has_special_values_too(request, mirror, tell, target):
+    mirror.target, mirror.tables = url_of(request, target), ["notes"]
+    mirror.change("CREATE TABLE notes (n int, due date, price numeric(5, 2))")
+    mirror.change("ALTER TABLE notes REPLICA IDENTITY FULL")
+    mirror.change("INSERT INTO notes VALUES (1, 'infinity', 'NaN'), (2, NULL, 1), (3, NULL, 'NaN')")
+    for change in ("DELETE FROM notes WHERE n = 2", "DELETE FROM notes WHERE n = 3"):
+        run(mirror, setting_aside(mirror))
+        mirror.change(change)
+    run(mirror, setting_aside(mirror))
+    found = mirror.rows("notes", "n, due::text, price::text")
+    assert found == [(1, "infinity", "NaN" if target == "postgresql" else None)]
+    assert EQUAL in tell("compare", **setting_aside(mirror))
