@@ -56,7 +56,7 @@ def test_postgresql_gets_every_value_in_a_copy_and_in_changes(mirror, tell):
 
 
 @pytest.mark.parametrize("target", ["duckdb", "sqlite", "mariadb"])
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_other_databases_get_what_they_hold(request, mirror, tell, target):
     mirror.target, mirror.tables = url_of(request, target), ["kinds", "orders"]
     mirror.change(CREATE, insert(1, is_special=False))
@@ -76,7 +76,7 @@ def test_other_databases_get_what_they_hold(request, mirror, tell, target):
 
 
 @pytest.mark.parametrize("name", ["delta", "iceberg"])
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_a_lake_never_gets_a_number_for_infinity(mirror, tmp_path, name):
     def sinks():
         if name == "delta":
@@ -150,7 +150,7 @@ def test_a_row_with_such_a_key_is_left_out_until_it_gets_another(mirror):
         ("duckdb", "date", "-infinity"),
     ],
 )
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 def test_a_special_key_is_updated_and_swept(request, mirror, tell, target, kind, key, mode):
     def rows():
         run(mirror, parts)
@@ -281,6 +281,7 @@ def test_a_column_with_special_values_follows_migrations(mirror):
     assert found == [("bigint[]",), ("numeric(9,2)",)]
 
 
+@pytest.mark.soak
 def test_a_dead_letter_in_a_mirror_is_said_to_leave_a_stale_row(mirror, tmp_path, capsys):
     mirror.target, mirror.sink_options = f"sqlite:///{tmp_path}/a.db", {"dead_letters": "rejected"}
     mirror.change("ALTER TABLE orders ADD rate float8", "INSERT INTO orders VALUES (1, 'new')")
@@ -292,7 +293,7 @@ def test_a_dead_letter_in_a_mirror_is_said_to_leave_a_stale_row(mirror, tmp_path
 
 
 @pytest.mark.parametrize("target", ["postgresql", "duckdb"])
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_a_table_without_a_key_has_special_values_too(request, mirror, tell, target):
     mirror.target, mirror.tables = url_of(request, target), ["notes"]
     mirror.change("CREATE TABLE notes (n int, due date, price numeric(5, 2))")

@@ -79,7 +79,7 @@ def target(postgresql):
 
 
 @pytest.mark.parametrize("cursor", [None, "id"])
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_postgresql_gets_every_value_and_keeps_its_types(postgresql_url, target, tmp_path, cursor):
     types = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = {}"
     options, found = {"cursor": cursor, "lag_s": 0} if cursor else {}, []
@@ -144,7 +144,7 @@ def test_the_advised_argument_sets_a_value_aside(request, tmp_path, name, kind, 
         ("duckdb", "timestamp", ["-infinity", "0044-03-15 (BC) 12:00:00", "infinity"]),
     ],
 )
-@pytest.mark.sample(1)
+@pytest.mark.soak
 def test_a_window_can_end_at_a_special_key(request, target, tmp_path, name, kind, values):
     source = url_of(request, name)
     ask(source, f"CREATE TABLE orders (id int, k {kind}, PRIMARY KEY (id, k))")
@@ -198,6 +198,7 @@ def test_only_parquet_files_get_far_years(postgresql_url, tmp_path, name):
         assert found == [("0044-03-15 (BC)",)]
 
 
+@pytest.mark.soak
 def test_spark_passes_an_infinity_on_with_a_warning(spark, postgresql_url, target, tmp_path):
     def transform(source, source_rejects):
         late = source.withColumn("is_late", source.c0 > "9999-12-31")
