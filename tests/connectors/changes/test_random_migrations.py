@@ -97,12 +97,18 @@ class Application:
         return f"ALTER TABLE t {rng.choices(list(choices), list(choices.values()))[0]}"
 
 
+def unchanged(t, runs):
+    return {"copy": {"t": t, "runs": runs}}
+
+
 def play(mirror, seed, kind):
     def run(**options):
         mode = history() if kind == "history" else apply_changes()
-        sinks = {"copy": JdbcSink(mirror.target, table="t", mode=mode, evolve="widen")}
+        modes = {"t": mode, "runs": apply_changes()}
+        sinks = {"copy": JdbcSink(mirror.target, tables=modes, evolve="widen")}
+        mirror.change("INSERT INTO runs DEFAULT VALUES")  # A window needs something new.
         mirror.options = {"max_records_per_window": application.rng.choice([3, 1000])}
-        transform = (lambda t: t) if kind == "transform" else None
+        transform = unchanged if kind == "transform" else None
         mirror.pipeline(sinks=sinks, transform=transform).run(None, progress=False, **options)
 
     def check():
@@ -113,7 +119,8 @@ def play(mirror, seed, kind):
         expected = mirror.change(f"SELECT {columns} FROM t")
         assert sorted(found, key=repr) == sorted(expected, key=repr)
 
-    mirror.tables = ["t"]
+    mirror.change("CREATE TABLE runs (id serial PRIMARY KEY)")
+    mirror.tables = ["t", "runs"]
     with servers.connect(mirror.source) as source, warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always")
         application = Application(source, seed)
