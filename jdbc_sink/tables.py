@@ -348,6 +348,8 @@ class Tables:
                 ready.writers[key] = self._migrated(connection, key, columns)
             except TargetUnsuitable as error:
                 refused.append(error)
+                if isinstance(error.__context__, sql.exc.DBAPIError):
+                    break  # The failed statement may have aborted the transaction.
         if len(refused) == 1:
             raise refused[0]
         if refused:

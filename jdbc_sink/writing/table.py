@@ -357,6 +357,8 @@ class TargetTable:
             # The old rows are converted too, and only text holds them all.
             is_plain = is_text(field.type) and own == kind
             return own if is_plain and not database.fits(kind, there.type) else None
+        if field.name in self.source_key:
+            own = database.key_types({field.name: own})[field.name]
         if all(map(is_text, leaves(field.type))) and field.name in self.declared:
             return None if own == kind and stored == field.type else own
         is_roomy = is_wider(stored, field.type) and not pyarrow.types.is_floating(stored)
@@ -526,7 +528,9 @@ class TargetTable:
         if self._is_copied and self.mode.replaces_all:
             self._note_lost_columns(connection, found.keys() - set(map(fold, kinds)), found)
         for column in new:
-            definition = self._definition(connection, column, kinds[column])
+            definition = self._definition(
+                connection, column, self._stored_type(column, kinds[column])
+            )
             self.changes.append(f"column {column} is added")
             self._define(connection, "ALTER", f"{database.add_column} {definition}")
 
@@ -559,8 +563,8 @@ class TargetTable:
     def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         self._log("creating table %s.", self.name)
         key = self.mode.key or self.source_key
-        of_key = {name: self._stored_type(name, kinds[name]) for name in key}
-        kinds = {**kinds, **self.database.key_types(of_key)}
+        kinds = {name: self._stored_type(name, kind) for name, kind in kinds.items()}
+        kinds |= self.database.key_types({name: kinds[name] for name in key})
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
             definitions.append(key_sql(connection, key, is_primary=True))
@@ -582,11 +586,11 @@ class TargetTable:
         return str(compiler.post_create_table(table))
 
     def _definition(self, connection: Connection, column: str, kind: str) -> str:
-        self._plan(Column(column, kind, optional=True), self._stored_type(column, kind))
+        self._plan(Column(column, kind, optional=True), kind)
         if self.origin is not Origin.OTHER:
-            self._warn_if_text(column, self._stored_type(column, kind))
-            self._tell_of_numbers_as_text(column, self._stored_type(column, kind))
-        return f"{quote(connection, column)} {self._stored_type(column, kind)}"
+            self._warn_if_text(column, kind)
+            self._tell_of_numbers_as_text(column, kind)
+        return f"{quote(connection, column)} {kind}"
 
     def _tell_of_numbers_as_text(self, column: str, kind: str) -> None:
         declared = self.declared.get(column)

@@ -70,6 +70,7 @@ def test_a_history_keeps_the_values_that_do_not_cast_and_gets_no_false_version(l
 
 
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
+@pytest.mark.sample(2)
 def test_rows_that_lack_or_repeat_a_new_key_are_removed_or_closed(lake, mode, tiny_budget):
     table = Follower(lake.sink, mode=mode, evolve="widen")
     table.write(AB, (1, "x", "b1"), (2, "x", "b2"), (3, "y", "b3"), (4, None, "b4"))

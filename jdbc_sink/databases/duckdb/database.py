@@ -381,6 +381,10 @@ class DuckDb(Rebuilds):
         """Return DuckDB's habits, which are the same for every column."""
         return Form("duckdb")
 
+    def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
+        """Keep an interval as its text, since DuckDB cannot index it."""
+        return {name: "VARCHAR" if kind == "INTERVAL" else kind for name, kind in kinds.items()}
+
     def has_order(self, kind: str) -> bool:
         """Exclude maps, which have no order in Spark either."""
         return "MAP(" not in kind

@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sql
 
 from jdbc_sink.errors import DatabaseLocked, NotFollowed, TargetUnsuitable
-from tests.jdbc_sink.windows import ask, everywhere, sink_on
+from tests.jdbc_sink.windows import Bench, ask, everywhere, sink_on
 from tests.migrating import Follower
 from windowlog.errors import Fenced
 
@@ -74,6 +74,7 @@ def test_the_users_table_is_widened_and_keeps_its_views(tmp_path, database):
 
 @everywhere
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
+@pytest.mark.sample(3)
 def test_rewritten_columns_get_their_types_with_the_old_rows_in_place(tmp_path, database, mode):
     table = Table(tmp_path, database, mode=mode)
     before = {"id": "text", "a": "text", "b": "text", "c": "timestamp without time zone"}
@@ -102,6 +103,7 @@ def test_limits_go_that_the_frames_types_do_not_show(tmp_path, database):
 
 @everywhere
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
+@pytest.mark.sample(3)
 def test_a_new_key_may_be_missing_or_repeated_in_the_old_rows(tmp_path, database, mode):
     table = Table(tmp_path, database, mode=mode)
     current = "t WHERE valid_to IS NULL" if mode == "history" else "t"
@@ -253,6 +255,22 @@ def test_after_a_transform_values_move_only_where_the_frame_shows_it(tmp_path):
     columns = {"item": "integer", "a": "text", "b": "text", "c": "text", "d": "text"}
     table.write(columns, renamed={"id": "item", **SWAP}, added=added, is_exact=False)
     assert table.rows("item, a, b, c, d") == [(1, "a1", "b1", "c1", None)]
+
+
+def test_duckdb_takes_an_interval_as_a_key(tmp_path):
+    table = Table(tmp_path, "duckdb")
+    table.write({"id": "interval", "a": "interval"}, ("1 day", "2 days"))
+    table.key = ["a"]
+    columns = {"id": "interval", "a": "interval"}
+    table.write(columns, ("3 days", "2 days"), has_new_key=True, is_copied=True)
+    assert table.rows("id, a") == [("3 days", "2 days")]
+
+
+def test_a_statement_that_fails_is_named_beside_other_tables(tmp_path, postgresql):
+    ask(tmp_path, "postgresql", "CREATE TYPE a AS ENUM ()")
+    bench = Bench(tmp_path, "postgresql", tables={"a": "append", "b": "append"})
+    with pytest.raises(TargetUnsuitable, match='type "a" already exists'):
+        bench.prepare(dict.fromkeys("ab", pyarrow.table({"n": [1]})))
 
 
 def test_the_rows_behind_a_view_are_copied_again(tmp_path):
