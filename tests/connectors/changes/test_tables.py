@@ -232,7 +232,6 @@ def test_a_migration_in_the_middle_of_a_copy(whole, monkeypatch, statement):
     migrate, seen = Once(whole, statement), []
     whole.tables, whole.options = ["public.ord*", "notes"], {"max_records_per_window": 1}
     whole.change(NOTES)
-    whole.sink_options = {"other_rows": "remove"}
     monkeypatch.setattr(Copier, "next_rows", next_rows)
 
     def transform(changes):
