@@ -77,8 +77,8 @@ class Notices:
         selection, relations = self._selection, reading.relations
         for pattern in selection.idle_patterns(relations):
             names = [f"{each.schema}.{each.name}" for each in relations]
-            near = "".join(f", such as {one}" for one in get_close_matches(pattern, names, 1, 0))
-            text = f"no table matches {pattern!r} yet. The database has {len(names)}{near}."
+            near = [f" The nearest is {one}." for one in get_close_matches(pattern, names, 1, 0)]
+            text = f"no table matches {pattern!r} yet.{''.join(near)}"
             self._once(TableLeftOut, text, pattern)
         for pattern in selection.exclude if is_first else ():
             if not any(fits((each.schema, each.name), pattern) for each in relations):

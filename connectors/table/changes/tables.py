@@ -34,6 +34,15 @@ from windowlog.rows.declared import has_declarations
 from windowlog.templates import plain_name
 
 
+class _Gone(Copier):
+    """A table that cannot be read any more, and whose name may be another's by now."""
+
+    def texts(
+        self, connection: sql.Connection, key: Sequence[str | None], names: Sequence[str]
+    ) -> None:
+        """Find no row."""
+
+
 class Tables:
     """The tables of one run. `owns` says that tables may be added to the publication.
 
@@ -73,7 +82,7 @@ class Tables:
         for frame, old in position.tables.items():
             if old is self._agreed.get(frame) or not self._has_left(frame, old):
                 continue
-            if publishes and self._has_last_changes(frame, old, position):
+            if publishes and self._has_last_changes(frame, old):
                 due_lsn = leaving.get(frame) or self._server.flush()
                 if due_lsn > (position.lsn or 0):
                     self.leaving[frame] = due_lsn
@@ -82,8 +91,8 @@ class Tables:
         tables |= self._compared(tables)
         for frame in self.copiers.keys() - self._agreed.keys() - self.leaving.keys():
             del self.copiers[frame]
-        for frame in self.leaving.keys() - self.copiers.keys():
-            self._copier(frame, frame)
+        for frame in self.leaving:
+            self.copiers[frame] = _Gone(self._server, replace(self._limits, table=frame))
         return replace(position, tables=tables, excluded=self._reading.excluded)
 
     def _compared(self, tables: Mapping[str, Followed]) -> dict[str, Followed]:
@@ -104,7 +113,8 @@ class Tables:
         return reshaped(old, table, partial(self._definitions.followed, old, copier=copier))
 
     def _copier(self, frame: str, name: str) -> Copier:
-        if frame not in self.copiers or self.copiers[frame].settings.table != name:
+        known = self.copiers.get(frame)
+        if known is None or isinstance(known, _Gone) or known.settings.table != name:
             self.copiers[frame] = Copier(self._server, replace(self._limits, table=name))
         return self.copiers[frame]
 
@@ -271,18 +281,16 @@ class Tables:
             return False
         return table is None or table.oid != was.oid or (table.member or 0) != (was.member or 0)
 
-    def _has_last_changes(self, frame: str, old: Followed, position: Position) -> bool:
+    def _has_last_changes(self, frame: str, old: Followed) -> bool:
         """Tell whether a migration has taken the table, and its changes can be read without it."""
         assert self._reading is not None
         selection, oid = self._selection, _oid(old)
         if any(one.oid == oid and is_called(one, frame) for one in self._reading.relations):
             return False
-        is_settled = not old.copying and (position.lsn or 0) >= max(old.settled_lsn, old.reread_lsn)
         names, patterns = old.schema.names, selection.exclude_columns
-        is_excluded = any(fits_column(name, one) for name in names for one in patterns)
-        return (
-            is_settled and not is_excluded and bool(selection.patterns or frame in selection.named)
-        )
+        if old.copying or any(fits_column(name, one) for name in names for one in patterns):
+            return False
+        return bool(selection.patterns or frame in selection.named)
 
     def _forgotten(self, frame: str, old: Followed) -> Followed:
         assert self._reading is not None

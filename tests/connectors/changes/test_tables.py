@@ -10,7 +10,7 @@ from connectors.table.changes.copier import Copier
 from connectors.table.errors import ChangesRefused, ColumnLeftOut, CopiedAgain, TableLeftOut
 from jdbc_sink import JdbcSink, apply_changes
 from tests import servers
-from tests.connectors.changes.gear import Mirror
+from tests.connectors.changes.gear import LARGE, Mirror
 from tests.connectors.table.gear import Waits, ask
 from windowed import Pipeline
 from windowed.errors import TargetChanged, TargetLost
@@ -187,6 +187,25 @@ def test_a_dropped_table_keeps_its_last_rows_and_the_others_go_on(whole, mirror,
         job.check()
     job.change("CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (3)")
     assert job.check("notes") == [(3,)]
+
+
+def test_a_table_that_is_dropped_right_after_its_copy_gets_its_last_changes(whole, monkeypatch):
+    def next_rows(copier, after, original=Copier.next_rows):
+        rows = original(copier, after)
+        whole.change("UPDATE orders SET state = 'c'", "DELETE FROM orders WHERE id = 2")
+        return rows
+
+    def hold(sink, window, original=JdbcSink.hold):
+        original(sink, window)
+        if any("rows" in part.detail for part in window.plans["changes"].parts):
+            drop()
+
+    drop = Once(whole, "INSERT INTO orders VALUES (3)", "DROP TABLE orders")
+    whole.change(f"UPDATE orders SET body = repeat('x', {LARGE})")
+    monkeypatch.setattr(Copier, "next_rows", next_rows)
+    monkeypatch.setattr(JdbcSink, "hold", hold)
+    assert "orders was dropped" in str(whole.warned())
+    assert whole.rows(columns="id") == [(1,), (3,)]
 
 
 def test_a_renamed_table_is_copied_under_its_new_name(whole):
