@@ -208,7 +208,10 @@ class Committer:
         if staged.rejects:
             message = "Sink %s: %d row(s) of %s went to the dead-letter table."
             logger.warning(message, sink, len(staged.rejects), named)
-        if staged.rejects and self.tables.mirrors and not self._has_told_of_stale_rows:
+            self._tell_of_stale_rows(sink)
+
+    def _tell_of_stale_rows(self, sink: str) -> None:
+        if self.tables.mirrors and not self._has_told_of_stale_rows:
             self._has_told_of_stale_rows = True
             tell(
                 f"Sink {sink}: a mirror keeps the earlier row of a dead letter's key, and later"

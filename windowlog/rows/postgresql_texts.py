@@ -5,6 +5,7 @@ from __future__ import annotations
 import binascii
 import re
 from collections.abc import Sequence
+from typing import TypeAlias
 
 import pyarrow
 import pyarrow.compute as compute
@@ -22,7 +23,7 @@ _FAR = r"^\d{5}| BC$"
 _SPECIAL = re.compile(rf"^-?[Ii]nfinity$|^NaN$|^\d{{5,}}-\d\d-| BC$|{_SHAPED}|[\udc80-\udcff]")
 _INFINITIES = pyarrow.array(["-infinity", "infinity"])
 
-Texts = pyarrow.Array | pyarrow.ChunkedArray | Sequence[str | bytes | None]
+Texts: TypeAlias = pyarrow.Array | pyarrow.ChunkedArray | Sequence[str | bytes | None]
 
 
 def decoded(texts: Texts, kind: pyarrow.DataType) -> pyarrow.Array:
