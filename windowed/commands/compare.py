@@ -90,7 +90,8 @@ def compare(
 
 def _mirrors(opened: Opened) -> Iterator[_Mirror]:
     """Open the inputs that name their frames, and pair the tables with those as a copy does."""
-    positions, origins = opened.facts.positions(), {}
+    positions = opened.facts.positions()
+    origins: dict[str, tuple[str, str]] = {}
     for name, source in opened.parts.inputs.items():
         if source.named_frames or source.frames_vary:
             frames = open_input(opened, name).original_frames(positions.get(name))
