@@ -22,7 +22,7 @@ from windowlog.rows import changes, history, keyless
 from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
 from windowlog.rows.pieces import by_key, in_key_order, map_slices
-from windowlog.rows.row_numbers import filtered, integers, numbered, taken
+from windowlog.rows.row_numbers import filtered, integers, numbered, positions, taken
 from windowlog.rows.spill import Spill
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ class Changes:
 
     Attributes:
         empties: The table must be emptied before the staged window is written.
+        incomplete: The staged changes that must become dead letters, for lack of a stored row.
         open_end: In a history, the NULL that current versions have in valid_to.
     """
 
@@ -77,7 +78,7 @@ class Changes:
         self._mode, self._sink, self._table = target.mode, target.sink, str(target.name)
         # How `stage` read unchanged values from the table, and each time the digests and keys.
         self._reads: list[Callable[[pyarrow.Table, Connection], pyarrow.Table]] = []
-        self._seen = Spill()
+        self._seen, self.incomplete = Spill(), Spill()
 
     def upsert(self, schema: pyarrow.Schema) -> tuple[Mode, pyarrow.Schema]:
         """Return the mode and the columns that the table is prepared for."""
@@ -99,14 +100,38 @@ class Changes:
         """Return the rows that the writer converts and checks before `write` gets them."""
         changes.warn_of_key(rows, writer.target.mode.key, self._sink, self._table)
         self._reads, self.empties = [], False
-        self._seen = Spill()
+        self._seen, self.incomplete = Spill(), Spill()
         if not rows.column_names:
             return rows
         with self.refusing():
             where = f"Sink {self._sink}, table {self._table}" if writer.target.is_copy else None
             equal = partial(self._equal_rows, writer, transact, rows.schema)
             rows = keyless.numbered(rows, self._mode.key, equal, where)
-            return self._derive(rows, writer, partial(self._unchanged, writer, transact))
+            return self._completed(rows, writer, transact)
+
+    def _completed(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
+        """If a row has become a dead letter, so do its updates that lack a large value."""
+        key = changes.checked_key(rows.schema, self._mode.key)
+        while True:
+            try:
+                return self._derive(rows, writer, partial(self._unchanged, writer, transact))
+            except changes.NoStoredValue:
+                if not writer.target.policy.dead_letters:
+                    raise
+                is_missing = partial(self._is_missing, writer, transact)
+                rows, incomplete = changes.split_incomplete(rows, key, is_missing)
+                if not len(incomplete):
+                    raise
+                self.incomplete.add(incomplete)
+
+    def _is_missing(
+        self, writer: Writer, transact: Transact, keys: pyarrow.Table, field: pyarrow.Field
+    ) -> pyarrow.Array:
+        keys = _converted(writer, keys)
+        places, _ = transact(
+            lambda each: StoredRows(each, writer.target).find(keys, keys.schema, self.open_end)
+        )
+        return compute.invert(compute.is_in(positions(len(keys)), places))
 
     def _equal_rows(
         self, writer: Writer, transact: Transact, frame: pyarrow.Schema, digests: pyarrow.Table

@@ -24,7 +24,7 @@ from jdbc_sink.values import VALUE_BYTES, is_delete
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
 from jdbc_sink.writing.migrating import MigratingTable
-from jdbc_sink.writing.rejects import Reject, Staged, check_count, sift_values
+from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import TargetTable
 from jdbc_sink.writing.writer import Writer
@@ -94,6 +94,7 @@ def _window_column(name: str, mode: str, home: str) -> WindowColumn:
 
 # The frame name of a sink that was given `table=`.
 ONLY = ""
+_INCOMPLETE = "the update lacks an unchanged value, and the table has no row to take it from"
 
 
 @dataclass(frozen=True, slots=True)
@@ -545,6 +546,10 @@ class Tables:
         for key, frame in frames.items():
             writer = self.ready.writers[key]
             most = 0 if letters is None else letters.most
+            for some in self._derived[key].incomplete if key in self._derived else ():
+                texts = (row_json(some.slice(at, 1)) for at in range(min(len(some), most + 1)))
+                rejects += [Reject(self.name(key), _INCOMPLETE, text) for text in texts]
+                check_count(rejects, most, writer.target.sink, window.id)
             fetched = loads.fetch(
                 frame, Request(self.ready.schemas[key], writer, window, most, early)
             )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
 from typing import Any, NamedTuple, NoReturn
 
 import pyarrow
@@ -54,6 +55,10 @@ class BadChanges(ValueError):
     def __init__(self, finding: str, remedy: str = KEEP_COLUMNS) -> None:
         super().__init__(finding)
         self.remedy = remedy
+
+
+class NoStoredValue(BadChanges):
+    """An update lacks a value, and the table has no row from which to take it."""
 
 
 class Net(NamedTuple):
@@ -171,12 +176,26 @@ def completed(changes: pyarrow.Table, key: Sequence[str], stored: Stored) -> pya
     return _filled(rows, changes, order, key, stored).drop_columns(_AT)
 
 
+def split_incomplete(
+    changes: pyarrow.Table, key: Sequence[str], is_missing: Stored
+) -> tuple[pyarrow.Table, pyarrow.Table]:
+    """Return the changes that can be completed, and those that need a row that is not stored."""
+    probe = changes.select([OPERATION, POSITION, UNCHANGED, *key])
+    names = [name for name in changes.column_names if name not in (*RESERVED, *key)]
+    for name in names:
+        probe = probe.append_column(name, pyarrow.repeat(False, len(changes)))
+    marks = reduce(compute.or_, completed(probe, key, is_missing).select(names).columns)
+    return _marked(changes, compute.invert(marks).cast("int8")), _marked(
+        changes, marks.cast("int8")
+    )
+
+
 def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadChanges:
     """Return the error of a `Stored` function that finds no row for one of its keys."""
     texts = (printed(each.slice(at, 1).combine_chunks())[0] for each in keys.columns)
     key = ", ".join(map("{}={}".format, keys.column_names, texts))
     lacks = f"an update lacks the unchanged value of {field.name}"
-    return BadChanges(f"{lacks}, and the table has no row with {key}", SEND_ALL)
+    return NoStoredValue(f"{lacks}, and the table has no row with {key}", SEND_ALL)
 
 
 def no_values(keys: pyarrow.Table, field: pyarrow.Field) -> NoReturn:

@@ -281,6 +281,25 @@ def test_a_column_with_special_values_follows_migrations(mirror):
     assert found == [("bigint[]",), ("numeric(9,2)",)]
 
 
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("mode", [apply_changes, history])
+def test_an_update_that_needs_a_dead_letters_large_value_follows_it(mirror, tmp_path, mode):
+    def change(*statements):
+        mirror.change(*statements)
+        sink = JdbcSink(mirror.target, tables={"orders": mode()}, dead_letters="rejected")
+        run(mirror, {"sinks": {"copy": sink}})
+
+    mirror.target, body = f"sqlite:///{tmp_path}/copy.db", f"repeat('a', {LARGE})"
+    change("ALTER TABLE orders ADD rate float8")
+    change(f"INSERT INTO orders SELECT n, 'new', {body}, 'NaN' FROM generate_series(1, 2) AS n")
+    change(f"INSERT INTO orders VALUES (3, 'new', {body}, 0)")
+    change("UPDATE orders SET rate = 1, id = CASE id WHEN 2 THEN 4 ELSE id END")
+    assert mirror.rows(columns="id, length(body), rate")[-1] == (3, LARGE, 1)
+    assert set(mirror.rows(columns="id")) == {(3,)}
+    letters = ask(mirror.target, "SELECT row FROM rejected WHERE reason LIKE '%lacks%'")
+    assert sorted(json.loads(row)["id"] for (row,) in letters) == [1, 4]
+
+
 @pytest.mark.soak
 def test_a_dead_letter_in_a_mirror_is_said_to_leave_a_stale_row(mirror, tmp_path, capsys):
     mirror.target, mirror.sink_options = f"sqlite:///{tmp_path}/a.db", {"dead_letters": "rejected"}
