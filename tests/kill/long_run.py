@@ -79,6 +79,8 @@ _OF_THE_STORIES = {
     "changes-mariadb": ("changes --sink mariadb", 100, 6),
     "changes-delta": ("changes --sink delta", 100, 6),
     "changes-iceberg": ("changes --sink iceberg", 100, 6),
+    "releases-duckdb": ("releases --sink duckdb", 100, 6),
+    "releases-postgresql": ("releases --sink postgresql", 100, 0),
     "debezium": ("changes --debezium", 100, 6),
     "copy-topic": ("copies topic", 100, 0),
     "copy-table": ("copies table", 300, 0),

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.kill import changes
+from tests.kill import changes, releases
 from tests.kill.source import Violation
 
 pytestmark = pytest.mark.kill
@@ -51,3 +51,15 @@ def test_the_check_notices_a_version_that_stays_open(new_process, tmp_path):
     damage = "UPDATE versions SET valid_to = NULL"
     with pytest.raises(Violation, match="Table versions has lost"):
         new_process.apply(_kill, (tmp_path, "sqlite", ["staged"], damage))
+
+
+def _kill_in_releases(folder, sink):
+    with ExitStack() as stack:
+        options = SimpleNamespace(sink=sink, spark=False)
+        releases.build(options, stack, folder, random.Random(1)).kill(30)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("sink", releases.SINKS)
+def test_they_survive_kills_between_migrations_copies_and_new_tables(new_process, tmp_path, sink):
+    new_process.apply(_kill_in_releases, (tmp_path, sink))
