@@ -165,7 +165,7 @@ def packed(values: Values) -> bytes:
             text = value.encode(errors="surrogateescape")
             parts += b"t", len(text).to_bytes(4), text
         else:
-            parts.append(b"n" if value is None else b"u")
+            parts.append(b"u" if value is UNCHANGED else b"n")
     return b"".join(parts)
 
 

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any
+from typing import Any, cast
 
 import sqlalchemy as sql
 
@@ -72,7 +72,7 @@ class Session:
                 # Only a new connection has the present password, and what listeners have added.
                 self._pooled = engine.pool.recreate().connect()
                 opened.callback(self._pooled.invalidate)
-                self._plain: Any = self._pooled.driver_connection
+                self._plain = cast("Any", self._pooled.driver_connection)
                 self._plain.rollback()
                 self._plain.autocommit = True
                 options: Any = _options(self._plain) | {"replication": "database"}

@@ -203,6 +203,7 @@ def test_a_slot_that_is_moved_while_the_session_begins_is_noticed(mirror, monkey
         mirror.run()
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("obstacle", ["pooler", "standbys", "client"])
 def test_without_a_replication_connection_the_slot_is_read_by_queries(
     mirror, logical, monkeypatch, capsys, tell, obstacle
