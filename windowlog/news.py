@@ -94,9 +94,11 @@ class SinkNews:
         is_exact: The frames arrive as they were read. Otherwise `tables` is guessed from the names.
         passed_on: The tables for which a transform has returned an input's frame itself. If a later
             copy begins, the sink is told a second time, with these.
+        origins: The input and the frame of each copy, for messages.
     """
 
     tables: Mapping[str | None, FrameNews] = field(default_factory=dict)
     copies: Sequence[TableCopy] = ()
     is_exact: bool = True
     passed_on: Collection[str | None] = ()
+    origins: Mapping[TableCopy, tuple[str, str]] = field(default_factory=dict)

@@ -51,6 +51,7 @@ class Sweep:
         seen: Each key of the copy once, with the frame's names and types.
         answer: The sink's argument `other_rows`.
         template: A change that deletes a key, which it leaves NULL.
+        reset: The command that copies the table again, and removes all other rows.
     """
 
     sink: str
@@ -60,6 +61,7 @@ class Sweep:
     answer: str | None
     seen: pyarrow.Table
     template: pyarrow.Table
+    reset: str
 
     def allows(self, unseen: pyarrow.Table, is_shared: Callable[[], bool]) -> bool:
         """Tell whether these stored keys go. Where that is the user's choice, ask or warn.
@@ -85,10 +87,18 @@ class Sweep:
         )
         remove, keep = map(words().passing, fixes)
         if self.copy.may_ask:
-            values = {"sink": sink, "table": table, "count": count, "keys": _named(unseen)}
-            raise OtherRows(**values, effect=effect, remove=remove, keep=keep).fixed_by(*fixes)
+            keys = _named(unseen)
+            raise OtherRows(
+                sink=sink,
+                table=table,
+                count=count,
+                keys=keys,
+                effect=effect,
+                remove=remove,
+                keep=keep,
+            ).fixed_by(*fixes)
         found = f"Sink {sink}: {table} keeps {count:,} row(s) that the copy of its source lacks"
-        advice = f"To {effect}, pass {remove} and {_copy_again()}. To keep them, pass {keep}."
+        advice = f"To {effect}, run `{self.reset}`. To keep them, pass {keep}."
         warning = OtherRowsKept(f"{found}, such as {_named(unseen)}. {advice}")
         warn(warning, logged=f"{found}. {advice}")
         return False
@@ -168,7 +178,7 @@ class Sweeps:
         for note in self._keys.under_way(but=tables):
             copy = _copy_of(note, self._news.copies)
             if copy is not None and copy.ends:
-                self._give_up(note, "its last window has no frame for that table")
+                self._give_up(copy, note, "its last window has no frame for that table")
                 self._keys.end(note, keeps_rows=True)
             elif copy is not None:
                 self._keys.go_on(note)
@@ -198,7 +208,7 @@ class Sweeps:
         if self._answer == KEEP:
             return None
         if note.pieces is None:
-            self._give_up(note, "the sink has missed one of its windows")
+            self._give_up(copy, note, "the sink has missed one of its windows")
             return None
         seen = Spill([last])
         try:
@@ -206,16 +216,23 @@ class Sweeps:
                 # A column of the key may have been renamed or widened since.
                 seen.add(some.rename_columns(last.column_names).cast(last.schema))
         except (RecordingLost, pyarrow.ArrowException) as error:
-            self._give_up(note, f"its earlier keys cannot be read ({str(error).split('. ')[0]})")
+            self._give_up(
+                copy, note, f"its earlier keys cannot be read ({str(error).split('. ')[0]})"
+            )
             return None
-        template = _template(schema, note)
-        return Sweep(self._sink, copy, note, mode, self._answer, distinct(seen.table()), template)
+        keys, template = distinct(seen.table()), _template(schema, note)
+        return Sweep(self._sink, copy, note, mode, self._answer, keys, template, self._reset(copy))
 
-    def _give_up(self, note: Note, reason: str) -> None:
+    def _reset(self, copy: TableCopy) -> str:
+        name, frame = self._news.origins.get(copy, ("INPUT", "TABLE"))
+        return pipeline_command("reset", name, "--to", f"copy:{frame}", "--apply")
+
+    def _give_up(self, copy: TableCopy, note: Note, reason: str) -> None:
         if self._answer != KEEP:
             text = (
                 f"Sink {self._sink}: the copy into {note.table} removes no rows, because {reason}."
-                f" The table may have rows that its source lacks. To remove them, {_copy_again()}."
+                " The table may have rows that its source lacks. To remove them, run"
+                f" `{self._reset(copy)}`."
             )
             warn(OtherRowsKept(text))
 
@@ -299,7 +316,3 @@ def _text(value: pyarrow.Scalar) -> str:
     # Python has no dates as large as Arrow's.
     is_time = pyarrow.types.is_temporal(value.type)
     return str(value.cast("string")) if is_time else repr(value.as_py())
-
-
-def _copy_again() -> str:
-    return f"run `{pipeline_command('reset', 'INPUT', '--to', 'copy:TABLE', '--apply')}`"

@@ -45,7 +45,7 @@ def news_for(
         if name in window.plans
         for frame, news in source.news(window.plans[name], window.skips).items()
     ]
-    copies = [news.copy for _, _, news in frames if news.copy is not None]
+    origins = {news.copy: (name, frame) for name, frame, news in frames if news.copy is not None}
     for sink_name, sink in sinks.items():
         is_exact = parts.is_copy and stages_as_given(sink)
         tables = {
@@ -53,7 +53,7 @@ def news_for(
             for name, frame, news in frames
             for table in tables_of_frame(parts, name, frame, sink_name)
         }
-        yield sink_name, SinkNews(tables, copies, is_exact)
+        yield sink_name, SinkNews(tables, list(origins), is_exact, origins=origins)
 
 
 def with_passed_on(news: SinkNews, frames: Mapping[str, Output], output: Output) -> SinkNews:

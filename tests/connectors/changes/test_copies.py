@@ -1,5 +1,6 @@
 """Later copies of real tables. tests/windowlog/test_sweeps.py has the rules, on every sink."""
 
+import shlex
 from contextlib import closing
 from dataclasses import replace
 
@@ -11,6 +12,8 @@ from tests.connectors.table.gear import ask
 from windowed import windows
 from windowed.testing import ReportsNewsContract
 from windowed.testing.input_contract import InputRun
+from windowlog.contracts import TableCopy
+from windowlog.errors import OtherRowsKept
 
 KEYS = {
     "uuid": "md5(n::text)::uuid",
@@ -69,6 +72,24 @@ def test_a_copy_finds_the_stored_keys_of_each_type(mirror, tell, target, request
     mirror.run()
     found = {kind: list(mirror.rows(table, "n")) for table, (kind, _) in keys.items()}
     assert found == {kind: [(1,), (3,)] for kind in KEYS}
+
+
+@pytest.mark.filterwarnings("ignore::connectors.table.errors.CopiedAgain")
+def test_the_command_in_the_warning_of_an_older_log_removes_the_rows(mirror, tell, monkeypatch):
+    copy_of = "connectors.table.changes.planner.TableCopy"
+    monkeypatch.setattr(copy_of, lambda *facts: TableCopy(*facts[:-1], may_ask=False))
+    mirror.sink_options = {"evolve": "widen"}
+    mirror.change("INSERT INTO orders VALUES (1, 'new')")
+    mirror.run()
+    ask(mirror.target, "INSERT INTO orders (id) VALUES (7)")
+    mirror.change("ALTER TABLE orders ADD luck float8 DEFAULT random()")
+    with pytest.warns(OtherRowsKept, match="id=7") as given:
+        mirror.run()
+    assert mirror.rows(columns="id") == [(1,), (7,)]
+    command = str(given.pop(OtherRowsKept).message).split("`")[1]
+    _, _, _, verb, _, *words = shlex.split(command)
+    tell(verb, *words)
+    assert mirror.check(columns="id") == [(1,)]
 
 
 class InRun(ChangeInput):
