@@ -72,7 +72,7 @@ class Migration:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class FrameNews:
-    """The migration and the copy of one frame in one window. The migration comes first."""
+    """The `migration` and the `copy` of one frame in one window. The migration comes first."""
 
     migration: Migration | None = None
     copy: TableCopy | None = None
