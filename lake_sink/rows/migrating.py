@@ -188,7 +188,7 @@ class Rewrite:
         if not self._is_history:
             return rows.filter(compute.invert(compute.or_(repeats, self._lacks(rows))))
         rows = _with(rows, first, compute.if_else(repeats, None, rows[first]))
-        end, last = (find_field(rows.schema, name) for name in (VALID_TO, CONFIRMED_AT))
+        end, last = (_field(rows, name) for name in (VALID_TO, CONFIRMED_AT))
         is_instant = types.is_timestamp(end.type) and end.type.tz
         now = pyarrow.scalar(self._now, end.type) if is_instant else rows[last.name]
         return _with(rows, end.name, compute.if_else(self._lacks(rows), now, rows[end.name]))
@@ -222,7 +222,7 @@ class Rewrite:
     def _is_current(self, rows: pyarrow.Table) -> Any:
         if not self._is_history:
             return pyarrow.repeat(True, len(rows))
-        return rows[find_field(rows.schema, VALID_TO).name].is_null().combine_chunks()
+        return rows[_field(rows, VALID_TO).name].is_null().combine_chunks()
 
     def _ranges(self, names: Sequence[str]) -> Iterator[pyarrow.Table]:
         """Yield pieces that have all versions of their keys."""
@@ -247,6 +247,10 @@ class Rewrite:
         everywhere = pyarrow.repeat(True, len(rows))
         current = _repeated(rows.select(own), is_current)
         return compute.if_else(is_current, current, _repeated(rows.select(self._key), everywhere))
+
+
+def _field(rows: pyarrow.Table, name: str) -> pyarrow.Field:
+    return find_field(rows.schema, name) or rows.field(name)
 
 
 def _with(rows: pyarrow.Table, name: str, values: Any) -> pyarrow.Table:

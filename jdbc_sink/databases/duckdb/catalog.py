@@ -36,6 +36,7 @@ def listed(connection: Connection, what: str, table: TableName) -> list[Any]:
     known = _known(connection)
     if what not in known:
         found = defaultdict(list)
+        row: Any
         for row in execute(connection, f"SELECT {what} WHERE database_name = current_database()"):
             found[fold(row[0]), fold(row[1])].append(row)
         known[what] = found
