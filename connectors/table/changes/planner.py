@@ -79,8 +79,8 @@ class Planner:
     def end(self) -> Position:
         """The position after the rows."""
         rows = self.rows
-        moved = {"lsn": rows.lsn, "sequence": rows.sequence, "tables": rows.states}
-        return replace(self._start, **moved, timeline=self._server.timeline, is_partial=False)
+        moved = replace(self._start, lsn=rows.lsn, sequence=rows.sequence, tables=rows.states)
+        return replace(moved, timeline=self._server.timeline, is_partial=False)
 
     def news(self, name: str) -> FrameNews:
         """Return how a table's frame differs from its last, and a copy that has gone on."""

@@ -143,7 +143,7 @@ def unpacked(text: str) -> pyarrow.Buffer:
 
 def _followed_json(table: Followed) -> Any:
     backlog = table.backlog
-    found = {
+    found: dict[str, Any] = {
         "columns": packed(table.schema.serialize()),
         "definition": table.definition and asdict(table.definition),
         "copying": table.copying and asdict(table.copying),

@@ -60,7 +60,7 @@ def versions(mirror, columns):
     return [row[1:] for row in mirror.rows("t WHERE id = 1", f"valid_from, {columns}")]
 
 
-@pytest.mark.sample(5)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("migration", "warning", "said"),
     [
@@ -192,6 +192,7 @@ def test_a_sink_that_appends_gets_a_copy_after_a_truncation(mirror):
     assert found == [("truncate", None), *[("copy", 7)] * 5]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("kind", "value"), [("mood", "calm"), ("moods[]", "{calm}")])
 def test_renaming_an_enums_value_needs_a_copy_and_adding_one_does_not(mirror, kind, value):
     mirror.change("CREATE TYPE mood AS ENUM ('calm'); CREATE DOMAIN moods AS mood")

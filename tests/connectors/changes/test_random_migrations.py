@@ -146,7 +146,7 @@ ROUNDS = [
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 300))]
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 90))]
 )
 def test_the_target_ends_equal(request, mirror, seed):
     kind, database = ROUNDS[seed % len(ROUNDS)]

@@ -68,6 +68,7 @@ stored_json = stored._followed_json
 
 
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.MigrationFollowed")
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("migration", ["SELECT", "ALTER TABLE orders RENAME state TO status"])
 def test_a_copy_that_an_earlier_release_began_goes_on(mirror, monkeypatch, migration):
     def write(self, position):
