@@ -174,16 +174,16 @@ def test_a_lake_table_follows(visits, tmp_path, mode):
     assert Counter(current) == Counter(visits.change("TABLE visits"))
 
 
-@pytest.mark.parametrize("rounds", [3, pytest.param(60, marks=pytest.mark.soak)])
-def test_copies_and_kills_under_concurrent_writers(visits, tell, rounds):
+@pytest.mark.soak
+def test_copies_and_kills_under_concurrent_writers(visits, tell):
     statements = [
         "INSERT INTO visits VALUES ({n} % 3, 'a'), ({n} % 3, 'a')",
         "UPDATE visits SET n = {n} % 3 WHERE " + ONE("n = ({n} + 1) % 3"),
         "DELETE FROM visits WHERE " + ONE("n = {n} % 3"),
     ]
-    with under_writers(visits, statements) as run_until_killed:
-        for at in range(rounds):
+    for at in range(12):
+        with under_writers(visits, statements, at) as run_until_killed:
             run_until_killed()
-            if at % 3 == 1:
-                tell("reset", "changes", "--to", "copy:visits", "--apply")
-    check(visits)
+            run_until_killed()
+        check(visits)
+        tell("reset", "changes", "--to", "copy:visits", "--apply")

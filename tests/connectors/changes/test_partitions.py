@@ -198,25 +198,28 @@ def test_a_table_is_mirrored_without_those_that_inherit_from_it(mirror):
 
 
 @pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
-@pytest.mark.parametrize("rounds", [pytest.param(40, marks=pytest.mark.soak)])
+@pytest.mark.soak
 @WITH_AND_WITHOUT_KEY
-def test_partitions_come_and_go_under_kills_and_concurrent_writers(events, rounds):
+def test_partitions_come_and_go_under_kills_and_concurrent_writers(events):
     events.options = {"max_records_per_window": 20}
     statements = [
-        "INSERT INTO events VALUES ({n} % 40, {n} % 7, 'a')",
-        "UPDATE events SET year = {n} % 7 WHERE id = {n} % 40",
+        "INSERT INTO events VALUES ({n} % 40, {n} % 5 + 1, 'a')",
+        "UPDATE events SET year = {n} % 5 + 1 WHERE id = {n} % 40",
         "UPDATE events SET note = '{n}' WHERE id = {n} % 40",
         "DELETE FROM events WHERE id = {n} % 80",
     ]
-    with under_writers(events, statements) as run_until_killed:
-        for at in range(rounds):
-            year = 4 + at // 4 % 3
-            step = (
-                f"DROP TABLE IF EXISTS events_{year}; {PARTITION(year)}; {FULL(year)}",
-                f"TRUNCATE events_{year}",
-                f"ALTER TABLE events DETACH PARTITION events_{year}",
-                ATTACH(year),
-            )[at % 4]
+    for at in range(10):
+        year = 4 + at // 5
+        step = (
+            f"{PARTITION(year)}; {FULL(year)}",
+            f"TRUNCATE events_{year}",
+            f"ALTER TABLE events DETACH PARTITION events_{year}",
+            ATTACH(year),
+            "DROP TABLE IF EXISTS events_1",
+        )[at % 5]
+        # Each step is checked, since a later copy would hide its faults.
+        with under_writers(events, statements, at) as run_until_killed:
             events.change(f"LOCK events; {step}")
             run_until_killed()
-    check(events)
+            run_until_killed()
+        check(events)

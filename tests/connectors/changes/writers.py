@@ -7,9 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import psycopg
+from psycopg.errors import DeadlockDetected, SerializationFailure
 
 from tests.connectors.table.gear import Killed, ask
 from windowed import Listener
+
+_CONFLICTS = DeadlockDetected, SerializationFailure, psycopg.IntegrityError
 
 
 def check_rows(mirror, table, columns):
@@ -22,20 +25,20 @@ def check_rows(mirror, table, columns):
 
 
 @contextmanager
-def under_writers(mirror, statements):
+def under_writers(mirror, statements, seed=0):
     """Run these statements in overlapping transactions, with a random number for {n}.
 
     The block gets a function that runs the mirror, and may kill it before or after a commit.
     """
-    stops, choose = threading.Event(), random.Random(0)
+    stops, choose = threading.Event(), random.Random(seed)
 
-    def write(seed):
-        own = random.Random(seed)
+    def write(number):
+        own = random.Random(3 * seed + number)
         with psycopg.connect(mirror.source) as connection:
             connection.execute("SET deadlock_timeout = '20ms'")
             connection.commit()
             while not stops.is_set():
-                with suppress(psycopg.errors.DeadlockDetected, psycopg.IntegrityError):
+                with suppress(*_CONFLICTS):
                     for statement in own.choices(statements, k=2):
                         connection.execute(statement.format(n=own.randrange(1000)))
                         stops.wait(0.005)
@@ -46,7 +49,7 @@ def under_writers(mirror, statements):
             mirror.run(listeners=[_Killer(choose.randrange(2, 9))])
 
     with ThreadPoolExecutor() as pool:
-        writers = [pool.submit(write, seed) for seed in range(3)]
+        writers = [pool.submit(write, number) for number in range(3)]
         try:
             yield run_until_killed
         finally:
