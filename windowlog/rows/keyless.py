@@ -113,7 +113,7 @@ def _digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:
 
     A column that has values which its type cannot hold is a struct, with the others in front.
     """
-    columns = {}
+    columns: dict[str, pyarrow.ChunkedArray] = {}
     for at, values in enumerate(rows.columns):
         parts = values.flatten() if pyarrow.types.is_struct(values.type) else [values]
         columns |= {f"{at}.{place}": part for place, part in enumerate(parts)}

@@ -10,7 +10,7 @@ import sqlalchemy as sql
 from connectors.table.changes.position import Followed
 from connectors.table.changes.server import Server
 from connectors.table.changes.shape import Snapshot
-from connectors.table.databases.base import Column, schema_of
+from connectors.table.databases.base import Column, Expression, schema_of
 from connectors.table.databases.postgresql import PostgreSql, sent_encoding
 from connectors.table.settings import Limit, Settings, Value
 from windowlog.rows.declared import declared_type, without_declarations
@@ -78,7 +78,7 @@ class Copier(PostgreSql):
         if shape.part is not None:
             # Unlike the ids, the bounds let the server skip the other partitions.
             bounds = self._read(lambda each: each.scalars(_BOUNDS, {"oids": oids}).all())
-            within = (sql.literal_column(f"({each})") for each in bounds)
+            within: list[Expression] = [sql.literal_column(f"({each})") for each in bounds]
             rows = rows.where(sql.or_(sql.false(), *within))
         self._relation = rows.subquery("own")
 

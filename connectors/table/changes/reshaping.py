@@ -170,7 +170,8 @@ def _describe(route: _Route, data: bytes) -> None:
 
 def _numbers_of(name: str, table: Followed) -> set[int]:
     """Return those that the name has had, before or after the migrations of a backlog."""
-    definitions = filter(None, (table.definition, table.backlog and table.backlog.oldest))
+    oldest = table.backlog.oldest if table.backlog else None
+    definitions = [each for each in (table.definition, oldest) if each is not None]
     return {each.number for known in definitions for each in known.columns if each.name == name}
 
 

@@ -6,8 +6,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from windowlog.values import Json
-
 _XIDS = 2**32
 
 
@@ -65,7 +63,7 @@ class Shape:
         """Return the shape once a copy of the table, or of its new partitions, has begun."""
         return replace(self, new=frozenset(), part=None if is_whole else self.new)
 
-    def to_json(self) -> Json:
+    def to_json(self) -> dict[str, Any]:
         """Return the form that the log stores."""
         partitions = self.partitions
         return {

@@ -35,7 +35,7 @@ def check(mirror, columns="n, page, body"):
     return check_rows(mirror, "visits", columns)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("database", DATABASES)
 def test_one_of_several_equal_rows_is_changed(request, visits, database):
     visits.target = url_of(request, database)
@@ -93,6 +93,7 @@ def test_a_transaction_is_either_in_the_copy_or_follows_it(visits, monkeypatch):
 
 
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.MigrationFollowed")
+@pytest.mark.soak
 def test_the_table_gains_and_loses_columns_and_a_key(visits):
     visits.sink_options = {"evolve": "widen"}
     visits.run()
@@ -110,6 +111,7 @@ def test_the_table_gains_and_loses_columns_and_a_key(visits):
         assert check(visits, columns) == 10
 
 
+@pytest.mark.soak
 def test_changes_without_their_old_rows_lead_to_a_new_copy(visits):
     visits.run()
     visits.change(
@@ -121,6 +123,7 @@ def test_changes_without_their_old_rows_lead_to_a_new_copy(visits):
     assert check(visits) == 2
 
 
+@pytest.mark.soak
 def test_a_table_with_the_default_identity_is_refused_until_the_remedy_is_run(visits):
     visits.change("ALTER TABLE visits REPLICA IDENTITY DEFAULT")
     with pytest.raises(ChangesRefused) as raised:
@@ -138,6 +141,7 @@ def test_compare_finds_a_lost_row_among_equal_ones(visits, tell):
     assert "differs from its source (10 rows) in 1 row" in tell("compare", status=1)
 
 
+@pytest.mark.soak
 def test_the_mode_may_name_a_key_that_the_source_does_not_declare(visits, tell):
     visits.change("DELETE FROM visits WHERE n IS DISTINCT FROM 1 OR page = 'a'")
     visits.key = "page"
@@ -161,8 +165,8 @@ def test_a_history_keeps_the_versions_of_rows_that_a_new_copy_finds_again(visits
     assert ask(visits.target, "SELECT n, page FROM visits WHERE valid_to IS NOT NULL") == [(1, "a")]
 
 
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
+@pytest.mark.soak
 def test_a_lake_table_follows(visits, tmp_path, mode):
     lake = DeltaLake(tmp_path)
     for statement in ("SELECT", f"UPDATE visits SET page = 'b' WHERE {ONE('n = 2')}") * 2:

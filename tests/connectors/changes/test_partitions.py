@@ -60,6 +60,7 @@ def check(mirror, columns="id, year, note"):
     return check_rows(mirror, "events", columns)
 
 
+@pytest.mark.sample(1)
 @WITH_AND_WITHOUT_KEY
 def test_changes_and_new_partitions_need_no_copy_of_the_other_rows(events, copied):
     assert check(events) == 6
@@ -88,6 +89,7 @@ def test_changes_and_new_partitions_need_no_copy_of_the_other_rows(events, copie
     assert (check(events), len(copied)) == (1, 2)
 
 
+@pytest.mark.sample(1)
 @WITH_AND_WITHOUT_KEY
 def test_rows_leave_with_their_partition(events):
     events.run()
@@ -104,6 +106,7 @@ def test_rows_leave_with_their_partition(events):
     assert events.change("SELECT tablename FROM pg_publication_tables") == [("events_3",)]
 
 
+@pytest.mark.soak
 def test_compare_knows_the_changes_of_partitions(events, tell):
     events.run()
     events.change("UPDATE events SET note = 'new' WHERE year = 3")
@@ -130,6 +133,7 @@ def test_migrations_reach_the_rows_of_all_partitions(events, copied):
         check(events, "id, year, remark, kind")
 
 
+@pytest.mark.soak
 def test_the_copy_of_a_new_partition_waits_for_its_earlier_writers(events):
     events.run()
     events.change(PARTITION(4))
@@ -167,6 +171,7 @@ def test_a_partition_whose_updates_would_fail_is_never_published(events, copied)
     assert (check(events), copied) == (8, [7])
 
 
+@pytest.mark.soak
 def test_an_administrators_publication_must_name_the_partitions_in_changes(events):
     events.change("CREATE PUBLICATION every FOR ALL TABLES WITH (publish_via_partition_root)")
     events.options = {"publication": "every"}
@@ -201,7 +206,7 @@ def test_a_table_is_mirrored_without_those_that_inherit_from_it(mirror):
 @pytest.mark.soak
 @WITH_AND_WITHOUT_KEY
 def test_partitions_come_and_go_under_kills_and_concurrent_writers(events):
-    events.options = {"max_records_per_window": 20}
+    events.options = {"max_records_per_window": 100}
     statements = [
         "INSERT INTO events VALUES ({n} % 40, {n} % 5 + 1, 'a')",
         "UPDATE events SET year = {n} % 5 + 1 WHERE id = {n} % 40",

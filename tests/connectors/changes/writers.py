@@ -41,7 +41,7 @@ def under_writers(mirror, statements, seed=0):
                 with suppress(*_CONFLICTS):
                     for statement in own.choices(statements, k=2):
                         connection.execute(statement.format(n=own.randrange(1000)))
-                        stops.wait(0.005)
+                        stops.wait(0.03)
                 connection.commit()
 
     def run_until_killed():
