@@ -111,6 +111,7 @@ def test_unsuitable_tables_are_left_out_until_the_printed_statements_have_run(wh
     assert (whole.check("notes"), whole.check("scratch")) == ([(2,)], [(1,)])
 
 
+@pytest.mark.soak
 def test_a_table_that_the_role_may_not_read_or_publish_does_not_stop_the_others(whole, logical):
     admin, role = whole.source, f"role_{whole.source.rpartition('/')[2]}"
     whole.change(
@@ -152,6 +153,7 @@ def test_a_table_that_loses_its_key_while_it_is_being_published_stays_out(whole,
         whole.run()
 
 
+@pytest.mark.soak
 def test_a_locked_table_joins_later_and_the_others_go_on(whole, monkeypatch):
     monkeypatch.setattr("connectors.table.changes.publication._LOCK_WAIT", "SET lock_timeout = 9")
     whole.run()
@@ -168,6 +170,7 @@ def test_a_locked_table_joins_later_and_the_others_go_on(whole, monkeypatch):
     assert seen[0] == (["a lock on table notes, to publish it"], 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("tables", [["public.*"], ["orders", "notes"]])
 def test_a_dropped_table_keeps_its_last_rows_and_the_others_go_on(whole, mirror, tables):
     job = whole if len(tables) == 1 else mirror
@@ -218,6 +221,7 @@ def test_a_renamed_table_is_copied_under_its_new_name(whole):
     assert whole.rows(columns="id") == [(2,)]
 
 
+@pytest.mark.soak
 def test_a_table_that_was_taken_out_of_the_publication_is_copied_again(whole):
     whole.run()
     whole.change(f"ALTER PUBLICATION {whole.slot()} DROP TABLE orders", "DELETE FROM orders")
@@ -231,6 +235,7 @@ SWAP = (
 )
 
 
+@pytest.mark.soak
 def test_a_table_that_takes_the_name_of_another_replaces_its_rows(whole):
     whole.tables = ["public.ord*"]
     whole.run()
@@ -262,6 +267,7 @@ def test_a_migration_in_the_middle_of_a_copy(whole, monkeypatch, statement):
     assert [(row["id"], row["state"]) for row in seen] == expected
 
 
+@pytest.mark.soak
 def test_tables_whose_targets_would_have_one_name_do_not_stop_the_first(whole):
     whole.run()
     whole.change(LIKE.format('"Orders"'), "DELETE FROM orders WHERE id = 1")
@@ -269,6 +275,7 @@ def test_tables_whose_targets_would_have_one_name_do_not_stop_the_first(whole):
         assert len(whole.check()) == 1
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("template", ["raw_{table}", "mirror.{table}"])
 def test_a_mirror_in_its_source_is_not_mirrored(whole, template):
     whole.target = whole.log = whole.source
@@ -363,6 +370,7 @@ def test_tables_are_added_and_removed_without_adopt(mirror, monkeypatch):
     assert len(mirror.check()) == 1
 
 
+@pytest.mark.soak
 def test_a_sinks_table_may_be_dropped_only_once_the_sources_is(whole):
     whole.change(NOTES)
     whole.run()
@@ -376,6 +384,7 @@ def test_a_sinks_table_may_be_dropped_only_once_the_sources_is(whole):
         whole.run()
 
 
+@pytest.mark.soak
 def test_a_new_sink_for_a_new_table_needs_no_adopt(mirror, tmp_path):
     def run(*tables):
         mirror.tables = list(tables)
