@@ -143,6 +143,7 @@ class WindowRows:
         self.message_count = 0
         self._pending_values = self._pending_bytes = 0
         self._begin = Begin(0, 0, 0)
+        self._locked: str | None = None
         self._names = {
             table.definition.oid: name
             for name, table in states.items()
@@ -281,6 +282,7 @@ class WindowRows:
             return None
         numbers = [number for number in lacking if number in left] or list(theirs.key)
         names = [left[number].field.name for number in numbers]
+        self._lock_only(name, connection)
         found = rows.copier.texts(connection, [new[at] for at in rows.key_at], names)
         if found is None:
             return None
@@ -288,6 +290,12 @@ class WindowRows:
         return [
             texts.get(n) if each is UNCHANGED else each for n, each in zip(ours, new, strict=True)
         ]
+
+    def _lock_only(self, name: str, connection: Any) -> None:
+        """Free the table that was read last, or a migration of both could end in a deadlock."""
+        if name != self._locked:
+            connection.exec_driver_sql("ROLLBACK TO late" if self._locked else "SAVEPOINT late")
+            self._locked = name
 
     def _emit(self, rows: TableRows, values: Values, operation: str) -> None:
         self._emit_run(rows, [packed(values)], operation)

@@ -30,6 +30,8 @@ _Result = TypeVar("_Result")
 _SETTINGS = sql.text(
     "SELECT set_config('client_encoding', 'UTF8', true), set_config('row_security', 'off', true)"
 )
+# The ordinary connection waits while a large transaction arrives on the other.
+_MAY_IDLE = "SET LOCAL idle_in_transaction_session_timeout = 0"
 _SERVER = sql.text(
     "SELECT current_setting('wal_level') AS wal_level, pg_is_in_recovery() AS is_standby,"
     " current_setting('server_version_num')::int / 10000 AS version,"
@@ -413,6 +415,7 @@ class Server(Link):
         A run streams them. Where that is not possible, it peeks, which decodes the log again from
         the oldest open transaction on.
         """
+        connection.exec_driver_sql(_MAY_IDLE)
         slot, refusal = self.check_position(connection, start), None
         try:
             stream = self._stream_from(connection, start, slot)

@@ -1,0 +1,51 @@
+"""A mirror neither hinders its source's migrations, nor trips over the source's timeouts."""
+
+import time
+
+import pytest
+
+from connectors.table.changes.copier import Copier
+from connectors.table.changes.stream import Stream
+from connectors.table.errors import CopiedAgain
+from tests.connectors.changes.gear import LARGE
+
+LOCKED = """SELECT relname FROM pg_locks JOIN pg_class c ON c.oid = relation
+    WHERE relname IN ('orders', 'notes')"""
+
+
+@pytest.mark.parametrize("streams", [True, False])
+def test_no_table_stays_locked_while_a_large_value_of_another_is_read(mirror, monkeypatch, streams):
+    def read(*arguments):
+        found = texts(*arguments)
+        locked.append(mirror.change(LOCKED))
+        return found
+
+    locked, texts, mirror.tables = [], Copier.texts, ["orders", "notes"]
+    mirror.change(
+        "CREATE TYPE mood AS ENUM ('calm'); ALTER TABLE orders ADD mood mood",
+        f"INSERT INTO orders VALUES (1, 'a', repeat('x', {LARGE}))",
+        "CREATE TABLE notes (LIKE orders INCLUDING ALL); INSERT INTO notes TABLE orders",
+    )
+    mirror.run()
+    mirror.change("ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'")
+    mirror.change(*(f"UPDATE {name} SET state = 'b'" for name in ("orders", "notes", "orders")))
+    monkeypatch.setattr(Copier, "texts", read)
+    if not streams:
+        monkeypatch.setattr("connectors.table.changes.server.Server._stream_from", lambda *_: None)
+    with pytest.warns(CopiedAgain):
+        mirror.check()
+    assert locked == [[("orders",)], [("notes",)], [("orders",)]]
+
+
+def test_changes_may_take_longer_than_a_transaction_may_be_idle(mirror, monkeypatch):
+    def slow(*arguments):
+        time.sleep(1.2)
+        return read(*arguments)
+
+    read = Stream.read
+    mirror.run()
+    mirror.change("INSERT INTO orders VALUES (1, 'a')")
+    mirror.source += "?options=-c%20idle_in_transaction_session_timeout%3D1000"
+    mirror.options = {"lock_wait_s": 1}
+    monkeypatch.setattr(Stream, "read", slow)
+    assert len(mirror.check()) == 1
