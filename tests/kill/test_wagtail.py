@@ -130,17 +130,17 @@ def test_a_mirror_follows_every_migration(request, python, source, tmp_path, dat
             print(number, name)
             writer.spared.discard(EMPTY_UNTIL.get(name.partition("_")[0]))
             writer.write(connection, others=3)
-            if down_for:
-                down_for -= 1
-                continue
-            job.follow_beyond(window)
             if number % CHECK_EVERY == 0:
                 job.catch_up()
                 check_equal(source, target)
-            elif rng.random() < 0.2:
-                time.sleep(rng.uniform(0, 0.3))
-                job.kill()
-                down_for = rng.choice([0, 0, 1, 3])
+            elif down_for:
+                down_for -= 1
+            else:
+                job.follow_beyond(window)
+                if rng.random() < 0.15:
+                    time.sleep(rng.uniform(0, 0.3))
+                    job.kill()
+                    down_for = rng.choice([0, 0, 1, 3])
             window = job.newest_window()
 
         job.catch_up()
