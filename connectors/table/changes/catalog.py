@@ -25,10 +25,15 @@ _RELATIONS = sql.text("""
     WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
     AND nspname <> 'information_schema' AND nspname !~ '^pg_' ORDER BY nspname, relname
 """)
-# Column lists and row filters came with PostgreSQL 15, so the view's row is read as JSON.
+# Column lists and row filters came with PostgreSQL 15, so the view's row is read as JSON. So did
+# published schemas, which are found by their dependencies.
 _TABLES = sql.text("""
     WITH listed AS MATERIALIZED (SELECT schemaname, tablename, to_jsonb(t) AS details
-        FROM pg_publication_tables t WHERE pubname = :publication)
+        FROM pg_publication_tables t WHERE pubname = :publication),
+    schemas AS MATERIALIZED (SELECT objid::bigint AS entry, theirs.refobjid AS schema
+        FROM pg_depend ours JOIN pg_depend theirs USING (classid, objid) JOIN pg_publication p
+          ON (ours.refclassid, ours.refobjid) = ('pg_publication'::regclass, p.oid)
+        WHERE pubname = :publication AND theirs.refclassid = 'pg_namespace'::regclass)
     SELECT c.oid::bigint AS oid, c.relfilenode::bigint AS file,
         c.oid::regclass::text AS sql_name, quote_ident(nspname) AS sql_schema,
         c.relpersistence = 'p' AS is_logged, c.relreplident::text AS identity,
@@ -43,6 +48,10 @@ _TABLES = sql.text("""
           WHERE indrelid = c.oid AND indimmediate AND indisvalid AND place <= indnkeyatts
           AND CASE c.relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END
           AND (attrelid, attnum) = (c.oid, number)) AS key,
+        (SELECT coalesce(k.oid, indexrelid)::bigint FROM pg_index LEFT JOIN pg_constraint k
+            ON (conrelid, conindid) = (indrelid, indexrelid) AND contype IN ('p', 'u')
+          WHERE indrelid = c.oid
+          AND CASE c.relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) AS key_id,
         (WITH RECURSIVE used (id) AS (
             SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped
           UNION
@@ -63,7 +72,9 @@ _TABLES = sql.text("""
         ARRAY(SELECT inhrelid::bigint FROM pg_inherits
           WHERE inhparent = c.oid AND c.relkind = 'r' ORDER BY 1) AS heirs,
         p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AS has_all_operations,
-        details, r.oid::bigint AS member
+        details, coalesce(r.oid::bigint, (SELECT -(entry + xmin::text::bigint)
+          FROM schemas, pg_depend WHERE schema = n.oid
+          AND (classid, objid, refobjid) = ('pg_class'::regclass, c.oid, n.oid) LIMIT 1)) AS member
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     LEFT JOIN pg_publication p ON p.pubname = :publication
     LEFT JOIN pg_publication_rel r ON (prpubid, prrelid) = (p.oid, c.oid)
@@ -105,7 +116,8 @@ _VERSION = sql.text("""
             UNION ALL SELECT xmin FROM pg_inherits
             UNION ALL SELECT xmin FROM pg_enum
             UNION ALL SELECT xmin FROM pg_publication
-            UNION ALL SELECT xmin FROM pg_publication_rel) AS written) END
+            UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass
+        ) AS written) END
     FROM CAST(pg_current_snapshot() AS text) AS snapshot
 """)
 
@@ -169,6 +181,7 @@ class Table:
     is_logged: bool
     identity: str
     key: Sequence[str]
+    key_id: int | None
     labels: Mapping[str, str]
     columns_ever: int
     is_owned: bool

@@ -56,7 +56,7 @@ def _definition(row: Table) -> Definition:
     ]
     member = None if row.details is None else row.member or 0
     found = tuple(sorted(columns)), row.columns_ever, tuple(row.key)
-    return Definition(row.oid, row.file, *found, row.publication, member, row.labels)
+    return Definition(row.oid, row.file, *found, row.publication, member, row.labels, row.key_id)
 
 
 def _numbered(each: Attribute, *, is_excluded: bool) -> Numbered:
@@ -79,18 +79,23 @@ def _completed(was: Definition, now: Definition) -> Definition:
         elif old is None and (each.number < last or each.kind == "generated"):
             columns[each.number] = each._replace(kind="generated")
     last_number = max(columns) if now.numbered.keys() - columns.keys() else now.last_number
-    return replace(was, columns=tuple(sorted(columns.values())), last_number=last_number)
+    found = tuple(sorted(columns.values()))
+    return replace(was, columns=found, last_number=last_number, key_id=now.key_id)
 
 
 def _changed(old: Followed, schema: pyarrow.Schema, now: Definition) -> Followed:
     was = old.definition
     assert was is not None
     new = replace(old, schema=_as_before(old.latest, schema, now), definition=now)
-    if (was.columns, was.last_number, was.key) != (now.columns, now.last_number, now.key):
+    has_same_key = (was.key, was.key_id) == (now.key, now.key_id)
+    if not has_same_key or (was.columns, was.last_number) != (now.columns, now.last_number):
         backlog = Backlog(old.layout, old.backlog.oldest if old.backlog else was)
         new = replace(new, backlog=backlog).noting(*_described(old.latest, new.latest, now))
-    reason = next(_reasons_to_copy(old, new), None)
-    return new if reason is None else new.copied_again(reason)
+    if (reason := next(_reasons_to_copy(old, new), None)) is None:
+        return new
+    new = new.copied_again(reason)
+    # A copy that was due already must not be overwritten by the changes before this migration.
+    return replace(new, copying=new.copying and replace(new.copying, start_lsn=None))
 
 
 def _returned(old: Followed, schema: pyarrow.Schema, now: Definition) -> Followed:
@@ -130,6 +135,8 @@ def _reasons_to_copy(old: Followed, new: Followed) -> Iterator[str]:
     found = migration(old.latest, new.latest)
     if found.has_new_key:
         yield "it has another key"
+    if was.key_id != now.key_id and old.copying and old.copying.after is not None:
+        yield "its key was made anew during a copy, and may have another order"
     for name in found.rewritten:
         yield f"column {name} has another type"
     for number, each in after.items():

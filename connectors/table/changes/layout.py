@@ -77,7 +77,10 @@ class Definition:
         last_number: The highest that a column has ever had. None in an old position.
         publication: The publication's id and version, or None if it does not exist.
         member: The id of the table's entry in it, 0 if it needs none, or None if it is left out.
+            Below 0, it stands for its schema's entry and for the table's move to that schema.
         labels: What decides how the values of its enums and composite types are printed, by id.
+        key_id: That of the key's constraint, or else of its index. Under another, the same columns
+            may have had duplicates meanwhile, or have another order.
     """
 
     oid: int
@@ -88,6 +91,7 @@ class Definition:
     publication: str | None
     member: int | None
     labels: Mapping[str, str]
+    key_id: int | None = None
 
     @property
     def numbered(self) -> dict[int, Numbered]:

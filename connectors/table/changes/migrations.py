@@ -103,6 +103,8 @@ def reading(table: Followed, relation: Relation, commit_lsn: int) -> Reading:
     if backlog is not None:
         table = _advanced(table, relation, places)
     layout = table.layout
+    if relation.is_full and layout.key and oldest.key_id != newest.key_id:
+        return _unreadable(table, "its key may have had duplicates while it was made anew")
     if reason := _misfit(table, relation, places, is_old=is_old):
         return _unreadable(table, reason)
     left_out = {each.number for each in oldest.columns if each.kind != "read"}

@@ -279,7 +279,10 @@ class Tables:
         table, was = self._wanted.get(frame), old.definition
         if was is None:
             return False
-        return table is None or table.oid != was.oid or (table.member or 0) != (was.member or 0)
+        if table is None or table.oid != was.oid:
+            return True
+        # Earlier releases stored 0 for a table of a published schema.
+        return (table.member or 0) != was.member if was.member else (table.member or 0) > 0
 
     def _has_last_changes(self, frame: str, old: Followed) -> bool:
         """Tell whether a migration has taken the table, and its changes can be read without it."""
