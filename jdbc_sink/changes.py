@@ -111,13 +111,13 @@ class Changes:
 
     def _completed(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """If a row has become a dead letter, so do its updates that lack a large value."""
-        key = changes.checked_key(rows.schema, self._mode.key)
         while True:
             try:
                 return self._derive(rows, writer, partial(self._unchanged, writer, transact))
             except changes.NoStoredValue:
                 if not writer.target.policy.dead_letters:
                     raise
+                key = changes.checked_key(rows.schema, self._mode.key)
                 is_missing = partial(self._is_missing, writer, transact)
                 rows, incomplete = changes.split_incomplete(rows, key, is_missing)
                 if not len(incomplete):
