@@ -333,7 +333,7 @@ class RecordingLost(KitError):
 
 
 class OtherRows(KitError):
-    """Sink {sink}: {table} has {count:,} row(s) that the copy of its source lacks, such as {keys}.
+    """Sink {sink}: {table} has {count} row(s) that the copy of its source lacks, such as {keys}.
     They may be outdated, come from another source, or be kept on purpose. Nothing was removed. To
     {effect}, pass {remove}. To keep them, pass {keep}."""
 

@@ -34,7 +34,6 @@ logger = logging.getLogger(__name__)
 
 REMOVE, KEEP = "remove", "keep"
 _KEYS_SHOWN = 5
-_IS_TRUNCATION = compute.field(OPERATION) == "truncate"
 
 
 def check_other_rows(value: object) -> None:
@@ -75,10 +74,10 @@ class Sweep:
         """
         if not len(unseen):
             return False
-        sink, table, count = self.sink, self.note.table, len(unseen)
+        sink, table, count = self.sink, self.note.table, f"{len(unseen):,}"
         is_asked = self.answer == REMOVE or self.copy.cause == "reset"
         if is_asked or (self.note.is_sure and not is_shared()):
-            logger.info("Sink %s: %d row(s) of %s have left the source.", sink, count, table)
+            logger.info("Sink %s: %s row(s) of %s have left the source.", sink, count, table)
             return True
         effect = "end their current versions" if self.mode.name == "history" else "delete them"
         fixes = (
@@ -97,7 +96,7 @@ class Sweep:
                 remove=remove,
                 keep=keep,
             ).fixed_by(*fixes)
-        found = f"Sink {sink}: {table} keeps {count:,} row(s) that the copy of its source lacks"
+        found = f"Sink {sink}: {table} keeps {count} row(s) that the copy of its source lacks"
         advice = f"To {effect}, run `{self.reset}`. To keep them, pass {keep}."
         warning = OtherRowsKept(f"{found}, such as {_named(unseen)}. {advice}")
         warn(warning, logged=f"{found}. {advice}")
@@ -160,7 +159,8 @@ class Sweeps:
             times = _times(rows, copy, mode, self._planned_at)
             note = Note(table, copy.position, is_sure or copy.cause == "reset", times)
             is_theirs = compute.field(POSITION).isin([each.position for each in begun])
-            rows = filtered(rows, lambda _: ~(_IS_TRUNCATION & is_theirs))
+            is_truncation = compute.field(OPERATION) == "truncate"
+            rows = filtered(rows, lambda _: ~(is_truncation & is_theirs))
         elif earlier is not None and (going_on := _copy_of(earlier, copies)):
             copy, note = going_on, earlier
         else:

@@ -157,6 +157,7 @@ def renamed_index(statement: str, names: Mapping[str, str]) -> str:
     """Replace the columns of a CREATE INDEX, given the quoted new name of each lower-case one."""
 
     def renamed(tokens: Sequence[_Token]) -> Iterable[_Token]:
+        """Yield the tokens with the new names."""
         for token, following in zip(tokens, [*tokens[1:], _Token("", "")], strict=True):
             gap, text = token
             if text[:1] in _CLOSING:

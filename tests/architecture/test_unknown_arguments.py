@@ -3,6 +3,7 @@
 import importlib
 import inspect
 import pickle
+from enum import Enum
 
 import pytest
 
@@ -12,10 +13,10 @@ from windowed import BadArgument, Pipeline, Plan, State, WindowLog, drained, win
 
 
 def _takes_keywords_of_its_own(value):
-    """Not so: errors, which take any, and base classes and hooks without a constructor."""
+    """Not so: errors, which take any, enums, and base classes and hooks without a constructor."""
     if inspect.isclass(value):
         has_constructor = value.__init__ is not object.__init__ or issubclass(value, tuple)
-        return has_constructor and not issubclass(value, BaseException)
+        return has_constructor and not issubclass(value, (BaseException, Enum))
     return inspect.isfunction(value)
 
 

@@ -113,7 +113,7 @@ class Job:
 
 
 @pytest.mark.parametrize("database", ["duckdb", "postgresql"])
-def test_a_mirror_follows_every_migration(request, python, source, tmp_path, database):  # noqa: F811
+def test_a_mirror_follows_migrations(request, python, source, tmp_path, database):  # noqa: F811
     target = f"duckdb:///{tmp_path}/copy.duckdb"
     if database == "postgresql":
         target = request.getfixturevalue("postgresql_url")

@@ -21,7 +21,7 @@ _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _SHAPED = r"^(\[|\{\{)"
 _FAR = r"^\d{5}| BC$"
 _SPECIAL = re.compile(rf"^-?[Ii]nfinity$|^NaN$|^\d{{5,}}-\d\d-| BC$|{_SHAPED}|[\udc80-\udcff]")
-_INFINITIES = pyarrow.array(["-infinity", "infinity"])
+_INFINITIES = ["-infinity", "infinity"]
 
 Texts: TypeAlias = pyarrow.Array | pyarrow.ChunkedArray | Sequence[str | bytes | None]
 
@@ -135,7 +135,7 @@ def _elements(text: str) -> list[str | None]:
 
 def _times(texts: pyarrow.Array, kind: pyarrow.DataType) -> pyarrow.Array:
     """Also read the infinities and far years, which Arrow does not."""
-    signs = pyarrow.array([-1, 1]).take(compute.index_in(texts, _INFINITIES))
+    signs = pyarrow.array([-1, 1]).take(compute.index_in(texts, pyarrow.array(_INFINITIES)))
     is_far = compute.match_substring_regex(texts, _FAR).fill_null(False)
     times = compute.if_else(compute.or_(signs.is_valid(), is_far), None, texts).cast(kind)
     far = _far_times(texts.filter(is_far).to_pylist(), kind)

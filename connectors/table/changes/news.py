@@ -67,6 +67,7 @@ def warning_of(input_name: str, table: str, notes: Sequence[Note]) -> KitWarning
     """Return the one warning about what has happened to a table."""
 
     def said(*kinds: str) -> list[str]:
+        """Return the clauses of these kinds."""
         return [note.text for note in notes if note.kind in kinds]
 
     text = f"Input {input_name}: "
