@@ -6,10 +6,11 @@ Only a copy of the whole table shows which rows have left with an old one.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from connectors.table.changes.catalog import Attribute, Table
+from connectors.table.changes.layout import Definition, Numbered, Type
 from connectors.table.changes.migrations import REPLACED, migration
 from connectors.table.changes.position import Followed, Position
 from connectors.table.changes.shape import Partition
@@ -52,12 +53,13 @@ def _partitioned(
     leaves = table.partitions or ()
     now = {each.oid: Partition(each.mark, each.file, _is_reordered(each, table)) for each in leaves}
     if old is None or old.definition is None:
-        new = follow(_with_storage(table, 0))
+        new = follow(_with_storage(table, 0, {}))
         return replace(new, shape=replace(new.shape, partitions=now, new=frozenset(now)))
     was = old.shape.partitions or {}
     kept = {oid for oid in was.keys() & now.keys() if was[oid].mark == now[oid].mark}
     is_rewritten = any(was[oid].file != now[oid].file for oid in kept)
-    new = follow(_with_storage(table, old.definition.file + is_rewritten))
+    constants = _constants(table, old.definition, kept)
+    new = follow(_with_storage(table, old.definition.file + is_rewritten, constants))
     if now == was:
         return new
     added = now.keys() - kept
@@ -71,14 +73,24 @@ def _partitioned(
     return new.with_new_partitions()
 
 
-def _with_storage(table: Table, rewrites: int) -> Table:
-    """A partitioned table has no storage. Its partitions show rewrites and constant defaults."""
-    constants = {
-        column.name: column.constant
-        for leaf in table.partitions or ()
-        for column in leaf.columns
-        if column.constant is not None
+def _constants(table: Table, was: Definition, kept: set[int]) -> dict[str, str | None]:
+    """Return the columns' values in older rows. An attached table may bring others of its own."""
+    leaves = (each for each in table.partitions or () if each.oid in kept)
+    found = {c.name: c.constant for leaf in leaves for c in leaf.columns if c.constant is not None}
+    known = was.numbered
+    return found | {
+        each.name: old.constant if _holds(each, old) else None
+        for each in table.columns
+        if (old := known.get(each.number)) is not None
     }
+
+
+def _holds(column: Attribute, old: Numbered) -> bool:
+    return old.type is not None and Type(column.type_oid, column.modifier).holds(old.type)
+
+
+def _with_storage(table: Table, rewrites: int, constants: Mapping[str, str | None]) -> Table:
+    """A partitioned table has no storage. Its partitions show rewrites and constant defaults."""
     columns = [each._replace(constant=constants.get(each.name)) for each in table.columns]
     return replace(table, file=rewrites, columns=columns, details={})
 

@@ -8,6 +8,7 @@ from tests import servers
 from tests.connectors.changes.gear import LARGE
 from tests.connectors.changes.writers import check_rows, under_writers
 from tests.connectors.table.gear import Waits
+from windowed import windows
 
 PARTITION = "CREATE TABLE events_{0} PARTITION OF events FOR VALUES IN ({0})".format
 ATTACH = "ALTER TABLE events ATTACH PARTITION events_{0} FOR VALUES IN ({0})".format
@@ -131,6 +132,21 @@ def test_migrations_reach_the_rows_of_all_partitions(events, copied):
     events.change("ALTER TABLE events ALTER kind TYPE text USING upper(kind)")
     with pytest.warns(CopiedAgain):
         check(events, "id, year, remark, kind")
+
+
+@pytest.mark.soak
+@pytest.mark.filterwarnings("ignore::connectors.table.errors.MigrationFollowed")
+def test_an_attached_table_keeps_its_default_to_itself(events):
+    events.options = {"max_records_per_window": 3}
+    events.run()
+    events.change(
+        *["UPDATE events SET note = note || 'a' WHERE id < 4"] * 3,
+        "CREATE TABLE events_4 (LIKE events INCLUDING ALL); INSERT INTO events_4 VALUES (7, 4)",
+        "ALTER TABLE events ADD n int; ALTER TABLE events_4 ADD n int DEFAULT 7",
+        ATTACH(4),
+    )
+    events.run(until=windows(1))
+    assert check(events, "id, n") == 7
 
 
 @pytest.mark.soak
