@@ -140,6 +140,12 @@ def _of_columns(table: Table) -> Obstacle | None:
         return Obstacle(
             f"has a column {taken[0]}, as each change has", f"Rename it, or pass {option}"
         )
+    # A SQL sink would refuse a window with both for good. A named table may go to other sinks.
+    first: dict[bytes, str] = {}
+    for name in () if table.is_named else (each.name for each in table.columns):
+        if (twin := first.setdefault(name.encode().lower(), name)) != name:
+            reason = f"has the columns {twin} and {name}, which differ only in letter case"
+            return Obstacle(reason, "Rename one.")
     return None
 
 

@@ -428,3 +428,14 @@ def test_idle_tables_reach_the_sink_only_once_in_a_run(mirror, monkeypatch):
     monkeypatch.setattr(JdbcSink, "stage", stage)
     assert len(mirror.check()) == 3
     assert staged == [["notes", "orders"], ["orders"], ["orders"]]
+
+
+def test_columns_that_differ_only_in_case_do_not_stop_the_other_tables(whole):
+    whole.change(NOTES)
+    whole.run()
+    whole.change('ALTER TABLE notes ADD "ID" int DEFAULT 7', "DELETE FROM orders WHERE id = 1")
+    [warning] = whole.warned()
+    assert "notes has the columns id and ID" in str(warning)
+    assert (len(whole.rows()), whole.rows("notes")) == (1, [(1,)])
+    whole.change('ALTER TABLE notes RENAME "ID" TO other')
+    assert whole.check("notes") == [(1, 7)]
