@@ -50,7 +50,7 @@ _SET = sql.text(
 )
 _SIMILAR = sql.text(
     "SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"
-    " AND slot_name <> :slot AND slot_name ~ :pattern"
+    " AND slot_name <> :slot AND slot_name ~ :pattern AND NOT active"
 )
 _HAS_FREE_SLOT = sql.text(
     "SELECT current_setting('max_replication_slots')::int > count(*) FROM pg_replication_slots"
@@ -348,8 +348,9 @@ class Server(Link):
         self._await_open_transactions()
         for other in self.ask_slot(f"create slot {name}", work):
             text = (
-                f"Input {self.input}: slot {other} in {self.name} was made for this pipeline with"
-                " another window log. Unless a job reads it, it fills the server's disk. Drop it"
+                f"Input {self.input}: slot {other} in {self.name} belongs to a job of the same"
+                " name with another log. Keep it if that job still runs at times, as a copy to"
+                " another target may. Otherwise it fills the server's disk, so drop it"
                 f" with: SELECT pg_drop_replication_slot('{other}')"
             )
             warn(SlotLeftBehind(text))

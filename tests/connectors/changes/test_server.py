@@ -5,6 +5,7 @@ import re
 import shutil
 import threading
 import time
+import warnings
 
 import pytest
 
@@ -267,6 +268,17 @@ def test_the_slot_of_a_deleted_log_is_named(mirror, tmp_path):
     mirror.target = f"duckdb:///{tmp_path}/new.duckdb"
     with pytest.warns(SlotLeftBehind, match=rf"pg_drop_replication_slot\('{old}'\)"):
         mirror.run()
+
+
+def test_the_slot_of_a_running_copy_to_another_target_is_not_named(mirror, tmp_path):
+    mirror.run()
+    mirror.change(TWO)
+    with mirror.pipeline().open(None) as run:
+        run.next()
+        mirror.log, mirror.target = tmp_path / "new", f"duckdb:///{tmp_path}/new.duckdb"
+        with warnings.catch_warnings():
+            warnings.simplefilter("error", SlotLeftBehind)
+            assert len(mirror.check()) == 2
 
 
 def test_detach_drops_the_slot_and_the_publication(mirror, tell):
