@@ -22,9 +22,7 @@ class TimedOut(KitError):
 
 
 class NotLocated(KitError):
-    """Cannot load a pipeline from {locator!r}: {reason}. Pass MODULE:NAME or FILE.py:NAME, where
-    NAME is a Pipeline or a call that returns one, for example jobs/counts.py:pipeline or
-    "jobs.counts:build('in')"."""
+    """Cannot load a pipeline from {locator!r}: {reason}. {remedy}"""
 
     code = "WD14"
 

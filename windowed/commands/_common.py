@@ -248,7 +248,9 @@ def _load(locator: str, place: str) -> ModuleType:
             reason += '; move the code that runs the job under `if __name__ == "__main__":`'
         *_, (frame, _) = traceback.walk_tb(error.__traceback__)
         if isinstance(error, KeyError) and frame.f_globals.get("__name__") == "os":
-            reason = f"{place} needs the environment variable {error}, so set it"
+            reason = f"it needs the environment variable {error}"
+            remedy = f"Set it first, as in: export {error.args[0]}=VALUE"
+            raise _problem(locator, reason, remedy) from error
         raise _problem(locator, reason) from error
 
 
@@ -280,8 +282,14 @@ def _call(
         raise _problem(locator, f"{name} raised {type(error).__name__}: {error}") from error
 
 
-def _problem(locator: str, reason: str) -> NotLocated:
-    return NotLocated(locator=redacted(locator), reason=redacted(reason))
+_LOCATORS = (
+    "Pass MODULE:NAME or FILE.py:NAME, where NAME is a Pipeline or a call that returns one, for"
+    " example jobs/counts.py:pipeline or \"jobs.counts:build('in')\"."
+)
+
+
+def _problem(locator: str, reason: str, remedy: str = _LOCATORS) -> NotLocated:
+    return NotLocated(locator=redacted(locator), reason=redacted(reason), remedy=remedy)
 
 
 # ----------------------------------------------------------------------------

@@ -125,6 +125,13 @@ def test_a_module_that_ends_the_process_names_no_pipeline(job: Path) -> None:
         locate(f"{job}:pipeline")
 
 
+def test_an_unset_variable_is_not_blamed_on_the_locator(job: Path) -> None:
+    job.write_text("import os\nos.environ['WINDOWED_NEVER_SET']\n")
+    with pytest.raises(NotLocated, match="export WINDOWED_NEVER_SET=") as caught:
+        locate(str(job))
+    assert "MODULE:NAME" not in str(caught.value)
+
+
 def test_a_password_in_a_locator_is_not_repeated(job: Path) -> None:
     """Neither from the words nor from what the function says."""
     with pytest.raises(NotLocated) as caught:
