@@ -26,6 +26,7 @@ from windowlog.rows.keyless import with_key
 
 # Most transactions end at once, and the run's own pauses are longer.
 _WRITER_WAITS_S = (0.01, 0.02, 0.05, 0.1, 0.2)
+_PARTITION_HAD_ROWS = Note("gap", "lacks any earlier versions of the rows of a new partition")
 
 
 class Planner:
@@ -177,7 +178,10 @@ class Planner:
         table = settled(tables[name], lsn, has_rows=name in self.rows.tables, is_copied=True)
         if table.backlog is None:
             tables[name] = table
+            count = self.rows.spill.row_count
             tables[name] = self._next_rows(name, table)
+            if table.awaits_partitions and self.rows.spill.row_count > count:
+                tables[name] = tables[name].noting(_PARTITION_HAD_ROWS)
         return table.backlog is None
 
     def _may_copy(self, name: str) -> bool:

@@ -3,7 +3,14 @@
 import pytest
 
 from connectors.table.changes.copier import Copier
-from connectors.table.errors import ChangesRefused, CopiedAgain, MigrationFollowed, TableLeftOut
+from connectors.table.errors import (
+    ChangesRefused,
+    CopiedAgain,
+    HistoryIncomplete,
+    MigrationFollowed,
+    TableLeftOut,
+)
+from jdbc_sink import JdbcSink, history
 from tests import servers
 from tests.connectors.changes.gear import LARGE
 from tests.connectors.changes.writers import check_rows, under_writers
@@ -244,3 +251,21 @@ def test_partitions_come_and_go_under_kills_and_concurrent_writers(events):
             run_until_killed()
             run_until_killed()
         check(events)
+
+
+def test_a_history_is_told_that_a_new_partition_had_rows(events):
+    def run():
+        sink = JdbcSink(events.target, tables={"events": history()})
+        events.pipeline(sinks={"copy": sink}).run(None, progress=False)
+
+    run()
+    events.change(PARTITION(4))
+    run()
+    events.change(
+        PARTITION(5),
+        "INSERT INTO events VALUES (7, 5, 'first')",
+        "UPDATE events SET note = 'second' WHERE id = 7",
+    )
+    with pytest.warns(HistoryIncomplete, match="earlier versions of the rows of a new partition"):
+        run()
+    assert events.rows("events WHERE id = 7", "note") == [("second",)]
