@@ -6,7 +6,8 @@ import pytest
 
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.stream import Stream
-from connectors.table.errors import CopiedAgain
+from connectors.table.errors import CopiedAgain, TableUnavailable
+from tests import servers
 from tests.connectors.changes.gear import LARGE
 
 LOCKED = """SELECT relname FROM pg_locks JOIN pg_class c ON c.oid = relation
@@ -48,4 +49,17 @@ def test_changes_may_take_longer_than_a_transaction_may_be_idle(mirror, monkeypa
     mirror.source += "?options=-c%20idle_in_transaction_session_timeout%3D1000"
     mirror.options = {"lock_wait_s": 1}
     monkeypatch.setattr(Stream, "read", slow)
+    assert len(mirror.check()) == 1
+
+
+def test_nobody_is_told_to_end_a_long_migration(mirror):
+    mirror.run()
+    mirror.change("INSERT INTO orders VALUES (1); ALTER TABLE orders ADD size int")
+    with servers.connect(mirror.source) as migration:
+        servers.run(migration, "BEGIN; LOCK TABLE orders")
+        mirror.options = {"lock_wait_s": 0.1}
+        with pytest.raises(TableUnavailable, match="A migration may hold the lock") as raised:
+            mirror.run()
+    assert "pg_terminate_backend" not in str(raised.value)
+    mirror.options = {}
     assert len(mirror.check()) == 1
