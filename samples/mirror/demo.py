@@ -1,7 +1,7 @@
 """`make mirror`: kill the mirror while pgbench moves money, and check that its books balance.
 
 Each of pgbench's transactions adds one amount to an account, a teller and a branch. The three sums
-can therefore differ only in a copy that has part of a transaction.
+can therefore differ only in a copy that has part of a transaction. Migrations run meanwhile.
 """
 
 from __future__ import annotations
@@ -23,9 +23,20 @@ import psycopg
 from samples.mirror import job
 from windowed.testing.services import PostgresService
 
+_TABLES = ("pgbench_accounts", "pgbench_branches", "pgbench_tellers")
 _SUMS = "SELECT " + ", ".join(
-    f"(SELECT sum({name.removeprefix('pgbench_')[0]}balance) FROM {name})" for name in job.TABLES
+    f"(SELECT sum({name.removeprefix('pgbench_')[0]}balance) FROM {name})" for name in _TABLES
 )
+# They run in a circle, so the names are used again. Each USING has its table copied again.
+_MIGRATIONS = (
+    "ALTER TABLE pgbench_accounts ADD note text NOT NULL DEFAULT 'none'",
+    "CREATE TABLE cards (id int PRIMARY KEY); INSERT INTO cards SELECT generate_series(1, 1000)",
+    "ALTER TABLE pgbench_accounts ALTER note DROP DEFAULT, ALTER note TYPE int USING aid % 7",
+    "ALTER TABLE pgbench_accounts RENAME note TO rating",
+    "ALTER TABLE pgbench_tellers ALTER tbalance TYPE bigint, ALTER filler TYPE text USING random()",
+    "ALTER TABLE pgbench_accounts DROP rating; DROP TABLE cards",
+)
+_LISTED = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'"
 _TRANSACTIONS_PER_S = 200
 _KILL_WITHIN_S = 0.25
 
@@ -56,7 +67,9 @@ class Demo:
     def _plans(self) -> set[Path]:
         return set((self._folder / "state/bank/windows").glob("[0-9]*"))
 
-    def kill_once(self, rng: random.Random, *options: str, crashes_server: bool) -> None:
+    def kill_once(
+        self, rng: random.Random, *options: str, crashes_server: bool, migrates: bool
+    ) -> None:
         """Start a driver, and kill it at a random moment after it has logged a window."""
         before, driver = self._plans(), self._driver(*options)
         try:
@@ -68,6 +81,8 @@ class Demo:
                 while len(self._plans() - before) < (2 if options else 1):
                     self._check_alive(driver)
                     time.sleep(0.005)
+                if migrates and not crashes:
+                    self._migrate()
                 time.sleep(rng.uniform(0, _KILL_WITHIN_S))
                 if crashes:
                     self._server.restart(kill=True)
@@ -82,12 +97,17 @@ class Demo:
         if options:
             self.seen["of the kills on Spark"] += 1
 
+    def _migrate(self) -> None:
+        with psycopg.connect(self._server.url) as source:
+            source.execute(_MIGRATIONS[self.seen["migrations"] % len(_MIGRATIONS)].encode())
+        self.seen["migrations"] += 1
+
     def _check_alive(self, driver: subprocess.Popen[bytes]) -> None:
         if driver.poll() is not None:
             raise SystemExit(f"The driver failed:\n{(self._folder / 'driver.log').read_text()}")
 
     def look(self) -> None:
-        """Compare the three sums. They may differ only until the first copy has caught up."""
+        """Compare the three sums. They may differ only until a table's copy has caught up."""
         with duckdb.connect(self._folder / "copy.duckdb") as copy:
             found = copy.sql("SELECT positions FROM window_ledger").fetchone()
             if found is None or not is_settled(found[0]):
@@ -110,20 +130,22 @@ class Demo:
             self._check_alive(driver)
         path = self._folder / "copy.duckdb"
         with duckdb.connect(path) as copy, psycopg.connect(self._server.url) as source:
-            for name in job.TABLES:
-                select = f"SELECT * FROM {name} ORDER BY 1"
-                rows = copy.sql(select).fetchall()
-                if rows != source.execute(select.encode()).fetchall():
+            for name in {name for (name,) in source.execute(_LISTED)} - {"pgbench_history"}:
+                found = source.execute(f"SELECT * FROM {name} ORDER BY 1".encode())
+                # The copy also keeps the columns that were dropped.
+                columns = ", ".join(column.name for column in found.description or ())
+                rows = copy.sql(f"SELECT {columns} FROM {name} ORDER BY 1").fetchall()
+                if rows != found.fetchall():
                     raise SystemExit(f"Table {name} differs from its source.")
                 self.seen["equal rows"] += len(rows)
 
 
 def is_settled(positions: str) -> bool:
-    """Tell from the ledger whether the first copy has ended, and the changes have caught up."""
+    """Tell from the ledger whether the copies have ended, and the changes have caught up."""
     position = json.loads(positions).get("changes")
     return position is not None and all(
         table["copying"] is None and table["settled_lsn"] <= position["lsn"]
-        for table in position["tables"].values()
+        for table in map(position["tables"].get, _TABLES)
     )
 
 
@@ -132,6 +154,7 @@ def main(arguments: list[str] | None = None) -> Counter[str]:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--kills", type=int, default=30)
     parser.add_argument("--crash-every", type=int, default=10, help="kills for each server crash")
+    parser.add_argument("--migrate-every", type=int, default=4, help="kills for each migration")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--spark-every", type=int, default=0, help="kills for each one on Spark")
     given = parser.parse_args(arguments)
@@ -142,7 +165,9 @@ def main(arguments: list[str] | None = None) -> Counter[str]:
             for number in range(1, given.kills + 1):
                 on_spark = given.spark_every and number % given.spark_every == 0
                 options = ["--spark"] if on_spark else []
-                demo.kill_once(rng, *options, crashes_server=number % given.crash_every == 0)
+                crashes = number % given.crash_every == 0
+                migrates = bool(given.migrate_every) and number % given.migrate_every == 0
+                demo.kill_once(rng, *options, crashes_server=crashes, migrates=migrates)
                 demo.look()
                 print(".", end="", flush=True)
             demo.compare()
