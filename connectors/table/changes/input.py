@@ -19,7 +19,7 @@ from connectors.table.changes.news import news_json, news_of, warning_of
 from connectors.table.changes.position import Position
 from connectors.table.changes.selection import Selection
 from connectors.table.changes.stored import Positions, frames_at, standing
-from connectors.table.errors import ChangesLost, TableUnreadable, UnchangedValues
+from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import REJECTS, Input, ReportsNews
@@ -214,6 +214,8 @@ class ChangeInput(Input, ReportsNews):
 
         The first plan of a run also creates the publication and the slot if they are missing.
         """
+        from connectors.table.changes.server import MIGRATING
+
         before = self._position(after)
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
@@ -222,10 +224,15 @@ class ChangeInput(Input, ReportsNews):
                 if attempts_left and self._tables.have_changed(before):
                     continue
                 raise
+            except TableUnavailable as error:
+                # A rewrite can lock a table for hours, and a job that gave up would leave its slot.
+                if error.values["remedy"] != MIGRATING or not (before.lsn and self._opened.in_run):
+                    raise
+                break
             if fetched is not None:
                 self._waiting = [*self._tables.waiting, *fetched.waiting]
                 return self._recorded(fetched, before) or Plan((), after, bytes=0, records=0)
-        self._waiting = ["the end of a migration"]
+        self._waiting = ["the end of a migration, or of another lock on a table"]
         return Plan((), after, bytes=0, records=0)
 
     def _fetched(self, before: Position, bounds: Bounds) -> Planner | None:

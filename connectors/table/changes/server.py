@@ -77,7 +77,7 @@ _IN_USE = Trouble(
 )
 _STILL_OPEN = Trouble(True, "Run again when it has ended, or raise lock_wait_s.")
 _NO_FREE_SLOT = Trouble(False, "Drop a slot that nobody reads, or raise max_replication_slots.")
-_MIGRATING = "A migration may hold the lock. Run again when it has ended, or raise lock_wait_s."
+MIGRATING = "A migration may hold the lock. Run again when it has ended, or raise lock_wait_s."
 _VERSION_MIN, _FAILOVER_FROM = 14, 17
 # The names that an input gives its own slots. An administrator's slot is never altered.
 _OWN_SLOT = re.compile(r"windowed_\w*_[0-9a-f]{8}")
@@ -170,7 +170,7 @@ class Server(Link):
             return Trouble(False, f"Have an administrator run: ALTER ROLE {self.role} BYPASSRLS")
         trouble = super()._trouble(error, reason)
         if trouble.lock:
-            return replace(trouble, remedy=_MIGRATING)
+            return replace(trouble, remedy=MIGRATING)
         if trouble is RIGHTS and self._grant is not None:
             return Trouble(False, f"Have an administrator run: {self._grant()}")
         return trouble

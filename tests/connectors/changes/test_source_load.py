@@ -9,6 +9,7 @@ from connectors.table.changes.stream import Stream
 from connectors.table.errors import CopiedAgain, TableUnavailable
 from tests import servers
 from tests.connectors.changes.gear import LARGE
+from tests.connectors.table.gear import Waits
 
 LOCKED = """SELECT relname FROM pg_locks JOIN pg_class c ON c.oid = relation
     WHERE relname IN ('orders', 'notes')"""
@@ -53,13 +54,20 @@ def test_changes_may_take_longer_than_a_transaction_may_be_idle(mirror, monkeypa
 
 
 def test_nobody_is_told_to_end_a_long_migration(mirror):
-    mirror.run()
-    mirror.change("INSERT INTO orders VALUES (1); ALTER TABLE orders ADD size int")
     with servers.connect(mirror.source) as migration:
         servers.run(migration, "BEGIN; LOCK TABLE orders")
         mirror.options = {"lock_wait_s": 0.1}
         with pytest.raises(TableUnavailable, match="A migration may hold the lock") as raised:
             mirror.run()
     assert "pg_terminate_backend" not in str(raised.value)
-    mirror.options = {}
-    assert len(mirror.check()) == 1
+
+
+def test_a_mirror_that_has_begun_waits_for_a_long_migration(mirror):
+    mirror.run()
+    mirror.change("INSERT INTO orders VALUES (1); ALTER TABLE orders ADD size int")
+    mirror.options = {"lock_wait_s": 0.1}
+    with servers.connect(mirror.source) as migration:
+        servers.run(migration, "BEGIN; LOCK TABLE orders")
+        waits = Waits(lambda names: "migration" in names[0] and servers.run(migration, "ROLLBACK"))
+        mirror.run(listeners=[waits])
+    assert len(mirror.rows()) == 1
