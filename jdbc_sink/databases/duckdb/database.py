@@ -241,9 +241,7 @@ class DuckDb(Rebuilds):
         with suppress(Exception):  # closing does it, in more memory
             limit_mib = memory.limit_mib(driver)
             if self._owns_settings and memory.is_alone(driver) and limit_mib > _CHECKPOINT_MIB:
-                copy = doublewrite_of(connection.engine)
-                if copy is not None:
-                    copy.keep(driver)
+                _before_checkpoint(connection)
                 try:
                     memory.set_limit(driver, _CHECKPOINT_MIB)
                     driver.execute("CHECKPOINT")
@@ -474,6 +472,7 @@ class DuckDb(Rebuilds):
 
     def end_step(self, connection: Connection) -> None:
         """DuckDB 1.5 cannot commit a transaction that alters a table after updating it."""
+        _before_checkpoint(connection)
         connection.exec_driver_sql("COMMIT")
         connection.exec_driver_sql("BEGIN TRANSACTION")
 
@@ -659,6 +658,12 @@ _NEEDS_UPDATE = sql.text(
 _PLAIN = re.compile(r"\w+")
 # Pairs of different strings. Comparing them reveals an inexact collation, whatever its name.
 _PAIRS = (("a", "A"), ("a", "á"), ("é", "e\u0301"), ("a", "a "))
+
+
+def _before_checkpoint(connection: Connection) -> None:
+    """Do what the engine does before its own commits, so that a kill cannot tear the file."""
+    if (copy := doublewrite_of(connection.engine)) is not None:
+        copy.keep(connection.connection.driver_connection)
 
 
 def _statements(connection: Connection, table: TableName, *lists: str) -> list[str]:
