@@ -442,6 +442,8 @@ def test_the_offsets_of_a_group_with_members_are_left_alone(broker, plain, tmp_p
     source, group = broker.create(), f"g{plain.prefix}"
     options = {"bootstrap_servers": broker.bootstrap, "enable_auto_commit": False}
     with KafkaConsumer(source, group_id=group, **options) as member:
+        # A member that joins before it knows the topic gets no partition, and does not ask again.
+        until(lambda: member.partitions_for_topic(source))
         until(lambda: member.poll(100) is not None and member.assignment())
         broker.send(source, b"a")
         with pytest.raises(GroupTaken):
