@@ -182,7 +182,7 @@ def _result(
     method = (
         f"All sides read inserts of eight columns, {_ROWS_PER_TRANSACTION} in each transaction."
         f" Debezium {VERSION} runs without a converter, and is timed from its first record."
-        f" {_FLOOR} discards the messages unparsed, so it is the floor."
+        f" {_FLOOR} discards the messages unparsed."
         " ChangeInput's time is a whole run, which also records the rows in its log."
     )
     return Result(
