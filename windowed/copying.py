@@ -63,7 +63,7 @@ class Copy:
         self._mixed = [
             (frame, name)
             for name, frame in self._routes.items()
-            if frame in self._inputs and self._inputs[frame].mixes(_bare(name))
+            if frame in self._inputs and self._inputs[frame].mixes(bare(name))
         ]
 
     def _refuse_unrouted(self) -> None:
@@ -103,7 +103,7 @@ class Copy:
         return frame
 
     def _sole_frame(self, name: str) -> str:
-        if _bare(name) in map(rejects_of, self._inputs):
+        if bare(name) in map(rejects_of, self._inputs):
             allowed = (
                 "Its input sets no records aside. Pass on_bad_record='set_aside' to the input, or"
                 " remove or rename this sink or table"
@@ -169,9 +169,9 @@ def _takers(name: str, sink: Sink) -> Sequence[str]:
 
 def _frame_named(name: str, frames: Sequence[str]) -> str | None:
     """Return the frame of a sink or table. An underscore may stand for a topic's punctuation."""
-    if exact := [frame for frame in (name, _bare(name)) if frame in frames]:
+    if exact := [frame for frame in (name, bare(name)) if frame in frames]:
         return exact[0]
-    alike = [frame for frame in frames if plain_name(frame) == _bare(name)]
+    alike = [frame for frame in frames if plain_name(frame) == bare(name)]
     return alike[0] if len(alike) == 1 else None
 
 
@@ -182,13 +182,13 @@ def _any_routes(parts: Parts) -> bool:
 def takes_only_rejects(parts: Parts, name: str) -> bool:
     """Tell whether sink `name`, or each of its tables, is named after an input's rejects."""
     takers = _takers(name, parts.sinks[name])
-    return bool(takers) and all(_bare(one) in _rejects(parts) for one in takers)
+    return bool(takers) and all(bare(one) in _rejects(parts) for one in takers)
 
 
 def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -> bool:
     """Tell whether a sink has all of its earlier tables and modes, and new ones for rejects."""
     old, new = modes_by_table(before), modes_by_table(after)
-    added = {_bare(table) for table in new.keys() - old.keys()}
+    added = {bare(table) for table in new.keys() - old.keys()}
     return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
 
 
@@ -224,7 +224,7 @@ def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list
         table
         for table in _tables(sink)
         # The first test is quick, for a sink with hundreds of tables.
-        if sole or {table or sink_name, _bare(table or sink_name)} & spellings
+        if sole or {table or sink_name, bare(table or sink_name)} & spellings
         if (_frame_named(table or sink_name, frames) or sole) == frame
     ]
 
@@ -274,7 +274,7 @@ def _mode_of(sink: Sink, table: str) -> str:
     whole = sink.identity().mode
     for part in whole.split("; ") if sink.tables else ():
         label, _, mode = part.partition(": ")
-        if _bare(label).strip('"`') == _bare(table).strip('"`'):
+        if bare(label).strip('"`') == bare(table).strip('"`'):
             return mode
     return whole
 
@@ -283,6 +283,6 @@ def _tables(sink: Sink) -> Sequence[str | None]:
     return sink.tables or (None,)
 
 
-def _bare(name: str) -> str:
+def bare(name: str) -> str:
     """Return the name of a sink, or that of a table without its schema."""
     return name.rpartition(".")[2]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from windowed.copying import modes_by_table
+from windowed.copying import bare, modes_by_table
 from windowlog.templates import filled, is_template
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
         [(template, mode)] = new.items()
         routed = {filled(template, frame): mode for frame in followed}
         return bool(routed) and routed.items() <= old.items()
-    added, removed = ({*map(_bare, a.keys() - b.keys())} for a, b in ((new, old), (old, new)))
+    added, removed = ({*map(bare, a.keys() - b.keys())} for a, b in ((new, old), (old, new)))
     is_same = all(old[table] == new[table] for table in old.keys() & new.keys())
     named = _named(parts)
     # What a transform makes of a table that it no longer reads is not known.
@@ -54,7 +54,7 @@ def takes_only_new_frames(parts: Parts, facts: Facts, name: str) -> bool:
     sink = parts.sinks[name]
     if followed is None or sink.routes:
         return False
-    return {*map(_bare, sink.tables or [name])} <= _named(parts) - followed
+    return {*map(bare, sink.tables or [name])} <= _named(parts) - followed
 
 
 def _followed(parts: Parts, facts: Facts, window_id: int) -> set[str] | None:
@@ -70,7 +70,3 @@ def _followed(parts: Parts, facts: Facts, window_id: int) -> set[str] | None:
 def _named(parts: Parts) -> set[str]:
     mirrors = (source for source in parts.inputs.values() if source.frames_at(None) is not None)
     return {frame for source in mirrors for frame in source.named_frames}
-
-
-def _bare(table: str) -> str:
-    return table.rpartition(".")[2]

@@ -6,7 +6,7 @@ the publication. All of these show in the catalog.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -285,7 +285,7 @@ class Catalog:
             oids = [*(each.oid for each in reading.tables), *connection.scalars(_COMPOSITES)]
             partitions = (one for each in reading.tables for one in each.partitions or ())
             oids += [each.oid for each in partitions if each.identity == "i"]
-            self._asked = {"snapshot": "", "oids": _array(oids)}
+            self._asked = {"snapshot": "", "oids": oid_array(oids)}
             return reading, self._version_now(connection)[1]
 
         self.forget()
@@ -341,11 +341,11 @@ class Catalog:
         roots = {each.oid: each for each in tables if each.relation.kind == "p"}
         if not roots:
             return tables
-        values = {"oids": _array(list(roots)), "publication": publication}
+        values = {"oids": oid_array(list(roots)), "publication": publication}
         leaves = [
             e for e in connection.execute(_PARTITIONS, values) if only is None or e[1] in only
         ]
-        values["oids"] = _array([each[1] for each in leaves])
+        values["oids"] = oid_array([each[1] for each in leaves])
         rows = {row["oid"]: row for row in connection.execute(_TABLES, values).mappings()}
         found: dict[int, list[Table]] = {oid: [] for oid in roots}
         for root, oid, kind, mark in (each for each in leaves if each[1] in rows):
@@ -363,7 +363,7 @@ class Catalog:
         excluded: dict[str, Any],
     ) -> list[Table]:
         """Return the tables that exist, and add their excluded columns to `excluded`."""
-        oids = _array([each.relation.oid for each in choices if each.relation])
+        oids = oid_array([each.relation.oid for each in choices if each.relation])
         found = connection.execute(_TABLES, {"oids": oids, "publication": publication})
         rows = {row["oid"]: row for row in found.mappings()}
         return [
@@ -398,6 +398,6 @@ class Catalog:
         )
 
 
-def _array(oids: Sequence[int]) -> str:
-    """The drivers take much longer to send a list."""
-    return f"{{{','.join(map(str, oids))}}}"
+def oid_array(oids: Iterable[int]) -> str:
+    """Return ids as the text of an array. The drivers take much longer to send a list."""
+    return f"{{{','.join(map(str, sorted(oids)))}}}"

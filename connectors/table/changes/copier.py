@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import pyarrow
 import sqlalchemy as sql
 
+from connectors.table.changes.catalog import oid_array
 from connectors.table.changes.position import Followed
 from connectors.table.changes.server import Server
 from connectors.table.changes.shape import Snapshot
@@ -73,7 +74,7 @@ class Copier(PostgreSql):
         shape = self._followed.shape
         if shape.partitions is None or self._followed.copying is None:
             return
-        oids = _array(shape.copied)
+        oids = oid_array(shape.copied)
         rows = sql.select(self._whole).where(sql.literal_column(f"tableoid = ANY ('{oids}')"))
         if shape.part is not None:
             # Unlike the ids, the bounds let the server skip the other partitions.
@@ -87,7 +88,7 @@ class Copier(PostgreSql):
 
         What it wrote before the table was published is in no change, so the copy must see it.
         """
-        rows = self._read(lambda c: c.execute(_WRITERS, {"oids": _array(self._written)}).all())
+        rows = self._read(lambda c: c.execute(_WRITERS, {"oids": oid_array(self._written)}).all())
         pids = {row[0]: row[1] for row in rows}
         self._awaited = set(pids) if self._awaited is None else self._awaited & pids.keys()
         if not self._awaited:
@@ -153,7 +154,3 @@ class Copier(PostgreSql):
         """Forget the columns and the awaited transactions."""
         super().close()
         self._awaited = None
-
-
-def _array(oids: Iterable[int]) -> str:
-    return f"{{{','.join(map(str, sorted(oids)))}}}"
