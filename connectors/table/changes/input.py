@@ -23,7 +23,7 @@ from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadab
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import REJECTS, Input, ReportsNews
-from windowlog.errors import BadArgument, warn
+from windowlog.errors import BadArgument, OtherRowsKept, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.rows.changes import key_of
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
@@ -349,7 +349,17 @@ class ChangeInput(Input, ReportsNews):
 
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
         """Return the migrations and copies that the plan has logged."""
-        return news_of(plan, {skip.part for skip in skips if skip.input == self._opened.name})
+        name = self._opened.name
+        skipped = {skip.part for skip in skips if skip.input == name}
+        for frame in sorted(skipped):
+            if (news := news_of(plan, ()).get(frame)) and news.copy:
+                reset = pipeline_command("reset", name, "--to", f"copy:{frame}", "--apply")
+                text = (
+                    f"Input {name}: a part of the copy of table {frame} is skipped, so the sinks"
+                    f" lack its rows, and may keep rows that the source lacks. Run `{reset}`."
+                )
+                warn(OtherRowsKept(text))
+        return news_of(plan, skipped)
 
     def _no_rows(self, position: Position, frame: str) -> pyarrow.Table:
         table = position.tables.get(frame)

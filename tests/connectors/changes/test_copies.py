@@ -116,3 +116,25 @@ class TestNews(ReportsNewsContract):
 
     def add(self, place, count):
         place.change(f"INSERT INTO orders SELECT generate_series(1, {count})")
+
+
+def test_a_skipped_copy_warns_and_its_command_mends_the_table(mirror, tell):
+    def failing(orders):
+        if len(orders):
+            raise ZeroDivisionError
+        return {"copy": {"orders": orders}}
+
+    mirror.change("INSERT INTO orders VALUES (1), (2)")
+    mirror.run()
+    mirror.change("DELETE FROM orders WHERE id = 2")
+    tell("reset", "changes", "--to", "copy:orders", "--apply")
+    with pytest.raises(ZeroDivisionError):
+        mirror.run(transform=failing)
+    window = max(int(each.name[:12]) for each in (mirror.log / "windows").glob("[0-9]*"))
+    tell("skip", str(window), "changes", "--part", "orders", "--reason", "a test", "--apply")
+    with pytest.warns(OtherRowsKept, match="copy of table orders is skipped") as caught:
+        mirror.run()
+    assert mirror.rows(columns="id") == [(1,), (2,)]
+    command = shlex.split(str(caught[0].message).split("`")[1])
+    tell("reset", *command[command.index("changes") :])
+    assert mirror.check(columns="id") == [(1,)]
