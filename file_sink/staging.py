@@ -320,14 +320,14 @@ class Staging:
         )
         return Staged(name, tuple(files), rows)
 
-    def seen(self, written: Staged, window_id: int) -> list[str]:
-        """Return the written files' names. Raises CountsDiffer if their footers lack rows."""
+    def seen(self, written: Staged, window_id: int) -> list[StagedFile]:
+        """Return the files without fingerprints. Raises CountsDiffer if their footers lack rows."""
         folder = self._places.staged(written.folder)
-        names = [name for name, _ in walk(self._tree, folder)]
+        found = walk(self._tree, folder)
         with ThreadPool(_READERS) as pool:
-            counts = [rows or 0 for rows in pool.map(lambda name: self._rows(folder, name), names)]
+            counts = list(pool.map(lambda file: self._rows(folder, file[0]) or 0, found))
         self._compare(written.rows, sum(counts), window_id)
-        return names
+        return [StagedFile(*file, rows, "") for file, rows in zip(found, counts, strict=True)]
 
     def _file(self, folder: str, name: str, size: int) -> StagedFile:
         fingerprint = self._tree.fingerprint(layout.join_path(folder, name))

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache, cached_property, partial
 from os import PathLike
 from typing import TYPE_CHECKING, Any, cast
 
@@ -17,22 +18,25 @@ from file_sink.errors import FrameUnsuitable
 from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import FILES
 from file_sink.manifests import Staged as Written
+from file_sink.manifests import StagedFile
 from file_sink.object_tree import ObjectTree
 from file_sink.settings import Settings, checked_settings, schema_findings, tree_of
 from file_sink.staging import Staging, StatePlaces
 from file_sink.tree import Tree, walk
+from file_sink.writers import arrow_codec
 from windowlog.access.threads import ThreadPool
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Staged, StateStore
-from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
-from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, staged_window
+from windowlog.errors import BadArgument, Fenced, RecordNotFound, StorageFailed, tell
+from windowlog.expiry import check_expiry
+from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, SavedLayer, staged_window
 from windowlog.rows import parquet
 from windowlog.rows.schema import as_arrow
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
-from windowlog.spark.frames import as_frame
 from windowlog.spark.sessions import session_setting
 from windowlog.spark.versions import parse_with_spark, to_arrow, to_dataframe
+from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -177,11 +181,6 @@ class Columns:
         if findings:
             raise FrameUnsuitable(sink=_NAME, path=where, findings="; ".join(findings))
 
-    def cast(self, table: pyarrow.Table) -> pyarrow.Table:
-        """Select and cast the table's columns to this schema."""
-        schema = self.empty(None).schema
-        return table.select(schema.names).cast(schema)
-
 
 def _names_in(given: Any) -> list[str]:
     """Return the names of a StructType or a pyarrow.Schema, and none for anything else."""
@@ -232,6 +231,8 @@ _READING = {
     "recursiveFileLookup": "true",
     "ignoreMissingFiles": "false",
     "ignoreCorruptFiles": "false",
+    # Spark 3.5 would refuse old dates in the driver's files. Its own files name their calendar.
+    "datetimeRebaseMode": "CORRECTED",
 }
 
 
@@ -257,11 +258,10 @@ class StateFiles:
         self._staging = Staging(tree, self._places, settings, _NAME, context.run_id)
         self._storage = tree.records(path)
         self.records = self._records_of(context.log_id)
-        self._empty: Frame | None = None
         self._ready = False
-        # The states that this run wrote or loaded, by folder.
+        # The layers that this run wrote, and the files of those that it knows as saved, by folder.
         self._written: dict[str, Written] = {}
-        self._saved: dict[str, Saved] = {}
+        self._saved: dict[str, tuple[SavedFile, ...]] = {}
         # Folders that a record may refer to, even if creating the record raised an error.
         self._named: set[str] = set()
 
@@ -271,11 +271,13 @@ class StateFiles:
     def checkpoints(self) -> tuple[Checkpoint, ...]:
         """Return this log's checkpoints after verifying each."""
         found, all_saved = [], self.records.all()
-        size = sum(file.bytes for saved in all_saved for file in saved.files)
+        folders = {one.folder: one.files for saved in all_saved for one in saved.all_layers()}
+        size = sum(file.bytes for files in folders.values() for file in files)
+        damage = cache(self._damage)  # Checkpoints share folders.
         if size > NOTICE_BYTES and not isinstance(self._tree, HdfsTree):
             tell(f"verifying {size / 2**30:,.1f} GiB of state checkpoints in {self._path}")
         for saved in all_saved:
-            problem = saved.checkpoint.problem or self._problem(saved)
+            problem = saved.checkpoint.problem or self._problem(saved, damage)
             if problem:
                 logger.warning(
                     "The checkpoint of window %d in %s cannot be used: it %s",
@@ -283,32 +285,43 @@ class StateFiles:
                     self._path,
                     problem,
                 )
-            else:
-                self._saved[saved.checkpoint.folder] = saved
             found.append(replace(saved.checkpoint, problem=problem))
         return tuple(found)
 
-    def _problem(self, saved: Saved) -> str:
+    def _problem(self, saved: Saved, damage: Callable[..., str]) -> str:
         if self._columns.differ(saved.columns, self._context.spark):
             was = ", ".join(f"{name} {kind}" for name, kind in saved.columns.items())
             return f"has other columns ({was})"
         if wrong := saved.other_key(self._key):
             return wrong
-        folder = layout.join_path(self._path, saved.checkpoint.folder)
-        sizes = dict(walk(self._tree, folder)) if saved.files else {}
-        for file in saved.files:
+        return next(filter(None, (damage(one.folder, one.files) for one in saved.all_layers())), "")
+
+    def _damage(self, folder: str, files: Sequence[SavedFile], *, reads: bool = True) -> str:
+        """Describe the first file that differs from its record, or return ""."""
+        sizes = dict(walk(self._tree, layout.join_path(self._path, folder)))
+        paths = [layout.join_path(self._path, folder, file.name) for file in files]
+        for path, file in zip(paths, files, strict=True):
             if file.name not in sizes:
-                return f"lacks its file {layout.join_path(folder, file.name)}"
+                return f"lacks its file {path}"
             if sizes[file.name] != file.bytes:
-                return f"has a damaged file: {layout.join_path(folder, file.name)}"
+                return f"has a damaged file: {path}"
+        if not reads:
+            return ""
         with ThreadPool(_READERS) as pool:
-            names = [layout.join_path(folder, file.name) for file in saved.files]
-            for path, file, found in zip(
-                names, saved.files, pool.map(self._fingerprint, names), strict=True
-            ):
+            fingerprints = pool.map(self._fingerprint, paths)
+            for path, file, found in zip(paths, files, fingerprints, strict=True):
                 if found != file.fingerprint:
                     return f"has a damaged file: {path}" if found else f"lacks its file {path}"
         return ""
+
+    def _verify(self, folder: str, *, reads: bool = True) -> None:
+        files = self._saved.get(folder)
+        if files and (damage := self._damage(folder, files, reads=reads)):
+            raise StorageFailed(
+                where=f"The state in {self._path}",
+                reason=f"a checkpoint {damage}",
+                remedy="Run again. The run then continues from the checkpoint that is intact.",
+            )
 
     def _fingerprint(self, path: str) -> str:
         try:
@@ -320,41 +333,45 @@ class StateFiles:
         """Return a frame over exactly the files that the checkpoint lists."""
         self._columns.check(self._path, self._context.spark, self._settings)
         key_of(self._key, self._columns)  # the DDL has only now been parsed
-        if checkpoint is None or not checkpoint.folder:
-            return Staged("", self._without_rows())
-        saved = self._known(checkpoint)
-        self._columns.check_saved(saved.columns, self._context.spark)
-        return self._staged(checkpoint.folder, [file.name for file in saved.files])
-
-    def _known(self, checkpoint: Checkpoint) -> Saved:
-        if checkpoint.folder not in self._saved:
-            self._saved[checkpoint.folder] = self.records.find(checkpoint)
-        return self._saved[checkpoint.folder]
+        if checkpoint is None:
+            return Layers(self._shape)
+        saved = self.records.find(checkpoint)
+        if checkpoint.folder:
+            self._columns.check_saved(saved.columns, self._context.spark)
+        self._saved |= {layer.folder: layer.files for layer in saved.all_layers()}
+        return Layers(self._shape, list(map(self._layer, saved.all_layers())), saved.clock)
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
-        """Write a state, and return a frame that reads it back."""
-        if self._context.spark is not None:
-            self._columns.check_session(self._path, cast("Any", frame))
+        """Write a state or one of its layers. The driver writes a table, also if there is Spark."""
+        known = frame if isinstance(frame, pyarrow.Table) else None
+        if arrow_codec("parquet", self._settings.compression) is None:
+            frame = self._shape.as_frame(frame)
+        if not isinstance(frame, pyarrow.Table):
+            self._columns.check_session(self._path, frame)
             if isinstance(self._tree, ObjectTree):
                 frame = collected(frame)
         self._make_ready()
         written = self._staging.write(frame, window_id)
         if not written.rows:
             self._staging.drop(written)
-            return Staged("", self._without_rows())
+            return Layers(self._shape)
         folder = layout.join_path(self._context.log_id, STATES, written.folder)
         self._written[folder] = written
         try:
             # Count now, not only at a checkpoint: the next window builds on these files.
-            return self._staged(folder, self._staging.seen(written, window_id))
+            files = _saved_files(self._staging.seen(written, window_id))
+            layer = self._layer(SavedLayer(folder, folder, STAMP in frame.schema.names, files))
+            if self._context.spark is None:
+                # Rows that pyarrow cannot read back, or that the schema forbids, must fail now.
+                known = layer.read()
         except BaseException:
             self._staging.drop(written)
             raise
+        return Layers(self._shape, [replace(layer, known=known)])
 
-    def _without_rows(self) -> Any:
-        if self._empty is None:
-            self._empty = self._columns.empty(self._context.spark)
-        return self._empty
+    @cached_property
+    def _shape(self) -> Shape:
+        return Shape(self._columns.empty(self._context.spark), self._key)
 
     def _make_ready(self) -> None:
         """Create the folders before the run's first write."""
@@ -363,49 +380,56 @@ class StateFiles:
                 self._tree.make(folder)
             self._ready = True
 
-    def _staged(self, folder: str, names: list[str]) -> Staged:
-        files = [layout.join_path(self._path, folder, name) for name in names]
+    def _layer(self, saved: SavedLayer) -> Layer:
+        return Layer(
+            self._shape,
+            partial(self._rows, saved),
+            saved.rows,
+            saved.is_stamped,
+            saved.folder,
+            saved.origin,
+            bytes=sum(file.bytes for file in saved.files),
+            verify=partial(self._verify, saved.folder),
+        )
+
+    def _rows(self, saved: SavedLayer) -> Frame:
+        files = [layout.join_path(self._path, saved.folder, file.name) for file in saved.files]
         spark = self._context.spark
         if spark is None:
-            return Staged(folder, Spill(map(self._columns.cast, _read(self._tree, files))).table())
-        schema = self._without_rows().schema
+            return Spill(map(self._shape.as_frame, _read(self._tree, files))).table()
         if isinstance(self._tree, ObjectTree):
-            return Staged(folder, as_frame(spark, Spill(_read(self._tree, files)).table(), schema))
-        reader = spark.read.schema(schema).options(**_READING)
-        return Staged(
-            folder, reader.parquet(*(_escape_glob(self._tree.spark_path(f)) for f in files))
-        )
+            return Spill(_read(self._tree, files)).table()
+        reader = spark.read.schema(self._shape.struct(is_stamped=saved.is_stamped))
+        paths = (_escape_glob(self._tree.spark_path(file)) for file in files)
+        return reader.options(**_READING).parquet(*paths)
 
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
         """Sync and verify the files unless they were saved before, then create the record."""
         self._make_ready()
-        self._named.add(staged.folder)
-        files: tuple[SavedFile, ...] = ()
-        rows = 0
-        if staged.folder in self._saved:
-            before = self._saved[staged.folder]
-            files, rows = before.files, before.checkpoint.rows
-        elif staged.folder:
-            # Keep empty files too, because the state's frame refers to them.
-            written = self._written[staged.folder]
-            if not self._staging.is_there(written):
-                evidence = f"it has removed {layout.join_path(self._path, staged.folder)}"
-                raise Fenced(pipeline=self._context.pipeline, evidence=evidence)
-            settled = self._staging.settle(written, window_id, keep_empty=True)
-            rows = settled.rows
-            files = tuple(
-                SavedFile(file.name, file.bytes, file.rows or 0, file.fingerprint)
-                for file in settled.files
-            )
         columns = self._columns.recorded(self._context.spark) or {}
-        context, checkpoint = self._context, Checkpoint(window_id, 0, digest, staged.folder, rows)
+        context, checkpoint = self._context, Checkpoint(window_id, 0, digest)
         made = Saved(
-            checkpoint, context.pipeline, context.log_id, context.run_id, columns, files, self._key
+            checkpoint, context.pipeline, context.log_id, context.run_id, columns, key=self._key
         )
-        saved = self.records.create(made)
-        self._saved[staged.folder] = saved
-        logger.debug("Saved the state after window %d in %s: rows=%d", window_id, self._path, rows)
-        return saved.checkpoint
+        made = with_state(made, staged, partial(self._settle, window_id))
+        checkpoint = self.records.create(made).checkpoint
+        message = "Saved the state after window %d in %s: rows=%d"
+        logger.debug(message, window_id, self._path, checkpoint.rows)
+        return checkpoint
+
+    def _settle(self, window_id: int, folder: str) -> tuple[SavedFile, ...]:
+        self._named.add(folder)
+        if folder in self._saved:
+            self._verify(folder, reads=False)
+            return self._saved[folder]
+        written = self._written[folder]
+        if not self._staging.is_there(written):
+            evidence = f"it has removed {layout.join_path(self._path, folder)}"
+            raise Fenced(pipeline=self._context.pipeline, evidence=evidence)
+        # Keep empty files too, because the state's frame refers to them.
+        settled = self._staging.settle(written, window_id, keep_empty=True)
+        self._saved[folder] = _saved_files(settled.files)
+        return self._saved[folder]
 
     def drop(self, staged: Staged) -> None:
         """Delete a state that this run staged."""
@@ -416,7 +440,7 @@ class StateFiles:
     def let_go(self, floor: int) -> None:
         """Delete the records before `floor`, then the folders that no record refers to."""
         self.records.let_go(floor)
-        folders = {saved.checkpoint.folder for saved in self.records.all()}
+        folders = self.records.folders()
         self._staging.sweep(floor, [folder.rpartition("/")[2] for folder in folders])
         self._saved = {f: saved for f, saved in self._saved.items() if f in folders}
         self._written = {f: one for f, one in self._written.items() if self._may_exist(f, floor)}
@@ -428,7 +452,7 @@ class StateFiles:
 
     def hand_on(self, checkpoint: Checkpoint, log_id: str, window_id: int, digest: str) -> None:
         """Create a record for the other log that refers to the same files."""
-        saved = self._known(checkpoint)
+        saved = self.records.find(checkpoint)
         handed = replace(checkpoint, window_id=window_id, digest=digest, attempt=0)
         run_id = self._context.run_id
         made = replace(saved, checkpoint=handed, log_id=log_id, run_id=run_id)
@@ -442,6 +466,10 @@ class StateFiles:
                     self._staging.drop(written)
         self._written.clear()
         self._storage.close()
+
+
+def _saved_files(files: Sequence[StagedFile]) -> tuple[SavedFile, ...]:
+    return tuple(SavedFile(one.name, one.bytes, one.rows or 0, one.fingerprint) for one in files)
 
 
 def _escape_glob(path: str) -> str:
@@ -466,10 +494,10 @@ OBJECT_ROWS_MAX = 250_000
 class FileState(StateStore):
     """Keeps the state of a pipeline as Parquet files. Pass it to `Pipeline` as `state=`.
 
-    Spark's tasks write the state, so it can be larger than the driver's memory. Every
-    `checkpoint_every` windows it is synced, read back (on HDFS: checksummed) and recorded as a
-    checkpoint. Each log has its own subfolder, so pipelines can share a path. Nothing is created
-    before the first state is written. See docs/state.md.
+    The state can be larger than the driver's memory. Every `checkpoint_every` windows, its changes
+    are written, synced, read back (on HDFS: checksummed) and recorded as a checkpoint. Each log has
+    its own subfolder, so pipelines can share a path. Nothing is created before the first state is
+    written. See docs/state.md.
 
     On an object store, the driver writes and reads the files, through its temporary folder.
 
@@ -478,7 +506,9 @@ class FileState(StateStore):
             path as Spark sees it, such as `hdfs://namenode:8020/state`, or a URL such as
             `s3://bucket/state`.
         schema: The columns, as DDL such as "word string, n long", a StructType or a pyarrow.Schema.
-        key: The columns that identify a row, which `state.change` needs. Default: none.
+        key: The columns that identify a row, for `state.get` and `state.change`. Default: none.
+        expire_after_s: Drop a key that was not put for so many seconds, by the logged times of the
+            windows. Requires `key`. Default: keys never expire.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
@@ -493,6 +523,7 @@ class FileState(StateStore):
         ('word',)
     """
 
+    keeps_changes = True
     _files: StateFiles | None = None
 
     def __init__(
@@ -501,6 +532,7 @@ class FileState(StateStore):
         *,
         schema: str | StructType | pyarrow.Schema,
         key: str | Sequence[str] | None = None,
+        expire_after_s: float | None = None,
         compression: str | None = None,
         storage: Tree | str | None = None,
         storage_options: Mapping[str, object] | None = None,
@@ -508,6 +540,7 @@ class FileState(StateStore):
         self._path, self._tree = tree_of(path, storage, storage_options, ObjectTree)
         self._columns = Columns(schema)
         self.key = key_of(key, self._columns)
+        self.expire_after_s = check_expiry(expire_after_s, self.key)
         self._settings = self._columns.settings(compression)
         if isinstance(self._tree, ObjectTree):
             self._settings = replace(self._settings, max_records_per_file=OBJECT_ROWS_MAX)

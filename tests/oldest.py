@@ -59,6 +59,10 @@ tests/jdbc_sink/databases/mysql/test_values.py
 tests/jdbc_sink/databases/postgresql/test_types.py
 tests/file_sink/test_writers.py
 tests/file_sink/test_partitions.py
+tests/file_sink/state/test_get.py
+tests/file_sink/state/test_index.py
+tests/file_sink/state/test_layers.py
+tests/file_sink/state/test_overlay.py
 tests/file_sink/state/test_types.py
 tests/lake_sink/test_columns.py
 tests/lake_sink/test_modes.py

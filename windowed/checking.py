@@ -367,7 +367,7 @@ class PipelineCheck:
                 findings.add("unchecked", "It was not called, for lack of an input or the state.")
             return {}
         with naming_line(self._transform), explaining_input_errors(parts.inputs):
-            made = make(window, frames, loop.state)
+            made = make(loop.entering(window), frames, loop.state)
             if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):
                 plans = plans_of(frames_of(made.frames())), plans_of(frames_of(frames))
                 warn_if_not_deterministic(parts.pipeline, *plans)

@@ -417,7 +417,7 @@ class Pipeline:
                 naming_window(self.name, window),
                 explaining_input_errors(loop.parts.inputs),
             ):
-                return dict(make(window, loop.read(window), loop.state).outputs)
+                return dict(make(loop.entering(window), loop.read(window), loop.state).outputs)
 
     @known_arguments
     def check(self, spark: SparkSession | None = None) -> Findings:

@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 import json
-import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
-import pyarrow.compute as compute
 
 from windowed.run_errors import WrongOutputs
 from windowed.spark.frames import frame_kind, is_frame, type_name
 from windowed.spark.serverless import shared_copies, with_copies
 from windowlog.arguments import known_arguments
-from windowlog.rows.pieces import by_key
-from windowlog.rows.row_numbers import filtered, numbered, zeros
 from windowlog.spark.casts import quoted
 from windowlog.spark.versions import RAISED
+from windowlog.state.keys import TEMP, repeated_key, selected, with_keys, without_keys
+from windowlog.state.layers import overlaid
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -35,10 +33,6 @@ if TYPE_CHECKING:
 # Marks our duplicate-key check in the text of Spark's error.
 DUPLICATE_KEY = "windowed: duplicate key in the state"
 _DUPLICATE_PATTERN = re.compile(f"(?:^|{RAISED}){re.escape(DUPLICATE_KEY)}: (.*?[}}])(?:\\s|$)")
-# The prefix of temporary columns, which keeps them apart from the user's.
-TEMP = "__windowed_"
-# What a key takes in a Python set.
-_KEY_BYTES = 200
 
 
 def column_types(frame: Frame) -> dict[str, str]:
@@ -58,36 +52,23 @@ def _column_counts(frame: Frame) -> Counter[str]:
     return Counter(_normalized(frame, field.name) for field in frame.schema)
 
 
-def _selected(frame: Frame, columns: Sequence[str]) -> Frame:
-    """Select these columns, in this order."""
-    if isinstance(frame, pyarrow.Table):
-        return frame.select(list(columns))
-    return frame.select([quoted(column) for column in columns])
-
-
 def replace_rows(frame: Frame, key: Sequence[str], columns: Sequence[str]) -> Frame:
     """Select `columns`, failing on a duplicate key. Lazy with Spark."""
     if isinstance(frame, pyarrow.Table):
-        if key:
-            _refuse_duplicates(frame, key)
+        if key and (values := repeated_key(frame, key)):
+            raise ValueError(f"{DUPLICATE_KEY}: {json.dumps(values, ensure_ascii=False)}")
     elif key:
         frame = _with_unique_keys(frame, key)
-    return _selected(frame, columns)
+    return selected(frame, columns)
 
 
 def change_rows(state: Frame, key: Sequence[str], put: Frame | None, delete: Frame | None) -> Frame:
     """Remove the keys of `put` and `delete` from `state`, then add `put`. Lazy with Spark."""
-    if isinstance(state, pyarrow.Table):
-        return _changed_table(state, key, put, delete)
-    columns = list(column_types(state))
-    rest: Any = state
-    if delete is not None:
-        rest = without_keys(rest, delete, key)
+    rest = state if delete is None else without_keys(state, delete, key)
     if put is None:
         return rest
-    # Using one frame twice lets Spark reuse its grouping.
-    once = _with_unique_keys(put, key)
-    return without_keys(rest, once, key).unionByName(_selected(once, columns))
+    rows: Any = replace_rows(put, key, state.schema.names)
+    return overlaid(rest, rows.cast(state.schema) if isinstance(rows, pyarrow.Table) else rows, key)
 
 
 @contextmanager
@@ -113,17 +94,6 @@ def _duplicate_key_error(pipeline: str, key: str) -> WrongOutputs:
     )
 
 
-def without_keys(frame: DataFrame, others: DataFrame, key: Sequence[str]) -> DataFrame:
-    """Return the rows whose key is not in `others`. NULL keys are equal to each other."""
-    from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
-
-    # As SQL text, this takes far fewer calls to the JVM than with Column objects.
-    pairs = [(quoted(name), f"{TEMP}{number}") for number, name in enumerate(key)]
-    keys = others.selectExpr(*(f"{name} AS {alias}" for name, alias in pairs))
-    same = F.expr(" AND ".join(f"{name} <=> {alias}" for name, alias in pairs))
-    return frame.join(keys, same, "left_anti")
-
-
 def _with_unique_keys(put: DataFrame, key: Sequence[str]) -> DataFrame:
     """Return the same rows, with a check that fails their job on a duplicate key."""
     from pyspark.sql import functions as F  # noqa: N812 (Spark's usual alias)
@@ -136,54 +106,6 @@ def _with_unique_keys(put: DataFrame, key: Sequence[str]) -> DataFrame:
     which = F.to_json(F.struct(*(F.col(quoted(name)).cast("string").alias(name) for name in key)))
     checked = alone.otherwise(F.raise_error(F.concat(F.lit(f"{DUPLICATE_KEY}: "), which)))
     return grouped.select(checked.alias(f"{TEMP}row")).select(f"{TEMP}row.*")
-
-
-def _changed_table(
-    state: pyarrow.Table, key: Sequence[str], put: Any, delete: Any
-) -> pyarrow.Table:
-    if put is not None:
-        _refuse_duplicates(put, key)
-    marks, is_removed = zeros(len(state))
-    changes = (each.select(key) for each in (put, delete) if each is not None)
-    keys = numbered(state.select(key), TEMP)
-    for stored, *changed in by_key(key, keys, *changes, row_bytes=_KEY_BYTES):
-        removed = {values for each in changed for values in _keys(each, key)}
-        for at, values in zip(stored[TEMP].to_pylist(), _keys(stored, key), strict=True):
-            marks[at] = values in removed
-    marked = state.append_column(TEMP, is_removed)
-    kept = filtered(marked, lambda some: compute.equal(some[TEMP], 0)).drop_columns(TEMP)
-    if put is None:
-        return kept
-    return pyarrow.concat_tables([kept, put.select(state.column_names).cast(state.schema)])
-
-
-def _refuse_duplicates(table: pyarrow.Table, key: Sequence[str]) -> None:
-    for (some,) in by_key(key, table.select(key), row_bytes=_KEY_BYTES):
-        for values, count in Counter(_keys(some, key)).items():
-            if count > 1:
-                named = dict(zip(key, map(str, values), strict=True))
-                raise ValueError(f"{DUPLICATE_KEY}: {json.dumps(named, ensure_ascii=False)}")
-
-
-def _keys(table: pyarrow.Table, key: Sequence[str]) -> Iterable[tuple[Any, ...]]:
-    columns = [
-        [_hashable(value) for value in _nanos_as_integers(table[name]).to_pylist()] for name in key
-    ]
-    return zip(*columns, strict=True)
-
-
-def _nanos_as_integers(column: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
-    """Turn nanosecond values into integers, since Python's datetime cannot hold them."""
-    return column.cast("int64") if getattr(column.type, "unit", "") == "ns" else column
-
-
-def _hashable(value: Any) -> Any:
-    """Return a hashable form of `value` in which NaN equals NaN."""
-    if isinstance(value, dict):
-        return tuple((name, _hashable(each)) for name, each in value.items())
-    if isinstance(value, list):
-        return tuple(map(_hashable, value))
-    return "NaN" if isinstance(value, float) and math.isnan(value) else value
 
 
 # ----------------------------------------------------------------------------
@@ -242,18 +164,20 @@ class Made:
 class State:
     """The state after the previous window, as a transform receives it.
 
-    The methods change nothing themselves. They return an update for the transform to return, which
-    takes effect when every sink holds the window. Columns must match by name and type, in any
-    order; they are never cast.
+    Read it with `get` or `frame`. The other methods change nothing themselves. They return an
+    update for the transform to return, which takes effect when every sink holds the window. Columns
+    must match by name and type, in any order; they are never cast.
 
     Attributes:
-        frame: The state's rows. Use it as often as you like, but only within this window.
+        frame: All rows, for scans. Use it as often as you like, but only within this window.
         key: The columns that identify a row. Each key has one row.
         window_id: The previous window.
 
     Example:
         >>> import pyarrow
         >>> state = State(pyarrow.table({"word": ["to", "be"], "n": [1, 1]}), key=["word"])
+        >>> state.get(pyarrow.table({"word": ["be", "or"]})).to_pylist()
+        [{'word': 'be', 'n': 1}]
         >>> update = state.change(put=pyarrow.table({"word": ["be"], "n": [2]}))
         >>> state.after(update).to_pylist()
         [{'word': 'to', 'n': 1}, {'word': 'be', 'n': 2}]
@@ -263,9 +187,33 @@ class State:
         self, frame: Frame, key: Sequence[str], pipeline: str = "", window_id: int = 0
     ) -> None:
         self.frame = frame
+        # Any frame with the state's columns.
+        self._like = frame
         self.key = tuple(key)
         self.window_id = window_id
         self._pipeline = pipeline
+
+    @known_arguments
+    def get(self, keys: Frame) -> Frame:
+        """Return the stored row of each of these keys that has one, once and in any order.
+
+        In a run, the driver looks a few keys up at once, so the cost does not follow the state's
+        size. Many keys are joined with `frame`, with the same result.
+
+        Args:
+            keys: A frame with the key's columns; others are ignored. NULL keys are equal.
+
+        Raises:
+            WrongOutputs: The state has no key, or the key's columns differ from the state's.
+        """
+        if not self.key:
+            found = "state.get of a state without a key"
+            raise self._wrong_outputs(found, "pass key=[…] to the state store, or use state.frame")
+        self._check("state.get", keys, self.key, more=True)
+        return self._rows_of(keys)
+
+    def _rows_of(self, keys: Frame) -> Frame:
+        return with_keys(self.frame, keys, self.key)
 
     @known_arguments
     def replace(self, frame: Frame) -> NextState:
@@ -277,7 +225,7 @@ class State:
         Raises:
             WrongOutputs: The columns differ from the state's.
         """
-        self._check("state.replace", frame, tuple(column_types(self.frame)))
+        self._check("state.replace", frame, tuple(column_types(self._like)))
         return NextState(replacement=frame, after=self.window_id)
 
     @known_arguments
@@ -299,7 +247,7 @@ class State:
                 found, "pass key=[…] to the state store, or use state.replace"
             )
         if put is not None:
-            self._check("state.change(put=…)", put, tuple(column_types(self.frame)))
+            self._check("state.change(put=…)", put, tuple(column_types(self._like)))
         if delete is not None:
             self._check("state.change(delete=…)", delete, self.key, more=True)
         return NextState(put=put, delete=delete, after=self.window_id)
@@ -323,14 +271,14 @@ class State:
     def after(self, following: NextState) -> Frame:
         """Return the rows after an update, with the state's column order. Lazy with Spark."""
         if following.replacement is not None:
-            return replace_rows(following.replacement, self.key, list(column_types(self.frame)))
+            return replace_rows(following.replacement, self.key, list(column_types(self._like)))
         return change_rows(self.frame, self.key, following.put, following.delete)
 
     def _check(self, what: str, frame: Any, wanted: tuple[str, ...], *, more: bool = False) -> None:
         if not is_frame(frame):
-            kind = frame_kind(arrow=isinstance(self.frame, pyarrow.Table))
+            kind = frame_kind(arrow=isinstance(self._like, pyarrow.Table))
             raise self._wrong_outputs(f"{type_name(frame)} for {what}", f"pass a {kind}")
-        ours, theirs = column_types(self.frame), column_types(frame)
+        ours, theirs = column_types(self._like), column_types(frame)
         missing = [name for name in wanted if name not in theirs]
         extra = [] if more else [name for name in theirs if name not in wanted]
         mistyped = [n for n in wanted if n in theirs and theirs[n] != ours[n]]
@@ -351,7 +299,7 @@ class State:
         return WrongOutputs(
             pipeline=self._pipeline,
             what="The transform of",
-            gave="returned",
+            gave="used" if "state.get" in found else "returned",
             found=found,
             allowed=allowed,
         )
@@ -363,7 +311,8 @@ def split_result(result: Any, pipeline: str) -> tuple[Any, NextState]:
         return result[0], result[1]
     found = type(result).__name__
     if isinstance(result, tuple):
-        found = f"({', '.join(type(each).__name__ for each in result)})"
+        names = ("State" if isinstance(each, State) else type(each).__name__ for each in result)
+        found = f"({', '.join(names)})"
     raise WrongOutputs(
         pipeline=pipeline,
         what="The transform of",

@@ -32,30 +32,30 @@ _FIRST_LINE = re.compile(
 )
 
 
-def encode(kind: str, record_id: int, body: Json) -> bytes:
+def encode(kind: str, record_id: int, body: Json, version: int = FORMAT) -> bytes:
     """The stored bytes of a record of JSON. ASCII only: a path that is not valid UTF-8 survives as
     JSON escapes."""
     # One value per line, for readability. `indent` runs in pure Python and is four times slower.
     text = json.dumps(body, separators=(",\n ", ": "), sort_keys=True, allow_nan=False)
-    return frame(kind, record_id, text.encode("ascii") + b"\n")
+    return frame(kind, record_id, text.encode("ascii") + b"\n", version)
 
 
-def decode(data: bytes, *, kind: str, record_id: int, name: str) -> Any:
+def decode(data: bytes, *, kind: str, record_id: int, name: str, known: int = FORMAT) -> Any:
     """The JSON body of a record that was read completely. Errors as `unframe`."""
-    return json.loads(unframe(data, kind=kind, record_id=record_id, name=name))
+    return json.loads(unframe(data, kind=kind, record_id=record_id, name=name, known=known))
 
 
-def frame(kind: str, record_id: int, body: bytes) -> bytes:
+def frame(kind: str, record_id: int, body: bytes, version: int = FORMAT) -> bytes:
     """The stored bytes of a record whose body is any bytes."""
-    start = b"%s %d %s %d %d" % (MAGIC, FORMAT, kind.encode("ascii"), record_id, len(body))
+    start = b"%s %d %s %d %d" % (MAGIC, version, kind.encode("ascii"), record_id, len(body))
     return b"%s %08x\n%s" % (start, _crc(start, body), body)
 
 
-def unframe(data: bytes, *, kind: str, record_id: int, name: str) -> bytes:
+def unframe(data: bytes, *, kind: str, record_id: int, name: str, known: int = FORMAT) -> bytes:
     """The body of a record that was read completely.
 
     Raises RecordTorn when it is not exactly what `frame` wrote for this kind and id, NewerFormat
-    when it is intact but of a format this version does not know. `name` is only for the message.
+    when it is intact but of a format above `known`. `name` is only for the message.
     """
     match = _FIRST_LINE.match(data)
     if match is None:
@@ -67,8 +67,8 @@ def unframe(data: bytes, *, kind: str, record_id: int, name: str) -> bytes:
     found_crc = _crc(data[: match.start(5) - 1], body)
     if found_crc != int(crc, 16):
         raise RecordTorn(name=name, expected=f"CRC {crc.decode()}", found=f"{found_crc:08x}")
-    if int(version) != FORMAT:
-        raise NewerFormat(name=name, version=int(version), known=FORMAT)
+    if not FORMAT <= int(version) <= known:
+        raise NewerFormat(name=name, version=int(version), known=known)
     found = f"{found_kind.decode()} {int(found_id)}"
     if found != f"{kind} {record_id}":
         raise RecordTorn(name=name, expected=f"{kind} {record_id}", found=found)

@@ -8,7 +8,7 @@ import re
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, astuple, dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 from uuid import uuid4
@@ -24,6 +24,7 @@ from windowlog.errors import (
     RecordNotFound,
     RecordTorn,
 )
+from windowlog.expiry import StateClock
 from windowlog.values import Json, Skip
 from windowlog.wiring import Adoption, Header, InputIdentity
 
@@ -445,6 +446,8 @@ class LogMemory(Memory):
 CHECKPOINT_KIND = "checkpoint"
 CHECKPOINTS = "checkpoints"
 STATES = "states"
+# A version that knows no layers must refuse such a record, or it would miss the changes.
+LAYERS_FORMAT = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,8 +461,26 @@ class SavedFile:
 
 
 @dataclass(frozen=True, slots=True)
+class SavedLayer:
+    """One folder of a saved state. `windowlog.state.layers.Layer` explains the fields."""
+
+    folder: str
+    origin: str
+    is_stamped: bool
+    files: tuple[SavedFile, ...]
+
+    @property
+    def rows(self) -> int:
+        """The rows of all files."""
+        return sum(file.rows for file in self.files)
+
+
+@dataclass(frozen=True, slots=True)
 class Saved:
-    """The contents of a checkpoint record. `columns` maps names to the writer's type names."""
+    """The contents of a checkpoint record. `columns` maps names to the writer's type names.
+
+    A plain, whole state has `files`, in format 1. Any other has `layers` and perhaps a `clock`.
+    """
 
     checkpoint: Checkpoint
     pipeline: str
@@ -468,6 +489,27 @@ class Saved:
     columns: Mapping[str, str] = field(default_factory=dict)
     files: tuple[SavedFile, ...] = ()
     key: tuple[str, ...] = ()
+    layers: tuple[SavedLayer, ...] = ()
+    clock: StateClock | None = None
+
+    def all_layers(self) -> tuple[SavedLayer, ...]:
+        """Return the layers, in either format."""
+        folder = self.checkpoint.folder
+        if self.layers or not folder:
+            return self.layers
+        return (SavedLayer(folder, folder, is_stamped=False, files=self.files),)
+
+    def having(self, layers: tuple[SavedLayer, ...], clock: StateClock | None) -> Saved:
+        """Return this record with the given state, in the oldest format that can describe it."""
+        if not layers:
+            return replace(self, clock=clock)
+        first, *later = layers
+        changes = tuple((layer.folder, layer.rows) for layer in later)
+        checkpoint = replace(self.checkpoint, folder=first.folder, rows=first.rows, changes=changes)
+        plain = replace(self, checkpoint=checkpoint, files=first.files)
+        if clock is None and plain.all_layers() == layers:
+            return plain
+        return replace(self, checkpoint=checkpoint, layers=layers, clock=clock)
 
     def other_key(self, key: tuple[str, ...]) -> str:
         """Describe a key mismatch, or return "". Rows saved under another key may repeat ours."""
@@ -506,6 +548,10 @@ class CheckpointRecords:
                     found.append(Saved(damaged, self._pipeline, self._log_id, ""))
         return found
 
+    def folders(self) -> set[str]:
+        """Return the folders that any record needs."""
+        return {folder for saved in self.all() for folder in saved.checkpoint.folders}
+
     def find(self, checkpoint: Checkpoint) -> Saved:
         """Read a checkpoint's record, or raise RecordNotFound."""
         return self._read(checkpoint.window_id, checkpoint.attempt)
@@ -520,7 +566,7 @@ class CheckpointRecords:
         window_id = saved.checkpoint.window_id
         present = attempts_by_record(self._records.list()).get(window_id, [])
         attempt = max(present, default=-1) + 1
-        body: dict[str, Json] = {
+        body: dict[str, Any] = {
             "pipeline": saved.pipeline,
             "log": saved.log_id,
             "run": saved.run_id,
@@ -531,9 +577,14 @@ class CheckpointRecords:
             "columns": [[name, kind] for name, kind in saved.columns.items()],
             "files": [[f.name, f.bytes, f.rows, f.fingerprint] for f in saved.files],
         }
+        version = codec.FORMAT
+        if saved.layers or saved.clock:
+            version = LAYERS_FORMAT
+            body["layers"] = [astuple(layer) for layer in saved.layers]
+            body["clock"] = saved.clock and asdict(saved.clock)
         name = record_name(window_id, attempt)
         if not create_exclusively(
-            self._records, name, codec.encode(CHECKPOINT_KIND, window_id, body)
+            self._records, name, codec.encode(CHECKPOINT_KIND, window_id, body, version)
         ):
             evidence = f"it has created {name} in {self._records.describe()}"
             raise Fenced(pipeline=self._pipeline, evidence=evidence)
@@ -557,11 +608,13 @@ class CheckpointRecords:
         name = record_name(window_id, attempt)
         data = self._records.read(name)
         self._records.sync(name)  # it may have been seen before it was durable
-        body: Any = codec.decode(data, kind=CHECKPOINT_KIND, record_id=window_id, name=name)
+        body: Any = codec.decode(
+            data, kind=CHECKPOINT_KIND, record_id=window_id, name=name, known=LAYERS_FORMAT
+        )
         checkpoint = Checkpoint(window_id, attempt, body["digest"], body["folder"], body["rows"])
         columns = dict(body["columns"])
         files = tuple(SavedFile(*file) for file in body["files"])
-        return Saved(
+        saved = Saved(
             checkpoint,
             body["pipeline"],
             body["log"],
@@ -570,3 +623,8 @@ class CheckpointRecords:
             files,
             tuple(body["key"]),
         )
+        layers = tuple(
+            SavedLayer(folder, origin, is_stamped, tuple(SavedFile(*file) for file in listed))
+            for folder, origin, is_stamped, listed in body.get("layers", ())
+        )
+        return saved.having(layers, StateClock(**body["clock"]) if body.get("clock") else None)

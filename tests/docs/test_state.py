@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -27,26 +27,23 @@ def test_the_examples_are_made() -> None:
 
 @pytest.mark.slow
 @pytest.mark.spark
-def test_users_leave_after_an_hour(tmp_path: Path, spark: SparkSession) -> None:
-    """The second example: totals, and who was not seen for an hour."""
+def test_a_user_is_new_again_after_an_hour(
+    tmp_path: Path, spark: SparkSession, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first example's transform, with the state of the second."""
+    monkeypatch.chdir(tmp_path)
     page, sink, clock = module_of("state.md"), ListSink(), ManualClock()
-    source = RowsInput([[("ann",), ("bob",), ("ann",)]], schema="value string")
-    state = FileState(
-        tmp_path / "state", schema="user string, n bigint, seen timestamp", key=["user"]
-    )
+    source = RowsInput([], schema="value string")
     pipeline = Pipeline(
         "users",
         inputs={"lines": source},
-        transform=page.totals,
+        transform=page.new_users,
         sinks={"out": sink},
         log=WindowLog.in_memory(),
-        state=state,
+        state=page.recent,
     )
-    pipeline.run(spark, clock=clock)
-    clock.advance(3601)
-    source.windows.append([("bob",)])
-    pipeline.run(spark, clock=clock)
-    counts = [{row["user"]: row["n"] for row in rows} for rows in sink.store.windows.values()]
-    assert counts == [{"ann": 2, "bob": 1}, {"bob": 2}]
-    found: Any = pipeline.read_state(spark)
-    assert [(row["user"], row["n"]) for row in found.collect()] == [("bob", 2)]
+    for users in (["ann", "ann"], ["ann", "bob"], ["ann", "bob"]):
+        source.windows.append([(user,) for user in users])
+        pipeline.run(spark, clock=clock)
+        clock.advance(1800)
+    assert [row["user"] for row in sink.rows] == ["ann", "bob", "ann"]

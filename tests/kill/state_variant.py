@@ -4,6 +4,7 @@ window, or has one twice, gives other totals."""
 
 from __future__ import annotations
 
+import tempfile
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,16 +17,26 @@ from file_sink import FileState
 from file_sink.state import StateFiles
 from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Rows, Variant, Windows
+from windowed.engine import lookups
 from windowlog.records import CheckpointRecords
+from windowlog.spark.versions import to_arrow, to_dataframe
+from windowlog.state import index
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("count", pyarrow.int64())])
-OF_A_STATE = ("state staged", "checkpoint recorded", "older records gone", "older states gone")
+OF_A_STATE = (
+    "state staged",
+    "checkpoint recorded",
+    "older records gone",
+    "older states gone",
+    "index begun",
+)
+TURNS = 60
 HERE = "here"
 CHECKPOINTS_KEPT = 2
 # Each driver in a row that dies between saving one and deleting older ones leaves one more.
 CHECKPOINTS_MAX = CHECKPOINTS_KEPT + 5
-# The states of the checkpoints, and those that were staged for later windows.
-STATES_MAX = 12
+# The layers of the checkpoints, and those that were staged for later windows.
+STATES_MAX = 24
 
 
 @dataclass(frozen=True)
@@ -82,21 +93,44 @@ def running_totals(counts: Any, state: Any) -> Any:
     if not isinstance(counts, pyarrow.Table):
         from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
-        before = state.frame.withColumnRenamed("count", "before")
+        before = state.get(counts).withColumnRenamed("count", "before")
         total = (F.coalesce("before", F.lit(0)) + F.col("count")).alias("count")
         put = counts.join(before, "word", "left").select("word", total)
-        return put, state.change(put=put)
-    known = {row["word"]: row["count"] for row in state.frame.to_pylist()}
+        return put, state.change(put=put.union(_others(state, counts.sparkSession)))
+    known = {row["word"]: row["count"] for row in state.get(counts).to_pylist()}
     rows = [
         {"word": row["word"], "count": known.get(row["word"], 0) + row["count"]}
         for row in counts.to_pylist()
     ]
     put = pyarrow.Table.from_pylist(rows, schema=SCHEMA)
-    return put, state.change(put=put)
+    return put, state.change(put=pyarrow.concat_tables([put, _others(state, None)]))
+
+
+def _others(state: Any, spark: Any) -> Any:
+    """Keep many further keys, so that the few words are only changes of a larger state.
+
+    The windows take turns among them, and each must find the number of its predecessor.
+    """
+
+    def rows(turns: Any, count: int) -> Any:
+        words = [f"#{turn}.{n}" for turn in turns for n in range(10)]
+        table = pyarrow.table([words, [count] * len(words)], schema=SCHEMA)
+        return table if spark is None else to_dataframe(spark, table)
+
+    at = state.window_id
+    if not at:
+        return rows(range(TURNS), 0)
+    ours = rows([at % TURNS], at)
+    found = to_arrow(state.get(ours))["count"].to_pylist()
+    assert found == [max(0, at - TURNS)] * 10, (at, found)
+    return ours
 
 
 def install(trap: Trap) -> None:
     """Wrap the state of this process, which is about to die."""
+    lookups.SCANNED_ROWS = 5
+    index.cache_folder = lambda: Path(tempfile.gettempdir(), "windowed-kill-indexes")
+    after(index, "_buckets", lambda *_: trap.passed("index begun"))
     after(StateFiles, "stage", lambda *_: trap.passed("state staged"))
     after(CheckpointRecords, "create", lambda *_: trap.passed("checkpoint recorded"))
     after(CheckpointRecords, "let_go", lambda *_: trap.passed("older records gone"))

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from windowlog import codec
 from windowlog.contracts import Checkpoint
 from windowlog.errors import NewerFormat
-from windowlog.records import CheckpointRecords, Saved, SavedFile
+from windowlog.expiry import StateClock
+from windowlog.records import CheckpointRecords, Saved, SavedFile, SavedLayer
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 
@@ -58,6 +60,32 @@ def test_this_version_writes_the_same_bytes() -> None:
     kept = (GOLDEN / LOG_ID / "checkpoints").glob("*.json")
     assert found == DIGESTS
     assert {p.name: hashlib.sha256(p.read_bytes()).hexdigest() for p in kept} == DIGESTS
+
+
+LAYERED = Saved(
+    Checkpoint(50, 0, "ef" * 32, FOLDER, 7, changes=((f"{FOLDER}2", 7),)),
+    "totals",
+    LOG_ID,
+    RUN_ID,
+    {"word": "string"},
+    key=("word",),
+    layers=(
+        SavedLayer(FOLDER, f"{FOLDER}1", False, FILES),
+        SavedLayer(f"{FOLDER}2", f"{FOLDER}2", True, FILES[:1]),
+    ),
+    clock=StateClock(1_798_675_200_000_000, 90_000_000, 30_000_000, 40_000_000),
+)
+
+
+def test_layers_are_read_and_a_reader_of_format_1_refuses_them() -> None:
+    folder = GOLDEN.with_name("checkpoints-2")
+    assert CheckpointRecords(LocalStorage(folder), "totals", LOG_ID).all() == [LAYERED]
+    storage, name = MemoryStorage(), "000000000050.json"
+    CheckpointRecords(storage, "totals", LOG_ID).create(LAYERED)
+    data = storage.within(LOG_ID).within("checkpoints").read(name)
+    assert data == (folder / LOG_ID / "checkpoints" / name).read_bytes()
+    with pytest.raises(NewerFormat):
+        codec.decode(data, kind="checkpoint", record_id=50, name=name)
 
 
 def test_a_record_of_a_later_version_is_an_error() -> None:

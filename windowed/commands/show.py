@@ -176,6 +176,7 @@ def _state(opened: Opened) -> dict[str, Any]:
         {
             "window": one.window_id,
             "rows": one.rows,
+            **({"changes": sum(rows for _, rows in one.changes)} if one.changes else {}),
             "problem": one.problem or None,
             "usable": one.window_id in usable and usable[one.window_id].checkpoint == one,
         }
@@ -441,13 +442,18 @@ def _places(report: dict[str, Any]) -> Table:
 def _state_table(report: dict[str, Any]) -> Table:
     state = report.get("state", {"where": "", "checkpoints": []})
     rows: list[list[object]] = [
-        [each["window"], each["rows"], "yes" if each["usable"] else each["problem"] or "no"]
+        [each["window"], _stored_rows(each), "yes" if each["usable"] else each["problem"] or "no"]
         for each in state["checkpoints"]
     ]
     if "state" in report and not rows:
         rows = [["none yet", None, None]]
     title = f"checkpoints of the state in {state['where']}"
     return _table(title, "window", "rows", "usable for recovery", rows=rows)
+
+
+def _stored_rows(checkpoint: dict[str, Any]) -> object:
+    rows, changes = checkpoint["rows"], checkpoint.get("changes")
+    return f"{rows:,} and {count_text(changes, 'change')}" if changes else rows
 
 
 def _windows(report: dict[str, Any]) -> Table:

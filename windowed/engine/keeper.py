@@ -1,181 +1,35 @@
-"""Carries a state from window to window: in the driver, in its store and in checkpoints."""
+"""Carries a state from window to window, and saves its checkpoints."""
 
 from __future__ import annotations
 
 import logging
-import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from functools import cached_property
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed.spark.frames import known_schema
-from windowed.state import (
-    TEMP,
-    NextState,
-    State,
-    column_types,
-    explaining_duplicate_keys,
-    without_keys,
-)
+from windowed.engine.layering import Layering
+from windowed.engine.lookups import StoredState
+from windowed.recovery.facts import Restart
+from windowed.spark.frames import cached
+from windowed.state import NextState, State, column_types, explaining_duplicate_keys
+from windowlog.contracts import StateStore
 from windowlog.errors import Fenced
-from windowlog.spark.batches import collected
-from windowlog.spark.casts import quoted
-from windowlog.spark.versions import to_dataframe, to_nullable
+from windowlog.expiry import advanced
+from windowlog.state.index import Index
+from windowlog.state.layers import Layer, Layers
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame, SparkSession
-    from pyspark.sql.types import DataType, StructType
+    from pyspark.sql import SparkSession
 
     from windowed.components import Parts
-    from windowed.recovery.facts import Facts, Restart
-    from windowlog.contracts import Frame, Staged, StateStore
+    from windowed.recovery.facts import Facts
+    from windowlog.contracts import Frame
     from windowlog.window import Window
 
 # Users configure logging by this name.
 logger = logging.getLogger("windowed.state")
-
-
-# ----------------------------------------------------------------------------
-# Changes that wait in the driver
-
-# Each window sends the driver's rows to Spark. With many more, writing files is as fast.
-DRIVER_ROWS = 20_000
-# Measured as text. With the limit above, it bounds the driver's rows at about 40 MB.
-DRIVER_ROW_BYTES = 2048
-# Arrow compares these as Spark does, unlike floats (-0.0, NaN) and strings with a collation.
-_KEY_TYPES = re.compile(
-    r"string|binary|boolean|(tiny|small|big)?int|date|timestamp(_ntz)?|decimal\(.*"
-)
-_DELETED = f"{TEMP}deleted"
-
-
-@dataclass(frozen=True)
-class Overlay:
-    """A Spark state as stored rows, `base`, and the newest change of each key since, `changes`.
-
-    A small state has no base, because all its rows are among the changes. Changes need not be
-    durable: a replay from the last checkpoint makes them again. `put` has the rows of the latest
-    change, in their own order.
-    """
-
-    base: DataFrame | None
-    changes: pyarrow.Table
-    key: tuple[str, ...]
-    schema: StructType
-    spark: SparkSession
-    put: pyarrow.Table | None = None
-
-    @classmethod
-    def over(cls, stored: DataFrame, key: tuple[str, ...]) -> Overlay | None:
-        """Return an overlay without changes, or None if the types are unsuitable for Arrow."""
-        schema, types = to_nullable(stored.schema), column_types(stored)
-        if not _survives_arrow(schema) or not all(_KEY_TYPES.fullmatch(types[k]) for k in key):
-            return None
-        rows = _collected(stored, schema.names)
-        if rows is not None:
-            return cls(None, rows, key, schema, stored.sparkSession)
-        no_rows = _collected(stored.limit(0), schema.names)
-        return cls(stored, no_rows, key, schema, stored.sparkSession)
-
-    def after(self, put: DataFrame | None, delete: DataFrame | None) -> Overlay | None:
-        """Apply a change. Return None if it is too large, or has a duplicate key to report."""
-        from pyarrow import compute
-
-        tables, rows = [self.changes], None
-        if delete is not None:
-            keys = _collected(delete, self.key, deleted=True)
-            if keys is None:
-                return None
-            tables.append(keys)
-        if put is not None:
-            rows = _collected(put, self.schema.names)
-            if rows is None or len(_last_of_each_key(rows, self.key)) < len(rows):
-                return None
-            tables.append(rows)
-        # Deleted keys lack the other columns, and nested fields may differ in allowing NULL.
-        changes = pyarrow.concat_tables(tables, promote_options="permissive")
-        changes = _last_of_each_key(changes, self.key)
-        if self.base is None:
-            changes = changes.filter(compute.invert(changes[_DELETED]))
-        return replace(self, changes=changes, put=rows)
-
-    def written_to(self, stored: DataFrame) -> Overlay:
-        """Return the overlay to continue with, now that `stored` has all rows of this one."""
-        if self.base is None:
-            return self
-        return replace(self, base=stored, changes=self.changes.schema.empty_table())
-
-    @cached_property
-    def frame(self) -> DataFrame:
-        """The state's rows. The query plan does not grow with the number of windows."""
-        from pyspark.sql.types import StructType
-
-        if self.base is None:
-            return self._as_frame(self.schema)
-        if not len(self.changes):
-            return self.base
-        changes = self._as_frame(StructType(list(self.schema)).add(_DELETED, "boolean"))
-        rest = without_keys(self.base, changes.hint("broadcast"), self.key)
-        return rest.union(changes.where(f"NOT {_DELETED}").drop(_DELETED))
-
-    def _as_frame(self, schema: StructType) -> DataFrame:
-        # Spark rejects a table that has no batches.
-        table = self.changes if len(self.changes) else self.changes.schema.empty_table()
-        frame: DataFrame = to_dataframe(self.spark, table.select(schema.names), schema)
-        return frame.coalesce(1)
-
-
-def _survives_arrow(kind: DataType) -> bool:
-    """Tell whether values of this type come back from Arrow as they were."""
-    from pyspark.sql.types import ArrayType, MapType, StructType
-
-    if isinstance(kind, StructType):
-        return all(_survives_arrow(field.dataType) for field in kind)
-    if isinstance(kind, ArrayType):
-        return _survives_arrow(kind.elementType)
-    if isinstance(kind, MapType):
-        return _survives_arrow(kind.keyType) and _survives_arrow(kind.valueType)
-    name = kind.simpleString()
-    return name in ("float", "double") or _KEY_TYPES.fullmatch(name) is not None
-
-
-def _collected(
-    frame: DataFrame, names: Sequence[str], *, deleted: bool = False
-) -> pyarrow.Table | None:
-    """Fetch these columns, or return None if the rows are too many or too long."""
-    from pyarrow import compute
-
-    # Arrow cannot convert a NULL struct whose fields are NOT NULL.
-    for field in to_nullable(frame.schema):
-        if field.name in names and "struct<" in field.dataType.simpleString():
-            frame = frame.withColumn(field.name, frame[quoted(field.name)].cast(field.dataType))
-    columns = [quoted(name) for name in names]
-    long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
-    # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
-    values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)
-    frame = frame.selectExpr(*values, f"{long} AS {TEMP}").limit(DRIVER_ROWS + 1)
-    rows = collected(frame, known_schema(frame))
-    if len(rows) > DRIVER_ROWS or compute.any(rows[TEMP]).as_py():
-        return None
-    return rows.drop_columns(TEMP).append_column(_DELETED, pyarrow.repeat(deleted, len(rows)))
-
-
-def _last_of_each_key(table: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
-    # Numbers stand for the names, in which Arrow would take a dot for a nested field.
-    keys = {str(number): table[name] for number, name in enumerate(key)}
-    numbered = pyarrow.table({**keys, "row": pyarrow.array(range(len(table)), pyarrow.int64())})
-    last = numbered.group_by(list(keys), use_threads=False).aggregate([("row", "max")])
-    return table.take(last["row_max"])
-
-
-# ----------------------------------------------------------------------------
-# Checkpoints
-
-# After a change that the driver could not take, this many windows pass before the next attempt.
-_WINDOWS_AFTER_A_MISS = 10
 
 
 class Keeper:
@@ -183,32 +37,45 @@ class Keeper:
 
     The state after window n is staged with the sinks' rows and becomes current once they hold n. At
     least two restart points are kept, with the plans after the older one (I5), in case the newer
-    one is damaged. The low-water mark is read after each save, because a driver that was paused may
-    save a window that others have long passed (I8).
+    one is damaged. Those two share no file: a layer that several checkpoints need exists twice, and
+    they use the copies in turn. The low-water mark is read after each save, because a driver that
+    was paused may save a window that others have long passed (I8).
 
-    With Spark, small changes are not written at once. They wait in an overlay over the state that
-    was written last, until a checkpoint is saved or they become too many.
+    `waiting` hears of the index's progress. Without it, as in a preview, no index is used.
     """
 
-    def __init__(self, parts: Parts, store: StateStore, facts: Facts) -> None:
+    def __init__(
+        self,
+        parts: Parts,
+        store: StateStore,
+        facts: Facts,
+        waiting: Callable[[list[str]], None] | None = None,
+    ) -> None:
         assert facts.state is not None, "a store was looked at"
-        self._store = store
+        self._store = StateStore.adapt(store)
+        self._layering = Layering(self._store)
         self._log = parts.log
         self._every = parts.checkpoint_every
         self._keep = parts.keep
         self._pipeline = parts.pipeline
         self._emptied = set(facts.state.emptied)
-        # Restart points in ascending order: a window, and the folder of the state after it.
-        points = facts.restarts()
-        self._points = [(point.window_id, _folder(point)) for point in points]
-        self._at = points[-1].window_id
+        self._points = list(facts.restarts())
+        self._at = self._points[-1].window_id
         self._digest = facts.digests[self._at]
-        self._now = store.load(points[-1].checkpoint)
-        self._next: Staged | Overlay | None = None
-        self._overlay: Overlay | None = None
-        # The first window whose changes may wait. A run writes its first update, so that a store
-        # that cannot work fails before a commit.
-        self._overlay_from: int | None = None
+        self._now = self._layering.load(self._points[-1].checkpoint)
+        self._next: Layers | None = None
+        self._shown: StoredState | None = None
+        # The states of the newest checkpoints by window, with the rows that they have read.
+        self._saved = {self._at: self._now}
+        self._index = None
+        if waiting is not None and self._layering.keeps_changes:
+            self._index = Index(self._pipeline, facts.state.where, waiting)
+            self._index.keep_only(self._now.layers)
+        self._caches_keys = waiting is not None and not parts.deterministic
+        self._caches = ExitStack()
+        # The next window is probably like the last one.
+        self._was_small = False
+        self._was_replaced = False
         self._seen = {(one.window_id, one.attempt) for one in facts.state.checkpoints}
         # A killed driver may have left files that it was about to delete.
         self._is_tidy = False
@@ -222,92 +89,96 @@ class Keeper:
     def floor(self) -> int:
         """The oldest window that a later run may have to resume from.
 
-        This is the restart point before the newest. With `keep`, it is also at least that many
-        windows old, so that a sink's backup can be restored.
+        This is the restart point that would stand in for the newest. With `keep`, it is also at
+        least that many windows old, so that a sink's backup can be restored.
         """
-        older = [window_id for window_id, _ in self._points[:-1]]
-        enough = [window_id for window_id in older if window_id <= self._at - self._keep]
-        return max(enough, default=self._points[0][0])
+        last = min(self._fallback().window_id, self._at - self._keep)
+        enough = [point.window_id for point in self._points if point.window_id <= last]
+        return max(enough, default=self._points[0].window_id)
+
+    def _fallback(self) -> Restart:
+        """Return the latest restart point that shares no file with the newest, else the first."""
+        *older, newest = self._points
+        apart = (point for point in reversed(older) if not _folders(point) & _folders(newest))
+        return next(apart, self._points[0])
+
+    def begin(self, window: Window) -> None:
+        """Let the keys expire that are too old at the time of the next window. Idempotent."""
+        clock = advanced(self._now.clock, window.planned_at, self._store.expire_after_s)
+        if clock != self._now.clock:
+            self._now = Layers(self._now.shape, self._now.layers, clock)
+            self._shown = None
 
     def state(self) -> State:
         """Return the state for the next window's transform."""
-        frame = (self._overlay or self._now).frame
-        return State(frame, self._store.key, self._pipeline, self._at)
+        if self._shown is None:
+            # An index would not pay for a state that each window replaces.
+            index = None if self._was_replaced else self._index
+            self._shown = StoredState(self._now, index, self._asked, self._pipeline, self._at)
+        return self._shown
+
+    def _asked(self, keys: Frame) -> None:
+        """Keys that may differ each time must be the same for `get` and for the outputs."""
+        if self._caches_keys:
+            self._caches.enter_context(cached([keys]))
 
     def stage(self, window: Window, update: NextState) -> None:
         """Compute the state after this window. Raises WrongOutputs for a duplicate key."""
-        self.abandon()
         if window.id in self._emptied:
-            self._next = self._store.load(None)
-        elif update.is_unchanged:
-            self._next = self._overlay or self._now
+            self._next = self._layering.load(None)
         else:
-            with explaining_duplicate_keys(self._pipeline):
-                if (overlay := self._in_driver(window, update)) is not None:
-                    self._next = self._kept(window, overlay)
-                else:
-                    self._next = self._in_store(window, self.state().after(update))
+            self._stage(window, self._small_change(update) or update)
 
     def stage_if_small(self, window: Window, update: NextState) -> pyarrow.Table | None:
         """Stage a small change and return the rows of its `put`, or stage nothing and return None.
 
         A large change is computed in vain, so this is tried only while the changes are small.
         """
-        if self._overlay is None or update.put is None or window.id in self._emptied:
+        if not self._was_small or update.put is None or window.id in self._emptied:
             return None
         # Fetching lets the fields of a struct be NULL, and older pyarrow cannot cast that back.
         if any("struct<" in kind for kind in column_types(update.put).values()):
             return None
-        self.abandon()
+        if (small := self._small_change(update)) is None:
+            return None
+        self._stage(window, small)
+        return small.put
+
+    def _small_change(self, update: NextState) -> NextState | None:
         with explaining_duplicate_keys(self._pipeline):
-            if (overlay := self._in_driver(window, update)) is None:
-                return None
-            self._next = self._kept(window, overlay)
-        return overlay.put
+            small = self._layering.small_change(self._now, update)
+        self._was_small = small is not None
+        return small
 
-    def _in_driver(self, window: Window, update: NextState) -> Overlay | None:
-        """Return the overlay after an update, or None if the driver cannot take the update."""
-        stored = self._now.frame
-        if isinstance(stored, pyarrow.Table) or update.replacement is not None or self._every == 1:
-            return None
-        if self._overlay_from is None or window.id < self._overlay_from:
-            return None
-        before = self._overlay or Overlay.over(stored, self._store.key)
-        after = before.after(update.put, update.delete) if before is not None else None
-        if after is None:
-            # The next windows are probably alike, and each attempt costs Spark jobs.
-            self._overlay_from = window.id + _WINDOWS_AFTER_A_MISS
-        return after
-
-    def _kept(self, window: Window, overlay: Overlay) -> Staged | Overlay:
-        if len(overlay.changes) <= DRIVER_ROWS:
-            return overlay
-        return self._in_store(window, overlay.frame)
-
-    def _in_store(self, window: Window, rows: Frame) -> Staged:
-        staged = self._store.stage(window.id, rows)
-        self._overlay_from = self._overlay_from or window.id
-        return staged
+    def _stage(self, window: Window, update: NextState) -> None:
+        self._was_replaced = update.replacement is not None
+        self._layering.is_scanned = self._shown is not None and self._shown.is_scanned
+        with explaining_duplicate_keys(self._pipeline):
+            self._next = self._layering.after(window.id, self._now, update)
 
     def abandon(self) -> None:
         """Delete the state staged for a window that was not committed."""
-        if not isinstance(self._next, Overlay):
-            self._drop(self._next)
         self._next = None
+        self._layering.drop_others(self._now)
 
     def held(self, window: Window) -> None:
         """Make the staged state current, now that every sink holds its window."""
         assert self._next is not None, "stage() comes first"
         following, self._next = self._next, None
         self._at, self._digest = window.id, window.digest
-        if isinstance(following, Overlay):
-            self._overlay = following
-        else:
-            self._continue_from(following, None)
+        self._continue_from(following)
 
-    def _continue_from(self, staged: Staged, overlay: Overlay | None) -> None:
-        before, self._now, self._overlay = self._now, staged, overlay
-        self._drop(before)
+    def uncache(self) -> None:
+        """Free the keys that Spark has cached for `get` in this window."""
+        with suppress(Exception):  # Spark may have stopped.
+            self._caches.close()
+
+    def _continue_from(self, state: Layers) -> None:
+        self._now = state
+        self._shown = None
+        self._layering.drop_others(state)
+        if self._index is not None:
+            self._index.keep_only([*state.layers, *self._saved[max(self._saved)].layers])
 
     @property
     def is_due(self) -> bool:
@@ -316,53 +187,55 @@ class Keeper:
 
     def save(self) -> None:
         """Save an unsaved state and delete unneeded checkpoints. Raises Fenced if overtaken."""
-        if self._at > self._points[-1][0]:
+        if self._at > self._points[-1].window_id:
             self._save()
             self._is_tidy = False
         if not self._is_tidy:
             floor = self.floor
-            self._points = [point for point in self._points if point[0] >= floor]
+            self._points = [point for point in self._points if point.window_id >= floor]
             self._seen = {each for each in self._seen if each[0] >= floor}
             self._store.let_go(floor)
             self._is_tidy = True
 
     def _save(self) -> None:
-        if self._overlay is not None:
-            try:
-                staged = self._store.stage(self._at, self._overlay.frame)
-            except Exception:
-                # A service manager's SIGTERM also ends the JVM. That is still an orderly stop.
-                if _is_running(self._overlay.spark):
-                    raise
-                message = (
-                    "%s: no checkpoint was saved, because Spark has stopped; the next run"
-                    " rebuilds the state by replaying from window %d"
-                )
-                logger.warning(message, self._pipeline, self._points[-1][0] + 1)
-                return
-            self._continue_from(staged, self._overlay.written_to(staged.frame))
-        elif self._now.folder and self._now.folder == self._points[-1][1]:
-            # Copy the rows, or one damaged file would ruin both checkpoints.
-            self._now = self._store.stage(self._at, self._now.frame)
-        saved = self._store.save(self._at, self._digest, self._now)
+        newest = self._points[-1]
+        try:
+            state = self._layering.written(self._at, self._now)
+            if taken := state.folders & _folders(newest):
+                state = self._layering.apart_from(self._at, state, taken, self._spare_layers())
+        except Exception:
+            # A service manager's SIGTERM also ends the JVM. That is still an orderly stop.
+            if (spark := self._now.shape.spark) is None or _is_running(spark):
+                raise
+            message = (
+                "%s: no checkpoint was saved, because Spark has stopped; the next run"
+                " rebuilds the state by replaying from window %d"
+            )
+            logger.warning(message, self._pipeline, newest.window_id + 1)
+            return
+        saved = self._layering.save(self._at, self._digest, state)
         self._seen.add((saved.window_id, saved.attempt))
         mark = self._log.low_water_mark()
         if mark > self._at:
             evidence = f"the low-water mark is {mark}, past our checkpoint of window {self._at}"
             raise Fenced(pipeline=self._pipeline, evidence=evidence)
-        self._points.append((self._at, self._now.folder))
+        self._points.append(Restart(self._at, saved))
+        self._saved = {newest.window_id: self._saved[newest.window_id], self._at: state}
+        self._continue_from(state)
         logger.info("%s: saved a checkpoint after window %d", self._pipeline, self._at)
+
+    def _spare_layers(self) -> list[Layer]:
+        """Return the fallback's layers, without those of an old log, which users may delete."""
+        if not self._layering.keeps_changes:
+            return []
+        point = self._fallback()
+        state = self._saved.get(point.window_id) or self._layering.load(point.checkpoint)
+        return [one for one in state.layers if one.folder.startswith(self._log.header.log_id)]
 
     def saved_by_others(self) -> int | None:
         """Return the newest later window for which another driver has saved a checkpoint."""
         present = self._store.present() - self._seen
         return max((window_id for window_id, _ in present if window_id > self._at), default=None)
-
-    def _drop(self, staged: Staged | None) -> None:
-        """Delete a staged state, unless it is current or belongs to a checkpoint."""
-        spared = {"", self._now.folder, *(folder for _, folder in self._points)}
-        if staged is not None and staged.folder not in spared:
-            self._store.drop(staged)
 
 
 def _is_running(spark: SparkSession) -> bool:
@@ -373,5 +246,5 @@ def _is_running(spark: SparkSession) -> bool:
     return True
 
 
-def _folder(point: Restart) -> str:
-    return point.checkpoint.folder if point.checkpoint is not None else ""
+def _folders(point: Restart) -> set[str]:
+    return point.checkpoint.folders if point.checkpoint is not None else set()

@@ -144,9 +144,9 @@ class Loop:
         self._seconds_before = dict(self.timing.seconds)
         self._written = {}
         for window_id in self._replay:
-            return self._begin_replay(window_id)
+            return self.entering(self._begin_replay(window_id))
         plans = self._plan_new(bounds)  # 1
-        return None if plans is None else self._append(plans)  # 2
+        return None if plans is None else self.entering(self._append(plans))  # 2
 
     def work(self, window: Window, make: Callable[[], Made]) -> None:
         """Steps 3 to 10. `make` reads and transforms, and is called again for each retry."""
@@ -226,7 +226,7 @@ class Loop:
         self._held = facts.held_windows()
         self._replay = iter(decision.replay)
         self.start_at(facts.positions())
-        self.open_state(facts)
+        self.open_state(facts, lambda names: self.listener.waiting(names))
         self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
         return decision
 
@@ -244,12 +244,18 @@ class Loop:
         """Plan from these positions on."""
         self._positions = dict(positions)
 
-    def open_state(self, facts: Facts) -> None:
-        """Load the state to resume from, if the pipeline has one."""
+    def open_state(self, facts: Facts, waiting: Callable[[list[str]], None] | None = None) -> None:
+        """Load the state to resume from, if the pipeline has one. Only a run passes `waiting`."""
         store = self.parts.store
         if store is not None:
             with fencing(self.parts, facts.held_windows()):
-                self.keeper = Keeper(self.parts, store, facts)
+                self.keeper = Keeper(self.parts, store, facts, waiting)
+
+    def entering(self, window: Window) -> Window:
+        """Bring the state to the time of the next window, and return that window."""
+        if self.keeper is not None:
+            self.keeper.begin(window)
+        return window
 
     def _begin_replay(self, window_id: int) -> Window:
         window, inputs = self.parts.log.read(window_id), self.parts.inputs
@@ -524,6 +530,9 @@ class Loop:
                 cause = f"{error_name(error)} in sink {error.values.get('sink')}"
                 self._log(logging.WARNING, message, window.id, cause, attempt, attempts, when)
                 self.clock.wait(pause_s, self.stop)
+            finally:
+                if self.keeper is not None:
+                    self.keeper.uncache()
 
     def _abandon(self, window: Window) -> None:
         for _, sink in self._sinks_behind(window):

@@ -18,6 +18,7 @@ from windowed.testing.faults import Crash
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
+from windowlog.expiry import check_expiry
 from windowlog.records import (
     STATES,
     CheckpointRecords,
@@ -28,6 +29,7 @@ from windowlog.records import (
 )
 from windowlog.rows.schema import as_arrow
 from windowlog.spark.versions import to_arrow, to_dataframe
+from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state
 from windowlog.storage.memory import MemoryStorage
 from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
@@ -391,12 +393,13 @@ class ListSink(Sink, StartsOver):
 
 @known_arguments
 class StorageState(StateStore):
-    """A state store for tests without Spark. It keeps each state as one Arrow record.
+    """A state store for tests without Spark. It keeps each layer as one Arrow record.
 
     Args:
         schema: DDL such as "word string, n bigint", a StructType or a pyarrow.Schema.
         key: The columns that identify a row. Default: none.
         storage: Holds the records. Share one to simulate two drivers. Default: in memory.
+        expire_after_s: As for `FileState`. Default: keys never expire.
 
     Raises:
         BadArgument: The schema is invalid, or `key` has an unknown or repeated column.
@@ -407,12 +410,15 @@ class StorageState(StateStore):
         {'word': [], 'n': []}
     """
 
+    keeps_changes = True
+
     def __init__(
         self,
         schema: str | StructType | pyarrow.Schema,
         *,
         key: Sequence[str] = (),
         storage: Storage | None = None,
+        expire_after_s: float | None = None,
     ) -> None:
         self.schema = parse_schema(schema)
         self.key = (key,) if isinstance(key, str) else tuple(key)
@@ -420,6 +426,8 @@ class StorageState(StateStore):
         if len(set(self.key)) < len(self.key) or not set(self.key) <= set(names):
             allowed = f"Pass columns of the state, each at most once: {', '.join(names)}"
             raise BadArgument(argument="key", value=self.key, allowed=allowed)
+        self.expire_after_s = check_expiry(expire_after_s, self.key)
+        self._shape = Shape(self.schema.empty_table(), self.key)
         self.storage: Storage = storage if storage is not None else MemoryStorage()
         self._context: StateContext | None = None
 
@@ -444,12 +452,12 @@ class StorageState(StateStore):
             return f"has other columns: {dict(saved.columns)}"
         if wrong := saved.other_key(self.key):
             return wrong
-        for file in saved.files:
+        for layer in saved.all_layers():
             try:
-                data = self._read(saved.checkpoint.folder)
+                data = self._read(layer.folder)
             except RecordNotFound:
                 return "lacks its rows"
-            if hashlib.sha256(data).hexdigest() != file.fingerprint:
+            if hashlib.sha256(data).hexdigest() != layer.files[0].fingerprint:
                 return "has damaged rows"
         return ""
 
@@ -459,15 +467,22 @@ class StorageState(StateStore):
 
     def load(self, checkpoint: Checkpoint | None) -> Staged:
         """Return a checkpoint's rows, or an empty table for None."""
-        if checkpoint is None or not checkpoint.folder:
-            return Staged("", self.schema.empty_table())
-        return Staged(checkpoint.folder, _table(self._read(checkpoint.folder)))
+        if checkpoint is None:
+            return Layers(self._shape)
+        saved = self._records().find(checkpoint)
+        layers = [self._layer(one.folder, one.origin) for one in saved.all_layers()]
+        return Layers(self._shape, layers, saved.clock)
+
+    def _layer(self, folder: str, origin: str) -> Layer:
+        rows = _table(self._read(folder))
+        is_stamped = STAMP in rows.column_names
+        return Layer(self._shape, lambda: rows, len(rows), is_stamped, folder, origin)
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
         """Write the rows as one record and read them back."""
         assert isinstance(frame, pyarrow.Table), "StorageState works only without Spark"
         if not frame.num_rows:
-            return Staged("", self.schema.empty_table())
+            return Layers(self._shape)
         context = self._opened()
         folder = folder_name(context.log_id, window_id, context.run_id)
         sink = pyarrow.BufferOutputStream()
@@ -475,37 +490,31 @@ class StorageState(StateStore):
             writer.write_table(frame)
         storage, name = self._locate(folder)
         storage.create(name, sink.getvalue().to_pybytes())
-        return Staged(folder, _table(self._read(folder)))
+        return Layers(self._shape, [self._layer(folder, folder)])
 
     def save(self, window_id: int, digest: str, staged: Staged) -> Checkpoint:
         """Make the rows durable, then create the checkpoint record."""
         context = self._opened()
-        files: tuple[SavedFile, ...] = ()
-        rows = 0
-        if staged.folder:
-            data = self._durable(staged.folder)
-            rows = _table(data).num_rows
-            files = (SavedFile("", len(data), rows, hashlib.sha256(data).hexdigest()),)
-        checkpoint = Checkpoint(window_id, 0, digest, staged.folder, rows)
+        checkpoint = Checkpoint(window_id, 0, digest)
         saved = Saved(
             checkpoint,
             context.pipeline,
             context.log_id,
             context.run_id,
             self._columns(),
-            files,
-            self.key,
+            key=self.key,
         )
-        return self._records().create(saved).checkpoint
+        return self._records().create(with_state(saved, staged, self._settle)).checkpoint
 
-    def _durable(self, folder: str) -> bytes:
+    def _settle(self, folder: str) -> tuple[SavedFile, ...]:
         storage, name = self._locate(folder)
         try:
             storage.sync(name)
-            return storage.read(name)
+            data = storage.read(name)
         except RecordNotFound as gone:
             evidence = f"{name}, which was staged, is gone from {storage.describe()}"
             raise Fenced(pipeline=self._opened().pipeline, evidence=evidence) from gone
+        return (SavedFile("", len(data), len(_table(data)), hashlib.sha256(data).hexdigest()),)
 
     def drop(self, staged: Staged) -> None:
         """Delete staged rows."""
@@ -516,7 +525,7 @@ class StorageState(StateStore):
     def let_go(self, floor: int) -> None:
         """Delete the checkpoints before window `floor`, and old rows that no checkpoint uses."""
         self._records().let_go(floor)
-        kept = [saved.checkpoint.folder.rpartition("/")[2] for saved in self._records().all()]
+        kept = [folder.rpartition("/")[2] for folder in self._records().folders()]
         log_id = self._opened().log_id
         states = self.storage.within(log_id).within(STATES)
         for name in removable_names(states.list(), kept, floor):

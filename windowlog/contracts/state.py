@@ -30,9 +30,10 @@ class Checkpoint:
         window_id: The window after which the state was saved.
         attempt: Counts the records of one window from 0. The highest usable one applies.
         digest: The digest of the window's record, or of the log's header before the first window.
-        folder: The folder with the rows, or "" if there are none.
-        rows: The number of rows.
+        folder: The folder to which the whole state was last written, or "" if it had no rows.
+        rows: The number of rows in that folder.
         problem: Why the checkpoint cannot be used, or "" if it was checked in full and is intact.
+        changes: The folder and the number of rows of each layer of changes since, oldest first.
     """
 
     window_id: int
@@ -41,6 +42,12 @@ class Checkpoint:
     folder: str = ""
     rows: int = 0
     problem: str = ""
+    changes: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def folders(self) -> set[str]:
+        """All folders that the checkpoint needs."""
+        return {self.folder, *(folder for folder, _ in self.changes)} - {""}
 
 
 @known_arguments
@@ -76,9 +83,14 @@ class StateStore(Interface):
 
     Attributes:
         key: The columns that identify a row of the state.
+        keeps_changes: True for the kit's own stores, which stage and save a state in layers. Any
+            other store gets whole states, and `state.get` reads all their rows.
+        expire_after_s: How long a store that keeps changes has a key that is not put again.
     """
 
     key: tuple[str, ...]
+    keeps_changes: bool = False
+    expire_after_s: float | None = None
 
     @required
     def describe(self) -> str:

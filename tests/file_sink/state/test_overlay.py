@@ -17,12 +17,12 @@ from tests.file_sink.state.totals import (
 )
 from tests.file_sink.variants import soak
 from tests.machine import on_spark_4
-from windowed.engine import keeper as module
-from windowed.engine.keeper import Overlay
+from windowed.engine import lookups as module
 from windowed.errors import WrongOutputs
 from windowed.testing import ListSink
 from windowlog.errors import NotHeld
 from windowlog.spark.versions import to_arrow
+from windowlog.state.layers import Shape
 
 pytestmark = pytest.mark.spark
 
@@ -120,7 +120,7 @@ class Watching(ListSink):
 @pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::windowed.errors.NotDeterministic")
-@pytest.mark.parametrize(("takes_arrow", "fetched"), [(True, [3, 4, 6]), (False, [])])
+@pytest.mark.parametrize(("takes_arrow", "fetched"), [(True, [3, 4, 5, 6]), (False, [])])
 def test_a_small_change_is_fetched_once_for_sink_and_state(
     tmp_path, spark, monkeypatch, takes_arrow, fetched
 ):
@@ -134,7 +134,7 @@ def test_a_small_change_is_fetched_once_for_sink_and_state(
     sink.takes_arrow = takes_arrow
     pipeline = made(tmp_path, windows, sink, every=99, transform=put)
     pipeline.run(spark)
-    # The driver has too many keys after window 4, and the change of window 7 is too large.
+    # The change of window 7 is too large.
     assert list(sink.given) == fetched
     assert all(table.schema == sink.schema for table in sink.given.values())
     assert [row["word"] for row in sink.rows] == list("abcadeaihgfa")
@@ -208,42 +208,63 @@ def test_a_checkpoint_may_fail_only_if_spark_has_stopped(tmp_path, spark, monkey
     assert held(sink) == expected(WINDOWS[:2])
 
 
-@pytest.mark.slow
-def test_every_type_is_kept_and_can_be_deleted(spark):
-    rows = spark.createDataFrame(EVERY, DDL).withColumnRenamed("t", "t.`t")
-    overlay = Overlay.over(rows.limit(0), ("b", "i", "m", "t.`t", "x", "day", "at", "there"))
-    overlay = overlay.after(rows, rows)
-    assert overlay.frame.schema == rows.schema
-    assert rows_of(overlay.frame) == rows_of(rows)
-    assert rows_of(overlay.after(None, rows).frame) == []
+def after_each(folder, schema, key, *changes):
+    """Return the rows of `frame` after each change. `get` and the checkpoint must agree."""
+    keys = changes[0]["put"]
+    spark, found = keys.sparkSession, []
+    state = FileState(folder / "state", schema=schema, key=key)
+    pipeline = made(folder, ["a"] * len(changes), ListSink(), state=state, every=9)
+    with pipeline.open(spark) as run:
+        for change in changes:
+            window = run.next()
+            run.hold(window, window.frames["lines"], run.state.change(**change))
+            found.append(rows_of(run.state.frame))
+            assert run.state.frame.dtypes == keys.dtypes
+            assert str(rows_of(run.state.get(keys))) == str(found[-1])
+    assert str(rows_of(pipeline.read_state(spark))) == str(found[-1])
+    return found
 
 
 @pytest.mark.slow
-def test_nested_fields_may_differ_in_whether_they_allow_null(spark):
+def test_every_type_is_kept_and_can_be_deleted(tmp_path, spark, indexed):
+    rows = spark.createDataFrame(EVERY, DDL).withColumnRenamed("t", "t.`t").localCheckpoint()
+    key = ("b", "i", "m", "t.`t", "x", "day", "at", "there")
+    changes = {"put": rows}, {"delete": rows}, {"put": rows, "delete": rows}
+    assert after_each(tmp_path, rows.schema, key, *changes) == [rows_of(rows), [], rows_of(rows)]
+
+
+@pytest.mark.slow
+def test_nested_fields_may_differ_in_whether_they_allow_null(tmp_path, spark):
     first = spark.sql("SELECT 1 k, array(named_struct('a', 1)) v, map(1, 1) m")
-    second = spark.sql("SELECT 2 k, array(named_struct('a', int(NULL))) v, map(1, int(NULL)) m")
-    overlay = Overlay.over(first, ("k",)).after(second, None)
-    assert rows_of(overlay.frame) == rows_of(first.union(second))
+    second = spark.sql("SELECT 1 k, array(named_struct('a', int(NULL))) v, map(1, int(NULL)) m")
+    frames = first, first, second
+    found = after_each(tmp_path, first.schema, "k", *({"put": rows} for rows in frames))
+    assert found == list(map(rows_of, frames))
 
 
+@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "columns",
-    ["0D AS k", *on_spark_4("'a' COLLATE UTF8_LCASE AS k", "1 AS k, array(parse_json('1')) AS v")],
+    ("first", "second"),
+    [
+        ("1 k, 'a' v", "1 k, repeat('x', 3000) v"),
+        *on_spark_4(
+            ("'a' COLLATE UTF8_LCASE k", "'A' COLLATE UTF8_LCASE k"),
+            ("1 k, array(parse_json('1')) v", "1 k, array(parse_json('2')) v"),
+        ),
+    ],
 )
-def test_types_that_arrow_treats_differently_stay_in_spark(spark, columns):
-    assert Overlay.over(spark.sql(f"SELECT {columns}"), ("k",)) is None
-
-
-def test_long_rows_stay_in_spark(spark):
-    overlay = Overlay.over(frame_of(spark, "('a', 1)"), ("word",))
-    assert overlay.after(frame_of(spark, "(repeat('x', 3000), 1)"), None) is None
+def test_long_rows_and_special_types_stay_in_spark(tmp_path, spark, first, second):
+    first, second = spark.sql(f"SELECT {first}"), spark.sql(f"SELECT {second}")
+    assert module.fetched(Shape(first.limit(0), ["k"]), second, first.columns) is None
+    found = after_each(tmp_path, first.schema, "k", {"put": first}, {"put": second})
+    assert str(found[1]) == str(rows_of(second))
 
 
 @pytest.mark.slow
-def test_a_null_struct_may_have_fields_that_forbid_null(spark):
+def test_a_null_struct_may_have_fields_that_forbid_null(tmp_path, spark):
     value = "if(id = 1, NULL, named_struct('a', id, 's', named_struct('b', id))) AS `v.v`"
     rows = spark.range(3).selectExpr("id AS k", value)
-    overlay = Overlay.over(rows, ("k",)).after(rows, spark.sql("SELECT 9L AS k"))
-    assert sorted(overlay.frame.collect()) == [(0, (0, (0,))), (1, None), (2, (2, (2,)))]
-    long = rows.selectExpr("k", "named_struct('s', repeat('x', 3000)) AS v")
-    assert Overlay.over(long, ("k",)).base is long
+    change = {"put": rows, "delete": spark.sql("SELECT 9L AS k")}
+    found = after_each(tmp_path, rows.schema, "k", change, change)
+    assert found == [[(0, (0, (0,))), (1, None), (2, (2, (2,)))]] * 2

@@ -104,7 +104,7 @@ def test_an_unchanged_state_is_written_for_its_checkpoints(
     made(tmp_path, WINDOWS[:3], sink, transform=once, every=1).run(spark)
     assert checkpoints(tmp_path / "state") == ["000000000002.json", "000000000003.json"]
     kept = [folder.name.split(".")[0] for folder in states(tmp_path / "state")]
-    assert kept == ["000000000002", "000000000003"]
+    assert kept == ["000000000001", "000000000002"]
     made(tmp_path, [*WINDOWS[:3], "x"], sink, transform=once, every=1).run(spark)
     assert held(sink)[4] == {"a": 1, "b": 1}
 

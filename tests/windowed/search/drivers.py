@@ -49,6 +49,8 @@ class Setting:
     sinks: Mapping[str, type[ListSink | ManifestSink]]
     folds_every: int | None = None
     checkpoint_every: int | None = None
+    # The state has many rows, of which a window changes one.
+    layered: bool = False
     listens: bool = False
     random: bool = False
     deterministic: bool = True
@@ -79,6 +81,8 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
         store = setting.state(
             STAMPS if setting.random else SEEN, storage=SeamStorage(perform, STATE)
         )
+        if setting.layered:
+            store = setting.state(f"k long, {SEEN}", key="k", storage=store.storage)
         parts = replace(parts, store=store, checkpoint_every=setting.checkpoint_every)
     listener = Told(perform) if setting.listens else Listener()
     made = setting.loop(parts, None, run_id, ManualClock(), listener)
@@ -93,11 +97,22 @@ def _outputs(loop: Loop, window: Window) -> Made:
     if state is None:
         return Made(dict.fromkeys(loop.parts.sinks, frame))
     assert isinstance(frame, pyarrow.Table), "without Spark"
-    assert isinstance(state.frame, pyarrow.Table), "without Spark"
+    if state.key:
+        return _changed(loop, frame)
     seen = sum(state.frame["seen"].to_pylist())
     after = pyarrow.table({"seen": [seen + frame.num_rows]}, schema=state.frame.schema)
     told = frame.append_column("seen", pyarrow.array([seen] * frame.num_rows, pyarrow.int64()))
     return Made(dict.fromkeys(loop.parts.sinks, told), state.replace(after))
+
+
+def _changed(loop: Loop, frame: pyarrow.Table) -> Made:
+    """Each window has a key for its count, so the sum needs every layer."""
+    state = loop.state
+    seen = sum(state.get(pyarrow.table({"k": range(20)}))["seen"].to_pylist())
+    counts = dict.fromkeys(range(0 if state.window_id else 20), 0) | {state.window_id: len(frame)}
+    put = pyarrow.table({"k": list(counts), "seen": list(counts.values())})
+    told = frame.append_column("seen", pyarrow.repeat(seen, len(frame)))
+    return Made(dict.fromkeys(loop.parts.sinks, told), state.change(put=put))
 
 
 def _stamped(loop: Loop, window: Window) -> Made:

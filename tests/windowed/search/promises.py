@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.windowed.search.drivers import INPUT, PIPELINE, Setting, drive
 from tests.windowed.search.manifest_sink import read_manifest
-from tests.windowed.search.world import Action, World, act, damaged
+from tests.windowed.search.world import Action, Record, World, act, damaged
 from windowed.testing.fakes import ListSink
 from windowlog import codec, records
 from windowlog.errors import Fenced, KitError, RecordTorn
@@ -108,6 +108,11 @@ def stuck(world: World, setting: Setting) -> str | None:
     if harmed is not None:
         problem = _drained(harmed, more)
         problem = problem and f"with the newest checkpoint damaged: {problem}"
+    for at in world.records if setting.layered and problem is None else ():
+        if at[0].endswith("/states") and world.records[at].seen:
+            harmed = replace(world, records={**world.records, at: Record(b"damaged")})
+            if problem := _drained(harmed, more):
+                return f"with a layer damaged: {problem}"
     return problem
 
 

@@ -66,12 +66,31 @@ def test_two_drivers_with_state(count: int, capsys: pytest.CaptureFixture[str]) 
     _holds("state, two drivers", search.explore(), capsys)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "drivers",
+    [[Driver("A", 1)], pytest.param([Driver("A", 1), Driver("B", 1)], marks=pytest.mark.soak)],
+    ids=len,
+)
+def test_checkpoints_that_store_changes(drivers, capsys) -> None:
+    """The third checkpoint has a file of the first."""
+    search = Search(replace(EACH, layered=True), drivers, power=True)
+    _holds("state in layers", search.explore(), capsys)
+
+
 @pytest.mark.soak
 def test_a_backup_restored_beside_states_of_later_windows(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """The log, the database or both are those of an earlier moment, the states are not."""
     _holds("state, backup restored", _restored(replace(EACH, count=2)), capsys)
+
+
+@pytest.mark.slow
+def test_checkpoints_without_copies_lose_the_state_with_one_file() -> None:
+    problem = _problem(replace(EACH, layered=True, patch=weakened_state.no_copies), Driver("A", 1))
+    assert "with a layer damaged" in problem
+    assert "StateLost" in problem
 
 
 def test_a_purge_that_spares_only_the_newest_checkpoint_loses_the_state() -> None:

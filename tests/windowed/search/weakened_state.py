@@ -18,7 +18,12 @@ from windowlog.records import staged_window
 
 def only_the_newest(patch: pytest.MonkeyPatch) -> None:
     """A purge that spares only what the newest checkpoint needs."""
-    patch.setattr(Keeper, "floor", property(lambda keeper: keeper._points[-1][0]))
+    patch.setattr(Keeper, "floor", property(lambda keeper: keeper._points[-1].window_id))
+
+
+def no_copies(patch: pytest.MonkeyPatch) -> None:
+    """Nobody notices that two checkpoints have the same file."""
+    patch.setattr("windowed.engine.keeper._folders", lambda _: set())
 
 
 def any_digest(patch: pytest.MonkeyPatch) -> None:

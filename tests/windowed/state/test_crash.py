@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -82,23 +81,16 @@ def test_crashes_among_the_rows_are_survived(every: int) -> None:
 
 @pytest.mark.slow
 def test_a_state_that_is_never_saved_is_noticed() -> None:
-    """The check bites: with a store that forgets to save, a crash leaves another state."""
+    """The check bites: with a store that loads its oldest rows, a crash leaves another state."""
     worlds: list[World] = []
 
     def build() -> Pipeline:
         world = World("a b", "b a", "b")
         made = world.pipeline(1)
         store: Any = made.state
-        store.checkpoints = lambda: _lying(type(store).checkpoints(store))
+        store.load = lambda one: type(store).load(store, one and store.checkpoints()[0])
         worlds.append(world)
         return made
 
     with pytest.raises(AssertionError, match="the driver died"):
         crash_everywhere(build, lambda _: worlds[-1].is_right(saved=False))
-
-
-def _lying(found: Any) -> Any:
-    """The newest checkpoint has the rows of the one before it."""
-    if len(found) < 2:
-        return found
-    return (*found[:-1], replace(found[-1], folder=found[-2].folder))

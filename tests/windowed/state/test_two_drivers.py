@@ -122,6 +122,7 @@ def test_one_that_is_paused_before_it_saves_is_harmless_while_plans_are_kept() -
 def test_one_whose_staged_state_was_removed_is_fenced() -> None:
     """The other one has let go of it: its rows are gone before they were saved."""
     world = World(*TEXTS)
+    _go_on(world, 2)  # Only a run's first change is staged before its checkpoint.
     paused = _Paused(world, 3)
     world.pipeline(1).run(None, until=windows(2), progress=False)
     store = world.state()

@@ -1,0 +1,59 @@
+"""The clock by which a state's keys expire. Only the logged times of windows move it."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from windowlog.errors import BadArgument
+
+# The stamp of a deleted key. It is before all times, so such a key counts as expired.
+DELETED = -1
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class StateClock:
+    """Times that never go back, so that no result depends on when expired rows leave the files.
+
+    Attributes:
+        origin_us: The time of the first window with expiry, since 1970. The other times and all
+            stamps count from it, so that rows without a stamp count as put at that moment.
+        now_us: The latest time of any window.
+        expired_us: Rows with this stamp or a lower one have expired.
+        purged_us: When the whole state was last written.
+    """
+
+    origin_us: int
+    now_us: int = 0
+    expired_us: int = DELETED
+    purged_us: int = 0
+
+
+def advanced(
+    clock: StateClock | None, moment: datetime, expire_after_s: float | None
+) -> StateClock | None:
+    """Return the clock of a window that was planned at `moment`. None: nothing ever expired."""
+    if clock is None and expire_after_s is None:
+        return None
+    moment_us = (moment - _EPOCH) // timedelta(microseconds=1)
+    clock = clock or StateClock(moment_us)
+    now_us = max(clock.now_us, moment_us - clock.origin_us)
+    last_us = DELETED if expire_after_s is None else now_us - math.ceil(expire_after_s * 10**6)
+    return replace(clock, now_us=now_us, expired_us=max(clock.expired_us, last_us))
+
+
+def check_expiry(seconds: Any, key: tuple[str, ...]) -> float | None:
+    """Accept the argument `expire_after_s` of a state with this key."""
+    if seconds is None:
+        return None
+    is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
+    if not (is_number and 0 < seconds < math.inf):
+        allowed = "Pass a number of seconds above 0, such as 86_400 for a day, or None"
+    elif not key:
+        allowed = "Only keys can expire. Also pass key="
+    else:
+        return float(seconds)
+    raise BadArgument(argument="expire_after_s", value=seconds, allowed=allowed)
