@@ -23,7 +23,7 @@ def add_up(lines: DataFrame, state: State) -> tuple[DataFrame, Any]:
     """Add one window's words to their totals. Return the records and the update of the state."""
     words = lines.select(f.explode(f.split("value", "[^A-Za-z0-9_]+")).alias("word"))
     counts = words.where("word <> ''").groupBy(f.lower("word").alias("key")).count()
-    earlier = state.frame.join(counts, "key", "left_semi")
+    earlier = state.get(counts)
     totals = counts.unionByName(earlier).groupBy("key").agg(f.sum("count").alias("count"))
     return totals, state.change(put=totals)
 

@@ -1,0 +1,1 @@
+"""Payments from Kafka into a database, without the ones that their producer has repeated."""
