@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
 from benchmarks.harness.by_hand import TABLE, ByHand, check_equal
@@ -44,7 +45,7 @@ class Match:
     ours: Input
     theirs: DataFrame
     count: Callable[[DataFrame], DataFrame]
-    limit: float
+    limit: float | None
     totals: Totals | None = None
 
 
@@ -62,7 +63,7 @@ def against_stream(spark: SparkSession, match: Match, sizes: Sizes, folder: Path
     by_hand = ByHand(folder / "stream.duckdb", totals=match.totals is not None)
     stream = Stream(by_hand, match.count)
     stream.start(match.theirs, folder / "checkpoint", "update" if match.totals else "append")
-    pipeline = _ours(match, folder)
+    pipeline = our_pipeline(match, folder)
     started: list[Run] = []
     turns = Turns(
         rival=lambda _: stream.turn(),
@@ -81,7 +82,8 @@ def against_stream(spark: SparkSession, match: Match, sizes: Sizes, folder: Path
     return _result(match, sizes, turns, phases)
 
 
-def _ours(match: Match, folder: Path) -> Pipeline:
+def our_pipeline(match: Match, folder: Path) -> Pipeline:
+    """Return the pipeline that `against_stream` runs in this folder."""
     totals = match.totals
     mode = upsert(["word"]) if totals else accumulate(key=["word"], add=["count"])
     return Pipeline(
@@ -112,9 +114,9 @@ def _result(match: Match, sizes: Sizes, turns: Turns, phases: dict[str, list[flo
         f"How long does a window of {sizes.lines:,} lines take, {_what(match)} into DuckDB?",
         [Figure(told, ratio, _UNIT, match.limit)],
         [
-            Grid("time per window, ms", ("", "median", "p99"), rows),
-            Grid("pipeline time by step, ms", ("step", "median", "p99"), by_step),
-            Grid("foreachBatch time by phase, ms", ("phase", "median", "p99"), by_phase),
+            Grid("time per window, ms", ("", "median", "p99", "mean"), rows),
+            Grid("pipeline time by step, ms", ("step", "median", "p99", "mean"), by_step),
+            Grid("foreachBatch time by phase, ms", ("phase", "median", "p99", "mean"), by_phase),
         ],
         ["Both use the same session, lines and query. The stream has a hand-written Arrow sink."],
     )
@@ -124,5 +126,5 @@ def _what(match: Match) -> str:
     return "totals from a state" if match.totals else "word count"
 
 
-def _row(name: str, seconds: Sequence[float]) -> tuple[str, float, float]:
-    return name, median(seconds) * 1000, percentile(seconds, 99) * 1000
+def _row(name: str, seconds: Sequence[float]) -> tuple[str, float, float, float]:
+    return name, median(seconds) * 1000, percentile(seconds, 99) * 1000, fmean(seconds) * 1000

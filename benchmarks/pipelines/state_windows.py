@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
+import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
-from benchmarks.harness.against_stream import Match, Sizes, Totals, against_stream
+from pyspark.sql import functions as f
+
+from benchmarks.harness.against_stream import Match, Sizes, Totals, against_stream, our_pipeline
 from benchmarks.harness.command import alone
-from benchmarks.harness.result import Result
+from benchmarks.harness.result import Figure, Result
 from connectors import FileInput
 from file_sink import FileState
 from samples.session import local_session
-from windowed import State
+from windowed import State, Window, windows
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -22,22 +27,27 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """A state of `keys` keys. With `narrow`, the transform first selects the window's keys."""
+    """A state of `keys` keys. With `scans`, the transform reads `state.frame` instead of `get`."""
 
     keys: int
     sizes: Sizes
-    limit: float
-    narrow: bool = False
+    limit: float | None = None
+    scans: bool = False
 
 
 EVERY = 10
 # Whole checkpoint intervals are measured, so that the mean has its share of checkpoints.
+# The second checkpoint copies the first window's rows, so it belongs to the warm-up.
+_SIZES = Sizes(windows=100, warm_up=25, lines=1000)
+SMALL, LARGE, GROWTH_MAX = 100_000, 10_000_000, 1.3
+# The small state comes after the large one, so that a warmer JVM does not flatter the growth.
 FULL = (
-    Case(10_000, Sizes(windows=20, warm_up=15, lines=1000), limit=1.0),
-    Case(1_000_000, Sizes(windows=10, warm_up=4, lines=1000), limit=2.0),
-    Case(1_000_000, Sizes(windows=10, warm_up=4, lines=1000), limit=2.0, narrow=True),
+    Case(1_000_000, _SIZES, limit=1.0),
+    Case(LARGE, _SIZES),
+    Case(SMALL, _SIZES),
+    Case(1_000_000, replace(_SIZES, windows=30), scans=True),
 )
-QUICK = (Case(10_000, Sizes(windows=10, warm_up=4, lines=1000), limit=1.0),)
+QUICK = (Case(SMALL, Sizes(windows=10, warm_up=4, lines=1000), limit=1.0),)
 _ROCKSDB = {
     "providerClass": "org.apache.spark.sql.execution.streaming.state.RocksDBStateStoreProvider",
     "rocksdb.changelogCheckpointing.enabled": "true",
@@ -52,8 +62,8 @@ def _files(folder: Path, case: Case) -> Path:
     """Write one file with all keys, then files with a random sample of them."""
     folder.mkdir(parents=True)
     chance, keys = random.Random(1), range(case.keys)
-    # The stream plans one batch ahead.
-    for number in range(case.sizes.warm_up + case.sizes.windows + 1):
+    # The stream plans one batch ahead, and each of the two starts takes a file.
+    for number in range(case.sizes.warm_up + case.sizes.windows + 2):
         path = folder / f"{number:05d}.txt"
         chosen = chance.sample(keys, case.sizes.lines) if number else keys
         path.write_text("".join(f"user{key}\n" for key in chosen))
@@ -62,12 +72,12 @@ def _files(folder: Path, case: Case) -> Path:
 
 
 def _measure_case(spark: SparkSession, case: Case, folder: Path) -> Result:
-    def totals(lines: DataFrame, state: State) -> Any:
-        counts = _counts(lines).withColumnRenamed("count", "fresh")
-        before = state.frame.join(counts, "word", "left_semi") if case.narrow else state.frame
-        known = counts.join(before, "word", "left")
-        put = known.selectExpr("word", "coalesce(count, 0) + fresh AS count")
-        return put, state.change(put=put)
+    def totals(lines: DataFrame, state: State, window: Window) -> Any:
+        words = lines.selectExpr("value AS word", "1L AS count")
+        before = state.frame.join(words, "word", "left_semi") if case.scans else state.get(words)
+        put = words.unionByName(before).groupBy("word").agg(f.sum("count").alias("count"))
+        # The keys that fill the state stay out of the table, whose size would be measured too.
+        return put.limit(0) if window.id == 1 else put, state.change(put=put)
 
     source = _files(folder / "in", case)
     lines = spark.readStream.format("text").option("maxFilesPerTrigger", 1).load(str(source))
@@ -76,11 +86,20 @@ def _measure_case(spark: SparkSession, case: Case, folder: Path) -> Result:
         "state_windows",
         FileInput(source, max_files_per_window=1),
         _counts(lines),
-        lambda counted: counted,
+        lambda counted: counted.where("count > 1"),
         limit=case.limit,
         totals=Totals(totals, state, EVERY),
     )
-    return against_stream(spark, match, case.sizes, folder)
+    with patch.dict(os.environ, XDG_CACHE_HOME=str(folder / "cache")):
+        result = against_stream(spark, match, case.sizes, folder)
+        figures = list(result.figures)
+        for index in () if case.scans else ("with", "without"):
+            started_s = time.perf_counter()
+            our_pipeline(match, folder).run(spark, until=windows(1), progress=False)
+            taken_s = time.perf_counter() - started_s
+            figures.append(Figure(f"a run of one window, {index} the index", taken_s, "s"))
+            shutil.rmtree(folder / "cache", ignore_errors=True)
+    return replace(result, figures=figures)
 
 
 def measure(cases: tuple[Case, ...], folder: Path) -> Result:
@@ -88,12 +107,16 @@ def measure(cases: tuple[Case, ...], folder: Path) -> Result:
     spark = local_session("state_windows")
     for name, value in _ROCKSDB.items():
         spark.conf.set(f"spark.sql.streaming.stateStore.{name}", value)
-    figures, grids = [], []
+    figures, grids, mean_ms = [], [], {}
     for number, case in enumerate(cases):
         result = _measure_case(spark, case, folder / str(number))
-        label = f"{case.keys:,} keys{', semi join first' if case.narrow else ''}"
+        label = f"{case.keys:,} keys{', state.frame' if case.scans else ''}"
         figures += [replace(each, name=f"{label}: {each.name}") for each in result.figures]
         grids += [replace(each, title=f"{label}: {each.title}") for each in result.grids[:2]]
+        mean_ms[case.keys] = float(result.grids[0].rows[0][-1])
+    if {SMALL, LARGE} <= mean_ms.keys():
+        name = f"mean time with {LARGE:,} keys against {SMALL:,}"
+        figures.append(Figure(name, mean_ms[LARGE] / mean_ms[SMALL], "x", GROWTH_MAX))
     return Result(
         "state_windows",
         "Window time only, warm JVM: how long does it take to change 1,000 keys of a state?",
