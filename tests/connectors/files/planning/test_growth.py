@@ -89,7 +89,7 @@ def test_a_last_line_that_is_not_to_be_taken_is_never_waited_for(make_world: Mak
 def test_a_line_that_goes_on_after_it_was_taken_is_two(
     any_world: World, more: str, then: list[str]
 ) -> None:
-    """What was held stays; guarantees.md says so."""
+    """What was held stays; file_input.md says so."""
     any_world.write("a.txt", "two")
     assert any_world.values() == ["two"]
     any_world.append("a.txt", more)
