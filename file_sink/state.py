@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -225,6 +226,8 @@ _NAME = "(the state)"
 _READERS = 4
 # Verifying more than this takes seconds, so the user is told. HDFS only fetches checksums.
 NOTICE_BYTES = 2 * 2**30
+# A run may use a file for months. It reads it so often, to find damage while its copy is intact.
+VERIFY_EVERY_S = 3600
 # The first option keeps a path like .../day=1/... from adding a column. The others override session
 # settings under which a state would silently lose rows.
 _READING = {
@@ -262,6 +265,7 @@ class StateFiles:
         # The layers that this run wrote, and the files of those that it knows as saved, by folder.
         self._written: dict[str, Written] = {}
         self._saved: dict[str, tuple[SavedFile, ...]] = {}
+        self._verified_s: dict[str, float] = {}
         # Folders that a record may refer to, even if creating the record raised an error.
         self._named: set[str] = set()
 
@@ -420,7 +424,10 @@ class StateFiles:
     def _settle(self, window_id: int, folder: str) -> tuple[SavedFile, ...]:
         self._named.add(folder)
         if folder in self._saved:
-            self._verify(folder, reads=False)
+            now_s = time.monotonic()
+            if is_due := now_s - self._verified_s.setdefault(folder, now_s) >= VERIFY_EVERY_S:
+                self._verified_s[folder] = now_s
+            self._verify(folder, reads=is_due)
             return self._saved[folder]
         written = self._written[folder]
         if not self._staging.is_there(written):
@@ -443,6 +450,8 @@ class StateFiles:
         folders = self.records.folders()
         self._staging.sweep(floor, [folder.rpartition("/")[2] for folder in folders])
         self._saved = {f: saved for f, saved in self._saved.items() if f in folders}
+        self._verified_s = {f: at for f, at in self._verified_s.items() if f in folders}
+        self._named &= self._written.keys()
         self._written = {f: one for f, one in self._written.items() if self._may_exist(f, floor)}
 
     def _may_exist(self, folder: str, floor: int) -> bool:

@@ -58,7 +58,10 @@ _CORE = {
     "file_sink/overwrite/test_spark.py": ["test_a_frame_from_the_same_folder_is_read_once"],
     "file_sink/buckets/test_tasks.py": ["test_spark_reads_the_same_types_and_values[parquet]"],
     "file_sink/state/test_overlay.py": ["test_a_small_change_is_fetched_once_for_sink_and_state"],
-    "file_sink/state/test_get.py": ["test_spark_agrees_with_a_dict"],
+    "file_sink/state/test_get.py": [
+        "test_spark_agrees_with_a_dict",
+        "test_random_keys_are_the_same_for_get_and_for_the_outputs",
+    ],
     "file_sink/state/test_types.py": ["test_every_type_is_kept"],
     "file_sink/state/test_spark.py": ["test_totals_go_on_over_several_runs"],
     "lake_sink/test_spark.py": [

@@ -24,12 +24,14 @@ class StateClock:
         now_us: The latest time of any window.
         expired_us: Rows with this stamp or a lower one have expired.
         purged_us: When the whole state was last written.
+        expire_after_s: The setting of the latest window.
     """
 
     origin_us: int
     now_us: int = 0
     expired_us: int = DELETED
     purged_us: int = 0
+    expire_after_s: float | None = None
 
 
 def advanced(
@@ -42,7 +44,8 @@ def advanced(
     clock = clock or StateClock(moment_us)
     now_us = max(clock.now_us, moment_us - clock.origin_us)
     last_us = DELETED if expire_after_s is None else now_us - math.ceil(expire_after_s * 10**6)
-    return replace(clock, now_us=now_us, expired_us=max(clock.expired_us, last_us))
+    expired_us = max(clock.expired_us, last_us)
+    return replace(clock, now_us=now_us, expired_us=expired_us, expire_after_s=expire_after_s)
 
 
 def check_expiry(seconds: Any, key: tuple[str, ...]) -> float | None:

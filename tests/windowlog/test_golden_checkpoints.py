@@ -73,7 +73,7 @@ LAYERED = Saved(
         SavedLayer(FOLDER, f"{FOLDER}1", False, FILES),
         SavedLayer(f"{FOLDER}2", f"{FOLDER}2", True, FILES[:1]),
     ),
-    clock=StateClock(1_798_675_200_000_000, 90_000_000, 30_000_000, 40_000_000),
+    clock=StateClock(1_798_675_200_000_000, 90_000_000, 30_000_000, 40_000_000, 60.0),
 )
 
 

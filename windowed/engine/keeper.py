@@ -13,9 +13,10 @@ from windowed.engine.layering import Layering
 from windowed.engine.lookups import StoredState
 from windowed.recovery.facts import Restart
 from windowed.spark.frames import cached
+from windowed.spark.plans import varying_parts
 from windowed.state import NextState, State, column_types, explaining_duplicate_keys
 from windowlog.contracts import StateStore
-from windowlog.errors import Fenced
+from windowlog.errors import Fenced, KitWarning, warn
 from windowlog.expiry import advanced
 from windowlog.state.index import Index
 from windowlog.state.layers import Layer, Layers
@@ -68,7 +69,7 @@ class Keeper:
         # The states of the newest checkpoints by window, with the rows that they have read.
         self._saved = {self._at: self._now}
         self._index = None
-        if waiting is not None and self._layering.keeps_changes:
+        if waiting is not None and self._layering.keeps_changes and self._now.shape.suits_layers:
             self._index = Index(self._pipeline, facts.state.where, waiting)
             self._index.keep_only(self._now.layers)
         self._caches_keys = waiting is not None and not parts.deterministic
@@ -84,6 +85,19 @@ class Keeper:
                 message = "%s: the checkpoint of window %d cannot be used: %s"
                 logger.warning(message, self._pipeline, checkpoint.window_id, checkpoint.problem)
         logger.info("%s: loaded the state after window %d", self._pipeline, self._at)
+        self._warn_of_other_expiry(max(facts.held_windows().values(), default=self._at))
+
+    def _warn_of_other_expiry(self, held: int) -> None:
+        saved = self._now.clock.expire_after_s if self._now.clock else None
+        given = self._store.expire_after_s
+        if saved != given and held > self._at and self._points[-1].checkpoint is not None:
+            text = (
+                f"Pipeline {self._pipeline!r} rebuilds its state up to window {held} with"
+                f" expire_after_s={given}, but the checkpoint of window {self._at} had {saved}. If"
+                " the windows between them ran with the old value, other keys expire now than"
+                " the sinks have seen. Change it only after a run that ended normally."
+            )
+            warn(KitWarning(text))
 
     @property
     def floor(self) -> int:
@@ -107,7 +121,8 @@ class Keeper:
         clock = advanced(self._now.clock, window.planned_at, self._store.expire_after_s)
         if clock != self._now.clock:
             self._now = Layers(self._now.shape, self._now.layers, clock)
-            self._shown = None
+            if self._shown is not None:
+                self._shown.show(self._now)
 
     def state(self) -> State:
         """Return the state for the next window's transform."""
@@ -120,7 +135,7 @@ class Keeper:
     def _asked(self, keys: Frame) -> None:
         """Keys that may differ each time must be the same for `get` and for the outputs."""
         if self._caches_keys:
-            self._caches.enter_context(cached([keys]))
+            self._caches.enter_context(cached([*varying_parts(keys), keys]))
 
     def stage(self, window: Window, update: NextState) -> None:
         """Compute the state after this window. Raises WrongOutputs for a duplicate key."""

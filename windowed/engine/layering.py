@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.engine import lookups
-from windowed.state import NextState, replace_rows
+from windowed.state import NextState, change_rows, replace_rows
 from windowlog.contracts.base import bypasses, own_class
 from windowlog.expiry import DELETED
 from windowlog.rows import spill
@@ -83,11 +83,11 @@ class Layering:
             rows = _checked(shape, update.replacement)
             rows = shape.stamped(rows, state.clock.now_us) if state.clock else rows
             return state.rewritten(*self._write(window_id, rows))
-        if update.delete is not None and not _can_mark_deletes(shape):
-            if state.layers:
-                rest = without_keys(self._merged(state.layers), update.delete, shape.key)
-                state = state.having(Layer.waiting(shape, rest))
-            return self.written(window_id, self.after(window_id, state, NextState(put=update.put)))
+        if not shape.suits_layers:
+            rows = self._merged(state.layers) if state.layers else shape.schema.empty_table()
+            put = _change(state, NextState(put=update.put))
+            whole = Layer.waiting(shape, change_rows(rows, shape.key, put, update.delete))
+            return self.written(window_id, state.having(whole))
         change = _change(state, update)
         if isinstance(change, pyarrow.Table):
             return self._after_table(window_id, state, change)
@@ -223,9 +223,3 @@ def _is_waiting(layer: Layer) -> bool:
 
 def _rows(layers: Sequence[Layer]) -> int:
     return sum(layer.rows for layer in layers)
-
-
-def _can_mark_deletes(shape: Shape) -> bool:
-    """Pyarrow cannot store NULL for these nested types, as the row of a deleted key would need."""
-    kinds = " ".join(map(str, shape.schema.types)) if shape.spark is None else ""
-    return "fixed_size_list<" not in kinds and " not null" not in kinds

@@ -12,6 +12,7 @@ import pyarrow.compute as compute
 from windowed.spark.frames import known_schema
 from windowed.state import State
 from windowlog.rows import spill
+from windowlog.rows.pieces import in_key_order
 from windowlog.spark.batches import collected
 from windowlog.spark.casts import quoted
 from windowlog.state.keys import TEMP, distinct_keys, with_keys, without_keys
@@ -63,10 +64,14 @@ class StoredState(State):
         window_id: int,
     ) -> None:
         super().__init__(stored.shape.empty, stored.shape.key, pipeline, window_id)
-        del self.frame
-        self._stored = stored
         self._index = index
         self._asked = asked
+        self.show(stored)
+
+    def show(self, stored: Layers) -> None:
+        """Read from these layers from now on."""
+        self._stored = stored
+        vars(self).pop("frame", None)
 
     @property
     def is_scanned(self) -> bool:
@@ -81,6 +86,7 @@ class StoredState(State):
             len(layers) > 1
             and self._stored.shape.suits_arrow
             and sum(layer.rows for layer in layers) <= SCANNED_ROWS
+            and sum(layer.bytes for layer in layers) <= spill.MEMORY_BYTES
             and sum(spill.bytes_of(layer.table) for layer in layers) <= spill.MEMORY_BYTES
         ):
             return self._stored.visible(merged(layers, in_driver=True))
@@ -93,7 +99,11 @@ class StoredState(State):
         rows = None
         if self._index is not None and (few := self._few(keys)) is not None:
             rows = self._look_up(self._index, few)
-        return super()._rows_of(keys) if rows is None else self._stored.visible(rows)
+        # A replay has other layers, and must still get the same order.
+        if rows is not None:
+            return self._stored.visible(in_key_order(self.key, rows))
+        joined = super()._rows_of(keys)
+        return in_key_order(self.key, joined) if isinstance(joined, pyarrow.Table) else joined
 
     def _few(self, keys: Frame) -> pyarrow.Table | None:
         """Return the distinct keys, or None if a join is the better way."""

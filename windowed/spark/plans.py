@@ -5,6 +5,7 @@ Plans are internals of a classic session. With Spark Connect, or if they change,
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 # Spark marks these only so that its optimizer leaves them where they are.
 _REPEATABLE = frozenset({"input_file_name", "input_file_block_start", "input_file_block_length"})
+_VARYING_NODES = re.compile("Join|Map|GlobalLimit|Sample|Deduplicate")
 _warned: set[str] = set()
 
 
@@ -99,7 +101,32 @@ def _shared_parts(frames: Sequence[Any]) -> list[DataFrame]:
         for key, (plan, _) in nodes.items()
         if uses[key] > 1 and not _is_scan(plan)
     ]
-    # The user's own caches must stay.
+    return _uncached(parts)
+
+
+def varying_parts(frame: Any) -> list[DataFrame]:
+    """Return the parts of a frame that may give other rows in another query, inner ones first."""
+
+    def found(plan: Any, patterns: list[Any]) -> Iterator[Any]:
+        """A join may bring in a table that changes, and a function may call a service."""
+        for child in _items(plan.children()):
+            yield from found(child, patterns)
+        if _VARYING_NODES.search(plan.nodeName()) or any(
+            not one.deterministic() or any(map(one.containsPattern, patterns))
+            for one in (() if _is_scan(plan) else _items(plan.expressions()))
+        ):
+            yield plan
+
+    with suppress(Exception):
+        [plan], spark = plans_of([frame]), frame.sparkSession
+        known = spark._jvm.org.apache.spark.sql.catalyst.trees.TreePattern
+        patterns = [known.PYTHON_UDF(), known.SCALA_UDF(), known.CURRENT_LIKE()]
+        return _uncached([frame_of_plan(spark, part) for part in found(plan, patterns)])
+    return []
+
+
+def _uncached(parts: list[DataFrame]) -> list[DataFrame]:
+    """The user's own caches must stay."""
     return [
         part for part in parts if not (part.storageLevel.useMemory or part.storageLevel.useDisk)
     ]

@@ -73,9 +73,7 @@ class Index:
 
     def find(self, layer: Layer, keys: pyarrow.Table) -> pyarrow.Table | None:
         """Return the layer's stamped rows for these keys, or None if it can have no index."""
-        # A bucket cannot bring a dictionary along, and one of views would have all texts.
-        kinds = " ".join(map(str, layer.shape.schema.types))
-        if layer.origin in self._failed or "dictionary<" in kinds or "_view" in kinds:
+        if layer.origin in self._failed:
             return None
         try:
             self._prepare()

@@ -106,11 +106,13 @@ def repeated_key(rows: pyarrow.Table, key: Sequence[str]) -> dict[str, str] | No
 
 def encoded(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array:
     """Return bytes for each row, which are equal exactly if the keys are. They are never NULL."""
+    return _encoded([rows[name].combine_chunks() for name in key])
+
+
+def _encoded(columns: Sequence[pyarrow.Array]) -> pyarrow.Array:
     parts = []
-    for name in key:
-        values = _as_bytes(rows[name].combine_chunks())
-        lengths = compute.binary_length(values).cast("string").cast("binary")
-        parts += [lengths, values]
+    for values in map(_as_bytes, columns):
+        parts += [compute.binary_length(values).cast("string").cast("binary"), values]
     return compute.binary_join_element_wise(*parts, b":", null_handling="replace")
 
 
@@ -118,6 +120,13 @@ def _as_bytes(values: pyarrow.Array) -> pyarrow.Array:
     kind = values.type
     if types.is_dictionary(kind):
         return _as_bytes(values.dictionary_decode())
+    if types.is_struct(kind):
+        return _encoded([values.is_valid(), *values.flatten()])
+    if types.is_list(kind) or types.is_large_list(kind):
+        ends = compute.cumulative_sum(values.value_lengths().fill_null(0))
+        offsets = pyarrow.concat_arrays([pyarrow.array([0], ends.type), ends])
+        items = type(values).from_arrays(offsets, _encoded([values.flatten()]))
+        return _encoded([values.is_valid(), compute.binary_join(items, b",")])
     if str(kind).removeprefix("large_") in ("string", "binary"):
         return values.cast("binary")
     if types.is_floating(kind):

@@ -39,6 +39,9 @@ UNCOUNTED = sys.maxsize
 _PLAIN_TYPES = re.compile(
     r"string|binary|boolean|(tiny|small|big)?int|float|double|date|timestamp(_ntz)?|decimal\(.*"
 )
+# pyarrow cannot store a deleted key's NULL in the first two. Parquet may change or refuse values of
+# the next two, which must show before a commit. A bucket of the index would have all views' texts.
+_WHOLE_TYPES = re.compile(r"fixed_size_list<| not null|dictionary<|date64\[|_view\b(?!:)")
 
 
 class Shape:
@@ -58,6 +61,13 @@ class Shape:
         columns = self.empty.schema
         has_map_key = any("map<" in columns[name].dataType.simpleString() for name in self.key)
         return _survives_arrow(columns) and not has_map_key
+
+    @cached_property
+    def suits_layers(self) -> bool:
+        """False if each window must write the whole state, because of a type of Arrow."""
+        return self.spark is not None or not _WHOLE_TYPES.search(
+            " ".join(map(str, self.schema.types))
+        )
 
     def struct(self, *, is_stamped: bool) -> StructType:
         """Return the columns of a layer in Spark."""
@@ -171,6 +181,10 @@ class Layer:
 
 class Layers(Staged):
     """A staged or saved state that shows its layers. They are merged only if `frame` is used."""
+
+    def __new__(cls, *_: Any, **fields: Any) -> Any:
+        """A user's store may call `dataclasses.replace` on a state, which gives a plain one."""
+        return Staged(**fields) if "frame" in fields else super().__new__(cls)
 
     def __init__(
         self, shape: Shape, layers: Sequence[Layer] = (), clock: StateClock | None = None

@@ -29,7 +29,7 @@ class Job:
         self.store, self.options = store, options
         self.clock, self.sink, self.log = ManualClock(), ListSink(), WindowLog.in_memory()
         self.source = RowsInput([], schema="id int")
-        self.steps = []
+        self.steps, self._orders = [], {}
         self.rows, self._put_s, self._now_s = {}, {}, None
 
     def pipeline(self, transform=None):
@@ -75,7 +75,10 @@ class Job:
         before, put, delete, get, scan, replace = self.steps[window.id - 1]
         state = self._run.state
         if get:
-            assert as_dict(state.get(self.frame(get))) == {k: before[k] for k in get if k in before}
+            found = as_dict(state.get(self.frame(get)))
+            assert found == {k: before[k] for k in get if k in before}
+            # Without Spark, a replay also gets the same order.
+            assert self.spark or self._orders.setdefault(window.id, list(found)) == list(found)
         if scan:
             assert as_dict(state.frame) == before
         rows = self.frame(put, window.id)

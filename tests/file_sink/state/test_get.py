@@ -9,6 +9,7 @@ import pyarrow
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from pyspark.sql import functions as f
 
 from file_sink import FileState
 from tests.file_sink.state.job import Job
@@ -141,6 +142,21 @@ def test_the_columns_of_a_key_do_not_run_together(stored, asked):
     assert found == table([pair for pair in stored if pair in asked])
 
 
+# Python's datetime cannot hold the last of these times.
+TIMES = st.none() | st.fixed_dictionaries({"at": st.sampled_from([None, 0, 1, 11, 2**60])})
+NESTED = st.none() | st.lists(st.none() | st.lists(TIMES, max_size=2), max_size=2)
+
+
+@given(st.lists(NESTED, unique_by=repr), st.lists(NESTED))
+def test_nested_keys_are_equal_if_their_values_are(stored, asked):
+    def table(keys):
+        kind = pyarrow.large_list(pyarrow.list_(pyarrow.struct({"at": pyarrow.timestamp("us")})))
+        return pyarrow.table({"k": pyarrow.array([[[None]], *keys], kind)})[1:]
+
+    found = State(table(stored), ["k"]).get(table(asked))
+    assert found == table([key for key in stored if key in asked])
+
+
 def test_wrong_keys_are_explained():
     rows = pyarrow.table({"k": ["1"]})
     with pytest.raises(WrongOutputs, match=r"used state.get of a state without a key; pass key="):
@@ -153,14 +169,16 @@ def test_wrong_keys_are_explained():
 
 @pytest.mark.slow
 @pytest.mark.spark
-def test_random_keys_are_the_same_for_get_and_for_the_outputs(tmp_path, spark):
+@pytest.mark.parametrize("is_marked", [True, soak(False)])
+def test_random_keys_are_the_same_for_get_and_for_the_outputs(tmp_path, spark, is_marked):
     def transform(lines, state):
         if not state.window_id:
             rows = spark.range(1000).selectExpr("string(id) AS word", "id AS n")
             return rows.limit(0), state.change(put=rows)
-        random = "double(reflect('java.lang.Math', 'random'))"
-        keys = lines.selectExpr(f"string(int({random} * 1000)) AS word")
-        return keys.join(state.get(keys), "word", "left"), state.unchanged()
+        marked = f.expr("string(int(double(reflect('java.lang.Math', 'random')) * 1000))")
+        word = marked if is_marked else f.udf(lambda: str(uuid4().int % 1000))()
+        rows = lines.select(word.alias("word"), f.lit(1).alias("more"))
+        return rows.join(state.get(rows.select("word")), "word", "left"), state.unchanged()
 
     sink = ListSink()
     pipeline = made(tmp_path, ["a", "a b c"], sink, transform=transform)

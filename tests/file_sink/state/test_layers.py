@@ -1,6 +1,7 @@
 """Checkpoints store changes, survive any one damaged file, and let keys expire."""
 
 import datetime as dt
+from dataclasses import replace
 
 import pyarrow
 import pytest
@@ -11,9 +12,9 @@ from tests.file_sink.state.job import SCHEMA, Job, as_dict
 from tests.file_sink.state.test_contract import flipped
 from tests.file_sink.state.totals import made
 from windowed.testing import ListSink
-from windowlog.contracts import Staged, StateContext, StateStore
+from windowlog.contracts import StateContext, StateStore
 from windowlog.contracts.base import required_methods
-from windowlog.errors import BadArgument, StorageFailed
+from windowlog.errors import BadArgument, KitWarning, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync", "indexed")
 
@@ -72,6 +73,19 @@ def test_damage_during_a_run_is_not_copied_and_the_next_run_goes_on(tmp_path, ho
     job.check()
 
 
+def test_a_long_run_finds_damage_in_a_file_that_it_does_not_read(tmp_path, monkeypatch):
+    job = layered(tmp_path)
+    with job.running(crash=True):
+        job.files()[0].write_bytes(flipped(job.files()[0].read_bytes()))
+        job.step()
+        job.step()
+        monkeypatch.setattr("file_sink.state.VERIFY_EVERY_S", 0)
+        with pytest.raises(StorageFailed, match="has a damaged file"):
+            job.step()
+    job.run(get=range(101))
+    job.check()
+
+
 def test_a_program_that_loads_a_checkpoint_gets_all_its_changes(tmp_path):
     job = layered(tmp_path)
     store = job.pipeline().state
@@ -85,7 +99,7 @@ class Subclass(FileState):
     def stage(self, window_id, frame):
         assert frame.schema.names == SCHEMA.names
         staged = super().stage(window_id, frame)
-        return Staged(staged.folder, staged.frame)
+        return replace(staged, frame=staged.frame)
 
 
 class Plain:
@@ -133,6 +147,52 @@ def test_a_key_can_be_deleted_although_its_columns_forbid_null(tmp_path, kind, v
     for count in (2, 3):
         made(tmp_path, ["a"] * count, sink, state=state, transform=transform).run(None)
     assert sink.store.windows[3] == [{"k": 1, "v": value}]
+
+
+def test_a_value_that_parquet_changes_is_the_same_before_and_after_a_checkpoint(tmp_path):
+    def transform(lines, state):
+        rows = pyarrow.table({"k": [1], "day": pyarrow.array([5]).view(pyarrow.date64())})
+        seen.extend(state.get(rows)["day"].cast("int64").to_pylist())
+        return lines, state.change(put=rows)
+
+    seen, schema = [], pyarrow.schema({"k": "int64", "day": "date64"})
+    state = FileState(tmp_path / "state", schema=schema, key="k")
+    made(tmp_path, ["a"] * 4, ListSink(), state=state, every=3, transform=transform).run(None)
+    assert seen == [0, 0, 0]
+
+
+def test_a_key_that_is_put_after_the_clock_was_set_back_does_not_expire_early(tmp_path):
+    job = Job(tmp_path, expire_after_s=10)
+    job.run(put=[1])
+    job.run(put=[2], after_s=-100)
+    job.run(get=[1, 2], after_s=109)
+    assert job.rows == {1: 1, 2: 2}
+
+
+def test_a_state_that_was_taken_before_its_window_expires_too(tmp_path):
+    job = Job(tmp_path, expire_after_s=10)
+    job.run(put=[1])
+    job.clock.advance(10)
+    job.source.windows.append([(0,)])
+    with job.pipeline().open(None, clock=job.clock) as run:
+        state = run.state
+        assert len(state.frame) == 1
+        window = run.next()
+        assert len(state.frame) == len(state.get(job.frame([1]))) == 0
+        run.hold(window, state.frame, state.unchanged())
+
+
+def test_a_replay_with_another_expiry_warns(tmp_path):
+    job = Job(tmp_path, every=9, expire_after_s=10)
+    job.run(put=[1])
+    with job.running(crash=True):
+        job.step(put=[2])
+    job.options["expire_after_s"] = 20
+    with pytest.warns(
+        KitWarning, match="expire_after_s=20.0, but the checkpoint of window 1 had 10"
+    ):
+        job.run()
+    job.check()
 
 
 def test_expired_rows_leave_the_files_of_a_quiet_state(tmp_path):
