@@ -10,7 +10,8 @@ KitError
 ├── ManifestDamaged    FS7  the sink's ledger cannot be read
 ├── TooManyFiles       FS8  a window has more files than a manifest may list
 ├── RollUpRefused      FS9  published files cannot be joined
-└── FolderNotReplaced  FS10 an overwrite is empty, late, outdated or wider than Spark's
+├── FolderNotReplaced  FS10 an overwrite is empty, late, outdated or wider than Spark's
+└── CheckpointDamaged  FS11 a file of a state has changed or vanished during a run
 """
 
 from __future__ import annotations
@@ -84,6 +85,14 @@ class FolderNotReplaced(KitError):
     """Sink {sink} did not overwrite {path}: {reason}. Nothing was written. {remedy}"""
 
     code = "FS10"
+
+
+class CheckpointDamaged(KitError):
+    """A checkpoint of the state {damage}. The sinks are not affected. Run again: the state is then
+    rebuilt from the other checkpoint. Also check the storage of {path}."""
+
+    code = "FS11"
+    passing = True
 
 
 class ReadersMayDiffer(KitWarning):

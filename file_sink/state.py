@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 
 from file_sink import layout
-from file_sink.errors import FrameUnsuitable
+from file_sink.errors import CheckpointDamaged, FrameUnsuitable
 from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import FILES
 from file_sink.manifests import Staged as Written
@@ -28,7 +28,7 @@ from file_sink.writers import arrow_codec
 from windowlog.access.threads import ThreadPool
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Staged, StateStore
-from windowlog.errors import BadArgument, Fenced, RecordNotFound, StorageFailed, tell
+from windowlog.errors import BadArgument, Fenced, RecordNotFound, tell
 from windowlog.expiry import check_expiry
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, SavedLayer, staged_window
 from windowlog.rows import parquet
@@ -321,11 +321,7 @@ class StateFiles:
     def _verify(self, folder: str, *, reads: bool = True) -> None:
         files = self._saved.get(folder)
         if files and (damage := self._damage(folder, files, reads=reads)):
-            raise StorageFailed(
-                where=f"The state in {self._path}",
-                reason=f"a checkpoint {damage}",
-                remedy="Run again. The run then continues from the checkpoint that is intact.",
-            )
+            raise CheckpointDamaged(damage=damage, path=self._path)
 
     def _fingerprint(self, path: str) -> str:
         try:

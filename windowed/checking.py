@@ -283,6 +283,8 @@ class PipelineCheck:
             with self._using_sinks():
                 lifecycle.warn_of_redos(parts)
             self._loop.open_state(facts)
+            for problem in self._loop.keeper.problems if self._loop.keeper else ():
+                self._findings.add("warning", f"In the state, {problem}")
             return facts
         if len(parts.sinks) < len(self._all.sinks):
             self._findings.add("unchecked", "Whether a run is refused depends on all sinks.")

@@ -263,6 +263,7 @@ def verify(pipeline: Locator) -> None:
     """
     with opened_pipeline(pipeline, observes=True) as opened:
         report = inspect(opened)
+        checkpoints = opened.facts.state.checkpoints if opened.facts.state else ()
     counts = ", ".join(f"{kind} {count}" for kind, count in report.checked.items() if count)
     typer.echo(f"Checked: {counts or 'nothing, there is no log yet'}.")
     if not report.findings:
@@ -272,5 +273,7 @@ def verify(pipeline: Locator) -> None:
         typer.echo(f"  * {finding}", err=True)
     found = count_text(len(report.findings), "problem")
     remedy = "Restore damaged records from a backup, or run `show` to see your choices."
+    if len(report.findings) == sum(bool(one.problem) for one in checkpoints):
+        remedy = "The state is not lost. Keep running: later checkpoints replace those above."
     typer.echo(f"Found {found}. Nothing was changed. {remedy}", err=True)
     raise typer.Exit(1)

@@ -80,10 +80,12 @@ class Keeper:
         self._seen = {(one.window_id, one.attempt) for one in facts.state.checkpoints}
         # A killed driver may have left files that it was about to delete.
         self._is_tidy = False
-        for checkpoint in facts.state.checkpoints:
-            if checkpoint.problem:
-                message = "%s: the checkpoint of window %d cannot be used: %s"
-                logger.warning(message, self._pipeline, checkpoint.window_id, checkpoint.problem)
+        self.problems = [
+            f"the checkpoint of window {one.window_id} cannot be used: it {one.problem}. The state"
+            f" after window {self._at} is intact, so nothing is lost."
+            for one in facts.state.checkpoints
+            if one.problem
+        ]
         logger.info("%s: loaded the state after window %d", self._pipeline, self._at)
         self._warn_of_other_expiry(max(facts.held_windows().values(), default=self._at))
 

@@ -12,10 +12,9 @@ import pyarrow.compute as compute
 from windowed.spark.frames import known_schema
 from windowed.state import State
 from windowlog.rows import spill
-from windowlog.rows.pieces import in_key_order
 from windowlog.spark.batches import collected
 from windowlog.spark.casts import quoted
-from windowlog.state.keys import TEMP, distinct_keys, with_keys, without_keys
+from windowlog.state.keys import TEMP, distinct_keys, in_fixed_order, with_keys, without_keys
 from windowlog.state.layers import merged
 
 if TYPE_CHECKING:
@@ -101,9 +100,9 @@ class StoredState(State):
             rows = self._look_up(self._index, few)
         # A replay has other layers, and must still get the same order.
         if rows is not None:
-            return self._stored.visible(in_key_order(self.key, rows))
+            return self._stored.visible(in_fixed_order(rows, self.key))
         joined = super()._rows_of(keys)
-        return in_key_order(self.key, joined) if isinstance(joined, pyarrow.Table) else joined
+        return in_fixed_order(joined, self.key) if isinstance(joined, pyarrow.Table) else joined
 
     def _few(self, keys: Frame) -> pyarrow.Table | None:
         """Return the distinct keys, or None if a join is the better way."""

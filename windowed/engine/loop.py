@@ -40,6 +40,7 @@ from windowed.engine import lifecycle, moves, starting_over
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
+from windowed.engine.keeper import logger as state_logger
 from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
 from windowed.monitoring.json_lines import history_listener
@@ -64,6 +65,7 @@ from windowlog.errors import (
     PreviousFailure,
     SourceChanged,
     pipeline_command,
+    tell,
     warn,
 )
 from windowlog.values import Bounds, Json, Lag, Plan
@@ -227,6 +229,8 @@ class Loop:
         self._replay = iter(decision.replay)
         self.start_at(facts.positions())
         self.open_state(facts, lambda names: self.listener.waiting(names))
+        for problem in self.keeper.problems if self.keeper is not None else ():
+            tell(f"{self.parts.pipeline}: {problem}", state_logger, logging.WARNING)
         self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
         return decision
 

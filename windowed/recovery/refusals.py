@@ -541,6 +541,7 @@ class StateLost(Refused):
             yield why, problem.adopt("--empty-state")
         else:
             yield from _new_log(problem, "--empty-state", why=f"{why}. Start a new log")
+        yield from _start_over(problem)
 
 
 # ----------------------------------------------------------------------------

@@ -141,7 +141,7 @@ class Index:
 def _progress_text(count: int, share: float) -> str:
     done = int(share * _BAR_WIDTH)
     bar = "#" * done + "-" * (_BAR_WIDTH - done)
-    return f"the index of {count:,} keys of the state [{bar}] {done / _BAR_WIDTH:.0%}"
+    return f"{count:,} keys of the state to be indexed [{bar}] {done / _BAR_WIDTH:.0%}"
 
 
 def _digest(*values: object) -> str:

@@ -12,7 +12,7 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from windowlog.rows.pieces import ROW_BYTES, by_key, map_slices, piece_bytes
+from windowlog.rows.pieces import ROW_BYTES, by_key, in_key_order, map_slices, piece_bytes
 from windowlog.rows.row_numbers import filtered, integers, numbered, zeros
 from windowlog.rows.spill import Spill, bytes_of
 from windowlog.spark.casts import quoted
@@ -77,6 +77,13 @@ def _codes(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
     return map_slices(
         lambda some: pyarrow.table({"code": encoded(some, key)}), rows, row_bytes=ROW_BYTES
     )
+
+
+def in_fixed_order(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
+    """Return the rows in an order that depends only on their keys, whatever types those have."""
+    if len(rows) < 2:
+        return rows
+    return in_key_order([TEMP], rows.append_column(TEMP, _codes(rows, key)[0])).drop_columns(TEMP)
 
 
 def distinct_keys(rows: Any, key: Sequence[str]) -> Any:

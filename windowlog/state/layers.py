@@ -143,7 +143,7 @@ class Layer:
         origin: The folder to which they were first written. It identifies them in any copy.
         bytes: The size of their files.
         known: The same rows, if they are in the driver already.
-        verify: Raises StorageFailed if the files have changed since they were saved.
+        verify: Raises a KitError if the files have changed since they were saved.
     """
 
     shape: Shape

@@ -44,7 +44,7 @@ def test_a_missing_index_is_built_with_a_progress_bar(job, indexed, monkeypatch,
     assert not run()
     shutil.rmtree(indexed)
     lines = run()
-    assert lines[0] == "job: waiting for the index of 200 keys of the state [----------] 0%"
+    assert lines[0] == "job: waiting for 200 keys of the state to be indexed [----------] 0%"
     assert lines[-1].endswith("[##########] 100%")
     assert job.sink.rows[-2:] == [{"k": 7, "n": 1}] * 2
 

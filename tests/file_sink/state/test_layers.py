@@ -8,13 +8,14 @@ import pytest
 from pyarrow import parquet
 
 from file_sink import FileState
+from file_sink.errors import CheckpointDamaged
 from tests.file_sink.state.job import SCHEMA, Job, as_dict
 from tests.file_sink.state.test_contract import flipped
 from tests.file_sink.state.totals import made
 from windowed.testing import ListSink
 from windowlog.contracts import StateContext, StateStore
 from windowlog.contracts.base import required_methods
-from windowlog.errors import BadArgument, KitWarning, StorageFailed
+from windowlog.errors import BadArgument, KitWarning
 
 pytestmark = pytest.mark.usefixtures("no_fsync", "indexed")
 
@@ -67,10 +68,20 @@ def test_damage_during_a_run_is_not_copied_and_the_next_run_goes_on(tmp_path, ho
             job.step(put=[1])
             job.step(put=range(40))
 
-    with pytest.raises(StorageFailed, match=r"a checkpoint (has a damaged|lacks).*Run again"):
+    with pytest.raises(CheckpointDamaged, match=r"state (has a damaged|lacks).*Run again"):
         damage_and_go_on()
     job.run(get=range(101))
     job.check()
+
+
+def test_a_run_and_a_check_tell_of_a_damaged_checkpoint(tmp_path, capsys):
+    job = layered(tmp_path)
+    job.files()[0].unlink()
+    findings = job.pipeline(lambda ids, state: (ids, state.unchanged())).check()
+    assert [one.level for one in findings if "lacks its file" in one.text] == ["warning"]
+    assert not capsys.readouterr().err
+    job.run()
+    assert "lacks its file" in capsys.readouterr().err
 
 
 def test_a_long_run_finds_damage_in_a_file_that_it_does_not_read(tmp_path, monkeypatch):
@@ -80,7 +91,7 @@ def test_a_long_run_finds_damage_in_a_file_that_it_does_not_read(tmp_path, monke
         job.step()
         job.step()
         monkeypatch.setattr("file_sink.state.VERIFY_EVERY_S", 0)
-        with pytest.raises(StorageFailed, match="has a damaged file"):
+        with pytest.raises(CheckpointDamaged, match="has a damaged file"):
             job.step()
     job.run(get=range(101))
     job.check()

@@ -56,7 +56,7 @@ def test_a_state_that_was_handed_on_and_is_lost_is_missed() -> None:
     world.lose_state()
     with pytest.raises(Refused, match="its state cannot be restored") as caught:
         world.run()
-    (words,) = [command.split()[5:] for _, command in caught.value.choices if command]
+    words, _ = [command.split()[5:] for _, command in caught.value.choices if command]
     assert words == ["--log", "--empty-state"]
     assert world.command("adopt", *words, "--apply") == 0
     _continues(world, (4, 0), (5, 1))

@@ -6,15 +6,17 @@ import contextlib
 import copy
 import io
 import json
+import shutil
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.windowed.file_world import FileWorld
-from tests.windowed.state_cases import KEPT, begin_with_state
+from tests.windowed.file_world import FileWorld, counted
+from tests.windowed.state_cases import KEPT, LINES, begin_with_state, counted_lines
 from tests.windowed.state_world import StateWorld
 from tests.windowed.worlds import RowsWorld, command
+from windowed.errors import StateLost
 from windowlog.storage.memory import MemoryStorage
 
 
@@ -103,7 +105,20 @@ def test_verify_looks_at_each_checkpoint(
     (rows,) = world.folder(KEPT).glob("*/states/000000000004.*")
     rows.unlink()
     assert command("verify", world.locator) == 1
-    assert "the checkpoint of window 4 lacks its rows" in capsys.readouterr().err
+    told = capsys.readouterr().err
+    assert "the checkpoint of window 4 lacks its rows" in told
+    assert "The state is not lost. Keep running" in told
+
+
+def test_starting_over_computes_a_lost_state_again(quick_folder: Path) -> None:
+    world = FileWorld(quick_folder / "world")
+    begin_with_state(world)
+    shutil.rmtree(world.folder(KEPT))
+    with pytest.raises(StateLost, match="start-over"):
+        world.run()
+    assert command("start-over", world.locator, "--apply") == 0
+    world.run()
+    assert world.counts() == counted(*counted_lines(*LINES))
 
 
 def test_a_state_starts_empty_where_it_is_lost(

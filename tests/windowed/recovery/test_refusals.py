@@ -60,7 +60,7 @@ def test_run_show_and_verify_report_a_refusal_and_change_nothing(
     before = world.bytes()
     error = _refused(world)
     assert type(error) is case.refusal
-    offered = [*case.choices, *["start-over"] * (case.row in "ABCT")]
+    offered = [*case.choices, *["start-over"] * (case.row in "ABCTZ")]
     assert list(_printed(world, error)) == offered
     assert str(_refused(world)) == str(error) or case.name == "log deleted"
     assert world.bytes() == before
