@@ -46,6 +46,8 @@ class Layering:
         self._unsaved: dict[str, Staged] = {}
         # A run writes its first update, so that a store that cannot work fails before a commit.
         self._has_written = False
+        # A change that follows a large one is probably large too, and would be fetched in vain.
+        self._was_large = False
         self.is_scanned = False
 
     def load(self, checkpoint: Checkpoint | None) -> Layers:
@@ -64,7 +66,8 @@ class Layering:
     def small_change(self, state: Layers, update: NextState) -> NextState | None:
         """Return a change with its rows in the driver, or None if Spark must handle it."""
         shape, put, delete = state.shape, update.put, update.delete
-        if update.replacement is not None or shape.spark is None or not self._has_written:
+        may_wait = self._has_written and not self._was_large
+        if update.replacement is not None or shape.spark is None or not may_wait:
             return None
         if delete is not None and (delete := lookups.fetched(shape, delete, shape.key)) is None:
             return None
@@ -95,8 +98,10 @@ class Layering:
         change = without_keys(change, shape.empty, shape.key)
         if self.keeps_changes and state.layers:
             layers = self._write(window_id, change)
+            self._was_large = _rows(layers) > lookups.DRIVER_ROWS
         else:
             layers = (Layer(shape, lambda: change, UNCOUNTED),)
+            self._was_large = False
         return self.written(window_id, state.having(*state.layers, *layers))
 
     def _after_table(self, window_id: int, state: Layers, change: pyarrow.Table) -> Layers:

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 STAMP = f"{TEMP}stamp"
 # The rows of a layer that nobody has counted. It is treated as a large one.
 UNCOUNTED = sys.maxsize
+# Spark goes by the files' compressed size, and would broadcast more keys than its heap can hold.
+BROADCAST_ROWS = 250_000
 # Arrow compares these as Spark does, unlike strings with a collation.
 _PLAIN_TYPES = re.compile(
     r"string|binary|boolean|(tiny|small|big)?int|float|double|date|timestamp(_ntz)?|decimal\(.*"
@@ -265,14 +267,19 @@ def merged(layers: Sequence[Layer], *, in_driver: bool) -> Any:
             (layer.table for layer in reversed(layers)),
         )
     oldest, *changes = (shape.stamped(layer.frame) for layer in layers)
-    if len(changes) <= 1:
-        return overlaid(oldest, changes[0], shape.key) if changes else oldest
-    # Spark pushes a join into each part of a union, so a join for each layer would be quadratic.
-    numbered = (one.selectExpr("*", f"{at} AS {TEMP}layer") for at, one in enumerate(changes))
-    every = reduce(lambda first, second: first.union(second), numbered)
-    order = f"PARTITION BY {', '.join(map(quoted, shape.key))} ORDER BY {TEMP}layer DESC"
-    newest = every.selectExpr("*", f"row_number() OVER ({order}) AS {TEMP}").where(f"{TEMP} = 1")
-    return without_keys(oldest, every, shape.key).union(newest.drop(TEMP, f"{TEMP}layer"))
+    if not changes:
+        return oldest
+    keys = newest = changes[0]
+    if len(changes) > 1:
+        # Spark pushes a join into each part of a union, so one for each layer would be quadratic.
+        numbered = (one.selectExpr("*", f"{at} AS {TEMP}layer") for at, one in enumerate(changes))
+        keys = reduce(lambda first, second: first.union(second), numbered)
+        order = f"PARTITION BY {', '.join(map(quoted, shape.key))} ORDER BY {TEMP}layer DESC"
+        ranked = keys.selectExpr("*", f"row_number() OVER ({order}) AS {TEMP}")
+        newest = ranked.where(f"{TEMP} = 1").drop(TEMP, f"{TEMP}layer")
+    if BROADCAST_ROWS < sum(layer.rows for layer in layers[1:]) < UNCOUNTED:
+        keys = keys.hint("merge")
+    return without_keys(oldest, keys, shape.key).union(newest)
 
 
 def overlaid(older: Any, newer: Any, key: Sequence[str]) -> Any:

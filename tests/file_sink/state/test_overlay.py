@@ -22,7 +22,7 @@ from windowed.errors import WrongOutputs
 from windowed.testing import ListSink
 from windowlog.errors import NotHeld
 from windowlog.spark.versions import to_arrow
-from windowlog.state.layers import Shape
+from windowlog.state.layers import Layer, Shape, merged
 
 pytestmark = pytest.mark.spark
 
@@ -268,3 +268,11 @@ def test_a_null_struct_may_have_fields_that_forbid_null(tmp_path, spark):
     change = {"put": rows, "delete": spark.sql("SELECT 9L AS k")}
     found = after_each(tmp_path, rows.schema, "k", change, change)
     assert found == [[(0, (0, (0,))), (1, None), (2, (2, (2,)))]] * 2
+
+
+@pytest.mark.parametrize(("count", "join"), [(1000, "BroadcastHashJoin"), (10**6, "SortMergeJoin")])
+def test_many_changes_are_not_broadcast_however_small_they_look(spark, capsys, count, join):
+    rows = spark.range(3)
+    layer = Layer(Shape(rows.limit(0), ["id"]), lambda: rows, count)
+    merged([layer, layer], in_driver=False).explain()
+    assert join in capsys.readouterr().out
