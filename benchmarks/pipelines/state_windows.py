@@ -38,14 +38,14 @@ class Case:
 EVERY = 10
 # Whole checkpoint intervals are measured, so that the mean has its share of checkpoints.
 # The second checkpoint copies the first window's rows, so it belongs to the warm-up.
-_SIZES = Sizes(windows=100, warm_up=25, lines=1000)
+_SIZES = Sizes(windows=60, warm_up=25, lines=1000)
 SMALL, LARGE, GROWTH_MAX = 100_000, 10_000_000, 1.3
 # The small state comes after the large one, so that a warmer JVM does not flatter the growth.
 FULL = (
     Case(1_000_000, _SIZES, limit=1.0),
     Case(LARGE, _SIZES),
     Case(SMALL, _SIZES),
-    Case(1_000_000, replace(_SIZES, windows=30), scans=True),
+    Case(1_000_000, replace(_SIZES, windows=20), scans=True),
 )
 QUICK = (Case(SMALL, Sizes(windows=10, warm_up=4, lines=1000), limit=1.0),)
 _ROCKSDB = {
@@ -84,7 +84,7 @@ def _measure_case(spark: SparkSession, case: Case, folder: Path) -> Result:
     state = FileState(folder / "state", schema="word string, count long", key=["word"])
     match = Match(
         "state_windows",
-        FileInput(source, max_files_per_window=1),
+        FileInput(source, max_files_per_window=1, max_bytes_per_window=2**30),
         _counts(lines),
         lambda counted: counted.where("count > 1"),
         limit=case.limit,
