@@ -250,9 +250,11 @@ class Keeper:
         return [one for one in state.layers if one.folder.startswith(self._log.header.log_id)]
 
     def saved_by_others(self) -> int | None:
-        """Return the newest later window for which another driver has saved a checkpoint."""
-        present = self._store.present() - self._seen
-        return max((window_id for window_id, _ in present if window_id > self._at), default=None)
+        """Return the newest window from ours on for which another driver has saved a checkpoint."""
+        present = self._store.present()
+        # A record of our window may come from our own failed save, but that deletes no older one.
+        first = self._at if self._seen - present else self._at + 1
+        return max((at for at, _ in present - self._seen if at >= first), default=None)
 
 
 def _is_running(spark: SparkSession) -> bool:
