@@ -74,7 +74,7 @@ def test_two_drivers_with_state(count: int, capsys: pytest.CaptureFixture[str]) 
 )
 def test_checkpoints_that_store_changes(drivers, capsys) -> None:
     """The third checkpoint has a file of the first."""
-    search = Search(replace(EACH, layered=True), drivers, power=True)
+    search = Search(replace(EACH, layered=True), drivers, power=len(drivers) == 1)
     _holds("state in layers", search.explore(), capsys)
 
 
