@@ -122,7 +122,9 @@ def _install() -> bool:
 
 def main() -> int:
     options = parts.parser("oldest", __doc__).parse_args()
-    listed = [parts.Part(name, [*PYTEST, *OPTIONS, *tests]) for name, tests in by_package().items()]
+    groups = by_package()
+    groups["samples"] += ["-m", ""]  # Its one test is marked `soak`.
+    listed = [parts.Part(name, [*PYTEST, *OPTIONS, *tests]) for name, tests in groups.items()]
     check = parts.Check(listed, options)
     return check.run() if options.list or _install() else parts.FAILED
 
