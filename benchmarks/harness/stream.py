@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyspark.sql.streaming.query import StreamingQuery
 
 # Far above any cycle: a query that died must not hang the benchmark.
-TURN_MAX_S = 900.0
+TURN_MAX_S = 120.0
 
 
 class Stream:

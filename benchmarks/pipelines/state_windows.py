@@ -8,14 +8,17 @@ import shutil
 import time
 from dataclasses import dataclass, replace
 from pathlib import Path
+from statistics import fmean
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from pyspark.sql import functions as f
 
 from benchmarks.harness.against_stream import Match, Sizes, Totals, against_stream, our_pipeline
+from benchmarks.harness.by_hand import contents
 from benchmarks.harness.command import alone
-from benchmarks.harness.result import Figure, Result
+from benchmarks.harness.result import Figure, Grid, Result
+from benchmarks.harness.turns import Turns
 from connectors import FileInput
 from file_sink import FileState
 from samples.session import local_session
@@ -33,6 +36,7 @@ class Case:
     sizes: Sizes
     limit: float | None = None
     scans: bool = False
+    has_rival: bool = True
 
 
 EVERY = 10
@@ -43,8 +47,8 @@ SMALL, LARGE, GROWTH_MAX = 100_000, 10_000_000, 1.3
 # The small state comes after the large one, so that a warmer JVM does not flatter the growth.
 FULL = (
     Case(1_000_000, _SIZES, limit=1.0),
-    Case(LARGE, _SIZES),
-    Case(SMALL, _SIZES),
+    Case(LARGE, _SIZES, has_rival=False),
+    Case(SMALL, _SIZES, has_rival=False),
     Case(1_000_000, replace(_SIZES, windows=20), scans=True),
 )
 QUICK = (Case(SMALL, Sizes(windows=10, warm_up=4, lines=1000), limit=1.0),)
@@ -71,6 +75,18 @@ def _files(folder: Path, case: Case) -> Path:
     return folder
 
 
+def _by_itself(spark: SparkSession, match: Match, sizes: Sizes, folder: Path) -> Result:
+    """Time the pipeline alone. RocksDB would take minutes to load the largest state."""
+    turns = Turns(rival=lambda _: None, seconds=dict, warm_up=sizes.warm_up)
+    count = sizes.warm_up + sizes.windows
+    our_pipeline(match, folder).run(spark, until=windows(count), listeners=[turns], progress=False)
+    added = sum(total - 1 for _, total in contents(folder / "ours.duckdb"))
+    if added != (count - 1) * sizes.lines:
+        raise RuntimeError(f"the totals have grown by {added:,} in {count - 1} windows")
+    row = "ours", max(turns.ours_s) * 1000, fmean(turns.ours_s) * 1000
+    return Result(match.name, "", [], [Grid("time per window, ms", ("", "most", "mean"), [row])])
+
+
 def _measure_case(spark: SparkSession, case: Case, folder: Path) -> Result:
     def totals(lines: DataFrame, state: State, window: Window) -> Any:
         words = lines.selectExpr("value AS word", "1L AS count")
@@ -91,7 +107,9 @@ def _measure_case(spark: SparkSession, case: Case, folder: Path) -> Result:
         totals=Totals(totals, state, EVERY),
     )
     with patch.dict(os.environ, XDG_CACHE_HOME=str(folder / "cache")):
-        result = against_stream(spark, match, case.sizes, folder)
+        result = (against_stream if case.has_rival else _by_itself)(
+            spark, match, case.sizes, folder
+        )
         figures = list(result.figures)
         for index in () if case.scans else ("with", "without"):
             started_s = time.perf_counter()

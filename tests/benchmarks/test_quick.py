@@ -63,7 +63,9 @@ def test_state_windows(
 ) -> None:
     """Pipeline and query have the same totals, each from a state of its own."""
     case = state_windows.Case(100, Sizes(windows=3, warm_up=1, lines=50), limit=1.0)
-    found = state_windows.measure((case,), tmp_path)
+    found = state_windows.measure(
+        (case, state_windows.Case(100, case.sizes, has_rival=False)), tmp_path
+    )
     _check(found, tmp_path, monkeypatch)
     assert {"stage", "hold"} <= {row[0] for row in found.grids[1].rows}
     assert not spark.streams.active
