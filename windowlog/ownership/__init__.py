@@ -1,0 +1,1 @@
+"""Whose data a target has, and whether a job may delete it (I11)."""
