@@ -234,6 +234,10 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
         """Return the folder's name, format and layout. The full path may change, so is left out."""
         return self._settings.identity(self._path)
 
+    def mode_of_table(self, table: str | None) -> WriteMode:
+        """Return the mode that the sink was given."""
+        return self._settings.mode
+
     def files(self) -> Sequence[str]:
         """Return a sample path each for published, staged, Spark's and rolled-up files."""
         places = self._places()

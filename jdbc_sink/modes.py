@@ -51,11 +51,6 @@ class Mode(WriteMode):
         """The frame's boolean column that marks deletes. The table does not store it."""
         return None
 
-    @property
-    def replaces_all(self) -> bool:
-        """Whether the mode overwrites the whole table."""
-        return self.name == "overwrite" and not self.by
-
     def added(self) -> tuple[str, ...]:
         """Return the columns that the mode adds to the frame's. They hold 64-bit integers."""
         return ()

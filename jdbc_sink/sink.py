@@ -23,7 +23,6 @@ from jdbc_sink.arguments import (
     schemas_of,
     spool_place,
 )
-from jdbc_sink.changes import DERIVED
 from jdbc_sink.comparing import all_rows
 from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import TableName
@@ -716,9 +715,9 @@ class JdbcSink(
             self._sweeps = False
             self._loads.sweep(self._opened().context.log_id, window_id)
 
-    def applies_changes(self, table: str | None) -> bool:
-        """Tell whether the table's mode is `apply_changes` or `history`."""
-        return self._tables.mode_of(table)[1].name in DERIVED
+    def mode_of_table(self, table: str | None) -> WriteMode:
+        """Return the mode that the table was given."""
+        return self._tables.mode_of(table)[1]
 
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
         """Offer the rows of a table of `apply_changes` to `compare`."""

@@ -40,6 +40,7 @@ from windowlog.errors import (
 )
 from windowlog.findings import Findings
 from windowlog.retry import check_seconds
+from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
 from windowlog.sweeps import Sweeps, check_other_rows
@@ -112,6 +113,10 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
     def identity(self) -> SinkIdentity:
         """Return the table's name and the mode."""
         return SinkIdentity(self._name, self._mode.describe())
+
+    def mode_of_table(self, table: str | None) -> WriteMode:
+        """Return the mode that the sink was given."""
+        return self._mode.as_write_mode()
 
     def place(self) -> SinkPlace:
         """Return the table's full name."""

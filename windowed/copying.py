@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from windowed.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
+from windowlog.contracts.sink import modes_of
 from windowlog.errors import BadArgument, warn
+from windowlog.stored_modes import modes_by_table
 from windowlog.templates import plain_name
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
@@ -18,9 +19,8 @@ if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
     from windowlog.wiring import SinkIdentity
 
-# The modes in a sink's identity, which ledgers store and which are therefore never reworded.
-_KEEPS_ROWS = re.compile(r"\b(upsert|accumulate|history|apply_changes|overwrite) by\b")
-_REPLACES = re.compile(r"(?:^|[:,] )(overwrite|upsert|history|apply_changes|own (sql|function))\b")
+# The modes that can take the same rows again without repeating them.
+REPEATABLE_MODES = ("overwrite", "upsert", "history", "apply_changes", "sql", "call")
 
 
 class Copy:
@@ -90,8 +90,9 @@ class Copy:
             if sink.routes and any(each.is_full for each in self._routed.values()):
                 tables = [name]
             for table in tables:
-                if not _REPLACES.search(mode := _mode_of(sink, table)):
-                    raise RepeatsRows(target=sink.identity().target, mode=mode).fixed_by(
+                mode = sink.mode_of_table(table if sink.tables else None)
+                if mode.name not in REPEATABLE_MODES:
+                    raise RepeatsRows(target=sink.identity().target, mode=mode.describe()).fixed_by(
                         Fix("replace the target's rows", target={"mode": "overwrite"})
                     )
 
@@ -192,16 +193,6 @@ def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -
     return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
 
 
-def modes_by_table(identity: SinkIdentity) -> dict[str, str]:
-    """Return the tables of a sink's identity, each with its mode."""
-    word, _, names = identity.target.partition(" ")
-    if word != "tables":
-        return {names: identity.mode}
-    # The target may end with a remark, such as a changed time zone.
-    modes = dict(part.partition(": ")[::2] for part in identity.mode.split("; "))
-    return {table: modes.get(table, "") for table in names.split(", ")}
-
-
 def _rejects(parts: Parts) -> set[str]:
     return {rejects_of(name) for name, source in parts.inputs.items() if source.sets_aside}
 
@@ -263,20 +254,7 @@ def is_full_load(parts: Parts) -> bool:
 
 def overwrites_all(sink: Sink) -> bool:
     """Tell whether a window replaces all rows of each of the sink's targets."""
-    return all(
-        mode.rpartition(" ")[2] == "overwrite" and not _KEEPS_ROWS.search(mode)
-        for mode in sink.identity().mode.split("; ")
-    )
-
-
-def _mode_of(sink: Sink, table: str) -> str:
-    """Return a table's part of a mode such as `a: append; b: overwrite`, or else all of it."""
-    whole = sink.identity().mode
-    for part in whole.split("; ") if sink.tables else ():
-        label, _, mode = part.partition(": ")
-        if bare(label).strip('"`') == bare(table).strip('"`'):
-            return mode
-    return whole
+    return all(mode.replaces_all for mode in modes_of(sink))
 
 
 def _tables(sink: Sink) -> Sequence[str | None]:

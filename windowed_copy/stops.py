@@ -197,7 +197,7 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
 
 def _may_overlap(source: Endpoint, error: InputChanged) -> bool:
     """Tell whether the earlier source may have had one of these topics, whose rows would repeat."""
-    earlier = str(error.values["changes"]).partition(", but is now")[0]
+    earlier = str(error.values["earlier_place"])
     return source.kind == "topic" and may_share_topics(source, earlier)
 
 
@@ -205,10 +205,7 @@ def _has_rows(error: Refused) -> bool:
     """Tell whether starting over would delete rows that the user has not given up already."""
     if error.values.get("unfinished"):
         return False
-    # A refusal knows only the rows of its own sinks, and a table of rejects may be the only one.
-    sinks = str(error.values.get("sinks"))
-    is_partial = sinks.endswith("_rejects") and "," not in sinks
-    return is_partial or bool(error.values.get("has_rows", True))
+    return bool(error.values.get("has_rows", True))
 
 
 def _starting_over(line: Line) -> Offer:

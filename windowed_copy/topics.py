@@ -114,8 +114,8 @@ def _expression(globs: Sequence[str]) -> str:
 
 
 def may_share_topics(source: Endpoint, other: str) -> bool:
-    """Tell whether the source may have a topic of the input that the text `other` describes."""
-    own, theirs = pattern_of(source), other.partition(" topics like ")[2]
+    """Tell whether the source may have a topic of the input whose logged place is `other`."""
+    own, theirs = pattern_of(source), other.partition("topics like ")[2]
     if own and theirs:
         shorter, longer = sorted(map(_beginning, (own, theirs)), key=len)
         return longer.startswith(shorter)

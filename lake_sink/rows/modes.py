@@ -58,6 +58,19 @@ class Mode:
         roles = mode.key, order_by, mode.sums(), delete, mode.by
         return cls(mode.name, *roles, mode.allow_empty, mode.insert_only)
 
+    def as_write_mode(self) -> WriteMode:
+        """Return the value that `from_arguments` has made this mode from."""
+        return WriteMode(
+            self.name,
+            key=self.key,
+            order_by=next(iter(self.order_by), None),
+            delete=next(iter(self.delete), None),
+            combine=tuple((column, "sum") for column in self.add),
+            by=self.by,
+            allow_empty=self.allow_empty,
+            insert_only=self.insert_only,
+        )
+
     @property
     def merges(self) -> bool:
         """Whether a commit must compare the window's rows with the stored ones."""

@@ -135,7 +135,7 @@ def test_a_pattern_of_other_topics_is_offered_a_second_copy(copy, shop):
 )
 def test_patterns_overlap_unless_their_texts_rule_it_out(topics, earlier, expected):
     source, _ = endpoints(Line(f"{NOWHERE}/{topics}", LITE))
-    assert may_share_topics(source, f"input topics read kafka topics {earlier}") == expected
+    assert may_share_topics(source, f"topics {earlier}") == expected
 
 
 def test_only_other_topics_are_offered_a_second_copy(copy, shop):

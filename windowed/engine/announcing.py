@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -10,15 +9,13 @@ from typing import TYPE_CHECKING
 from windowed.copying import tables_of_frame
 from windowed.spark.frames import frames_of
 from windowlog.contracts import stages_as_given
+from windowlog.contracts.sink import modes_of
 from windowlog.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.components import Parts
     from windowlog.contracts import Output, Sink
     from windowlog.window import Window
-
-# The mode in a sink's identity, alone or after a table's name.
-_HISTORY = re.compile(r"(?:^|: )history(?:$|[ ;,])")
 
 
 def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
@@ -32,7 +29,7 @@ def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
 
 def keeps_history(parts: Parts) -> bool:
     """Tell whether some sink keeps every version of its rows."""
-    return any(_HISTORY.search(sink.identity().mode) for sink in parts.sinks.values())
+    return any(mode.name == "history" for sink in parts.sinks.values() for mode in modes_of(sink))
 
 
 def news_for(

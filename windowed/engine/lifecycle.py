@@ -16,6 +16,7 @@ from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.run_errors import RedoUnfinished, TargetNotEmpty
 from windowlog.caller import words
 from windowlog.contracts import InputContext, SinkContext, StateContext
+from windowlog.contracts.sink import modes_of
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
@@ -133,7 +134,11 @@ def warn_of_redo(parts: Parts, text: str) -> None:
 
 def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     """Warn on a first run if another job may already have written the inputs' data to a target."""
-    filled = [s for s in facts.sinks if s.target.rows and "overwrite by" not in s.identity.mode]
+    filled = [
+        sink
+        for sink in facts.sinks
+        if sink.target.rows and not any(mode.by for mode in modes_of(parts.sinks[sink.name]))
+    ]
     shared = [name for name, source in parts.inputs.items() if not source.is_consumed]
     if not filled or not shared or facts.log.newest > 0 or facts.header.positions:
         return
@@ -145,9 +150,11 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
     if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
         warn(TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced."))
         return
-    modes = (part.rpartition(": ")[2] for sink in filled for part in sink.identity.mode.split("; "))
+    modes = [mode for sink in filled for mode in modes_of(parts.sinks[sink.name])]
     # A history needs no key only for changes.
-    if all(mode.startswith("apply_changes") or mode == "history" for mode in modes):
+    if all(
+        mode.name == "apply_changes" or (mode.name == "history" and not mode.key) for mode in modes
+    ):
         warn(TargetNotEmpty(f"{found}. Those with the key of a change are replaced or deleted."))
         return
     if words().has_flags:

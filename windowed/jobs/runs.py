@@ -35,8 +35,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# Matches the mode of one table or folder that is overwritten whole.
-_REPLACES_ALL = re.compile(r"^(\w+ files\b.*, )?overwrite\b(?! by)")
 # The key of a batch job in a ledger entry's positions. It is stored.
 BATCH_JOB = "write_once"
 KEEP_RUNS, FORGET_RUNS = "keep_runs", "forget_runs"
@@ -106,7 +104,8 @@ class ListedRun:
         # The target is created before the first id is taken.
         finding = self._change(job) if job.window_id >= _notes(job)["first"] else None
         if finding and adopt is None:
-            if job.identity != identity or not _REPLACES_ALL.search(identity.mode):
+            replaces_all = not self.sink.tables and self.sink.mode_of_table(None).replaces_all
+            if job.identity != identity or not replaces_all:
                 raise JobSinkChanged(**self._names, finding=finding, choices=_CHOICES)
             self._missing = finding
         if finding and adopt == FORGET_RUNS:

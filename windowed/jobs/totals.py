@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from windowed.run_errors import CountsTwice
+from windowlog.contracts.sink import modes_of
 from windowlog.errors import warn
 
 if TYPE_CHECKING:
     from windowlog.contracts import Sink
 
 
-# Ledgers store a mode's description, so it never changes. Minimums and maximums may be repeated.
-_ADDS = re.compile(r"\baccumulate by [^;]*[:,] sum ")
-
-
 def adding_sinks(sinks: Mapping[str, Sink]) -> list[str]:
-    """Return the sinks that add a batch's values to stored sums."""
-    return [name for name, sink in sinks.items() if _ADDS.search(sink.identity().mode)]
+    """Return the sinks that add a batch's values to stored sums. Extremes may be repeated."""
+    return [name for name, sink in sinks.items() if any(mode.sums() for mode in modes_of(sink))]
 
 
 def warn_of_totals(stream: str, sinks: Sequence[str], output_mode: str) -> None:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from windowed.copying import bare, modes_by_table
+from windowed.copying import bare
+from windowlog.stored_modes import modes_by_table
 from windowlog.templates import filled, is_template
 
 if TYPE_CHECKING:

@@ -88,11 +88,13 @@ class Refused(KitError):
         """Build the error with its message and choices."""
         log = problem.facts.log
         # Every refusal has the same keys in `values`, so that one handler can read them all.
-        unused = dict.fromkeys(("log_ends", "others", "arrivals", "changes", "checkpoints"), "")
+        unused = dict.fromkeys(
+            ("log_ends", "others", "arrivals", "changes", "checkpoints", "earlier_place"), ""
+        )
         return cls(
             choices=list((_start_over if problem.is_starting_over else cls.remedies)(problem)),
             unfinished=problem.is_starting_over,
-            has_rows=any(s.target.may_have_rows for s in problem.sinks or problem.facts.sinks),
+            has_rows=any(sink.target.may_have_rows for sink in problem.facts.sinks),
             pipeline=problem.parts.pipeline,
             where=problem.parts.log.describe(),
             windows=names_text("window", problem.names),
@@ -422,7 +424,12 @@ class InputChanged(Refused):
                 return f"input {name} ({old[name]}) was removed"
             return f"input {name} read {old[name]}, but is now configured to read {new[name]}"
 
-        return {"changes": "; ".join(map(change, problem.names))}
+        recorded = problem.facts.recorded_inputs()
+        earlier_places = (recorded[name].place for name in problem.names if name in recorded)
+        return {
+            "changes": "; ".join(map(change, problem.names)),
+            "earlier_place": next(earlier_places, ""),
+        }
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import re
 import time
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, suppress
-from dataclasses import asdict, fields
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
@@ -256,15 +254,9 @@ class _Targets:
         return copy
 
 
-def _mode_of(sink: Any) -> WriteMode:
+def _mode_of(sink: Sink) -> WriteMode:
     """Return the mode that does to a table what this sink does to its target."""
+    mode = sink.mode_of_table(None)
     if any(kind.__module__ == "lake_sink.sink" for kind in type(sink).__mro__):
-        mode = asdict(sink._mode)
-        mode |= {key: next(iter(mode[key]), None) for key in ("order_by", "delete")}
-        mode["combine"] = tuple((column, "sum") for column in mode["add"])
-        return WriteMode(
-            **{one.name: mode[one.name] for one in fields(WriteMode) if one.name in mode}
-        )
-    if found := re.search(r"\boverwrite(?: by ([^;]+))?", sink.identity().mode):
-        return overwrite(by=found[1].split(", ") if found[1] else (), allow_empty=True)
-    return WriteMode()
+        return mode
+    return overwrite(by=mode.by, allow_empty=True) if mode.name == "overwrite" else WriteMode()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -21,8 +20,10 @@ from windowlog.contracts.defaults import SinkDefaults
 from windowlog.contracts.input import Input
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
+from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
+from windowlog.stored_modes import stored_mode
 from windowlog.window import Window
 from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
 
@@ -142,13 +143,20 @@ class Sink(SinkDefaults, Interface):
         """Return the first window that `adopt` may resume at, if published ids cannot be reused."""
         return 0
 
+    def mode_of_table(self, table: str | None) -> WriteMode:
+        """Return how one of `tables`, or the sole target, is written. May precede `open`.
+
+        The default reads the text in `identity`, and takes an unknown one for an append.
+        """
+        return stored_mode(self.identity(), table)
+
     def applies_changes(self, table: str | None) -> bool:
         """Tell whether one of `tables`, or the sole table, needs all changes. May precede `open`.
 
         A run then warns if the transform drops an update, a delete or a truncation. The default
-        is True if the mode in `identity` begins with the word `apply_changes` or `history`.
+        is True in the modes `apply_changes` and `history`.
         """
-        return re.match(r"(apply_changes|history)\b", self.identity().mode) is not None
+        return self.mode_of_table(table).name in ("apply_changes", "history")
 
     # Optional: locks and reports
 
@@ -217,6 +225,11 @@ class SinkContext:
     spark: Any = field(default=None, compare=False, repr=False)
     redo: int = 0
     log_storage: Storage | None = field(default=None, compare=False, repr=False)
+
+
+def modes_of(sink: Sink) -> list[WriteMode]:
+    """Return the mode of each of a sink's tables, or that of its sole target or template."""
+    return [sink.mode_of_table(table) for table in sink.tables or (None,)]
 
 
 @known_arguments

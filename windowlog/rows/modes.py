@@ -45,6 +45,11 @@ class WriteMode:
             text += f", the {'last by' if self.combine else 'greatest'} {self.order_by}"
         return text if self.delete is None else f"{text}, delete if {self.delete}"
 
+    @property
+    def replaces_all(self) -> bool:
+        """Whether the mode overwrites the whole target."""
+        return self.name == "overwrite" and not self.by
+
     def sums(self) -> tuple[str, ...]:
         """Return the columns given in `add`."""
         return tuple(column for column, how in self.combine if how == "sum")
